@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a coordinator gets to know about an append to its journal, from what the partition says.
+//! Translates the partition's result for an append into the outcome that is reported to the coordinator.
 
 use odradek_partition::ProduceOutcome;
 use thiserror::Error;

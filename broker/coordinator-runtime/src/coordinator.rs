@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The coordinator of one journal: a machine, its waiting requests, and its appends that are not committed yet.
+//! The coordinator of one partition. It wraps a state machine, and tracks the waiting requests and the appends that are
+//! not committed yet.
 
 use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The value of one journal key: the committed one, and those of appends in flight.
+//! The value of one key in a coordinator's log: the committed value, and the values in appends that are still in
+//! flight.
 
 use std::collections::VecDeque;
 

@@ -1,25 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs any coordinator whose state is stored in an internal topic: consumer groups, later transactions and share groups
-//! (`CoordinatorRuntime`). A coordinator consists of a [`CoordinatorMachine`]: its topic, its records and its decisions.
-//! What all of them have in common is here: leader epochs, loading, appends that are not committed yet, the order of their
-//! outcomes, waiting requests, timers, and panics.
+//! The runtime that the group, transaction and share coordinators have in common (`CoordinatorRuntime` in Kafka). It
+//! can run any coordinator that stores its state in an internal topic.
 //!
-//! One [`Coordinator`] exists for each partition of the topic that the broker leads: its journal. The caller owns the
-//! replica of the journal, the connections and the clocks, and has these duties:
+//! Each kind of coordinator implements [`CoordinatorMachine`], which defines its topic, its records and its decisions.
+//! This crate handles the rest: leader epochs, loading, appends that are not committed yet and the order of their
+//! outcomes, waiting requests, timers, and panics. Start reading at `machine.rs`, and then `coordinator.rs`.
 //!
-//! 1. Leadership: after each change of metadata, call [`Coordinator::follow`] with the leader epoch in which this broker
-//!    leads the journal. If it returns false, call [`Coordinator::unload`], and start a new coordinator if the broker
-//!    leads.
-//! 2. Load: wait until the journal is committed up to its present end, since the previous leader may have acknowledged
-//!    records above the high watermark. Then call [`load`] and [`Coordinator::start`], and pass the metadata and
-//!    each change of its topics or group configs to [`CoordinatorMachine::set_metadata`]. If the journal cannot be read,
-//!    unload the coordinator, so that nothing is appended to it, and retry if [`LoadError::is_transient`].
-//! 3. After each call of a coordinator carry out its [`Output`]s in order ([`Coordinator::next_output`]). Report the outcome
-//!    of each append by [`Coordinator::appended`], in any order.
-//! 4. Call [`Coordinator::tick`] at [`Coordinator::next_deadline`], which may change with every call.
-//! 5. If [`Coordinator::has_panicked`], start a new coordinator in the same leader epoch.
+//! There is one [`Coordinator`] for each partition of the topic that the broker leads. That partition is the
+//! coordinator's log, which the code calls its *journal*. The caller (in a broker, `broker/coordinators`) owns the
+//! replica of that partition, the connections and the clocks. It must do the following:
 //!
-//! Must not depend on tokio, clocks, the wire protocol or a certain coordinator.
+//! 1. Track leadership. After each metadata change, call [`Coordinator::follow`] with the leader epoch in which this
+//!    broker leads the partition. If it returns false, call [`Coordinator::unload`], and start a new coordinator if the
+//!    broker is the leader.
+//! 2. Load the state. First wait until the log is committed up to its current end, because the previous leader may have
+//!    acknowledged records above the high watermark. Then call [`load`] and [`Coordinator::start`]. Pass the metadata
+//!    to [`CoordinatorMachine::set_metadata`], and do so again whenever topics or group configs change. If the log
+//!    cannot be read, unload the coordinator so that nothing is appended to the log, and retry if
+//!    [`LoadError::is_transient`] is true.
+//! 3. After each call to a coordinator, carry out its [`Output`]s in order ([`Coordinator::next_output`]). Report the
+//!    outcome of each append with [`Coordinator::appended`]. The outcomes may be reported in any order.
+//! 4. Call [`Coordinator::tick`] at the time that [`Coordinator::next_deadline`] returns. Every call may change that
+//!    time.
+//! 5. If [`Coordinator::has_panicked`] is true, start a new coordinator in the same leader epoch.
+//!
+//! Must not depend on tokio, clocks, the wire protocol or any particular kind of coordinator.
 
 mod append_error;
 mod cluster_metadata;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Limits of what clients can make a journal hold and write (docs/protocol/client-contract.md, "Limits of a journal"). A
-//! machine applies them before it encodes a record.
+//! Limits how much clients can make a coordinator store and write (docs/protocol/client-contract.md, "Limits of a
+//! journal"). A state machine checks these limits before it encodes a record.
 
 use odradek_model::MonotonicTime;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads a journal from start to end. A journal with an unreadable record is not loaded at all, since committed state could
-//! be missing.
+//! Reads a coordinator's log from start to end. If any record is unreadable, the whole load fails, because committed
+//! state could otherwise be missing.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a coordinator has to be for the runtime: a state machine over the records of its journal.
+//! The trait that a coordinator implements so that the runtime can drive it: a state machine over the records of its
+//! log.
 
 use std::convert::Infallible;
 use std::fmt::Debug;

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bounds the memory of all coordinators of one kind on a broker (docs/protocol/client-contract.md, "Memory of
-//! coordinators"). Their state is loaded again at each start, so a broker that ran out of memory would not recover.
+//! Bounds the total memory of all coordinators of one kind on a broker (docs/protocol/client-contract.md, "Memory of
+//! coordinators").
 //!
-//! A machine reserves memory before its state grows, and never has to report that it has shrunk: from time to time it
-//! measures the whole state, and the result replaces its reservations.
+//! Coordinators load their state again at each start, so a broker that ran out of memory would not recover by
+//! restarting.
+//!
+//! A state machine reserves memory before its state grows, but never has to report that the state has shrunk. Instead,
+//! it measures its whole state from time to time, and the result replaces its reservations.
 
 use std::hash::Hash;
 use std::sync::Arc;

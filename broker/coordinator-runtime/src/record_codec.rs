@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Kafka's primitive types in the records of a journal: strings, bytes, varints and tagged fields, in plain and compact
-//! (flexible) encoding. Every length is checked against the remaining bytes before anything is allocated.
+//! Encodes and decodes Kafka's primitive types in coordinator records: strings, bytes, varints and tagged fields, in
+//! both the plain and the compact (flexible) encoding.
+//!
+//! Every length is checked against the remaining bytes before anything is allocated.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use thiserror::Error;

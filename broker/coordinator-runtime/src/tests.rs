@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A small coordinator, which adds up numbers, over a real partition whose second replica fetches when the test wants.
+//! Tests the runtime with a small coordinator that adds up numbers. Its log is a real partition, and each test controls
+//! when the second replica fetches.
 
 use std::convert::Infallible;
 use std::path::Path;

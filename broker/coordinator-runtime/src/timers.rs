@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The timers of a coordinator. Time is a parameter, and monotonic: a step of the wall clock must not expire a session.
+//! The timers of a coordinator. The caller passes in the time, which is monotonic because a jump of the wall clock must
+//! not expire a session.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a broker does with its coordinators of every kind.
+//! A trait for the operations that a broker performs on all of its coordinators, whatever their kind.
 use std::pin::Pin;
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the groups of this broker for the metrics. There is no read barrier, so a coordinator that was replaced returns old
-//! offsets. Each lock is held for a short time, since the threads that serve clients wait for it.
+//! Reads the groups of this broker for the metrics.
+//!
+//! These reads skip the read barrier, so a coordinator that has been replaced returns stale offsets. Each coordinator's
+//! lock is held only briefly, because the threads that serve clients wait for the same lock.
 use odradek_groups::{CommittedTopic, GroupSize};
 
 use super::GroupCoordinators;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The coordinators of consumer groups. Their journals are the partitions of `__consumer_offsets`.
+//! The group coordinators of this broker. Each one uses a partition of `__consumer_offsets` as its log.
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Loads and unloads coordinators when the leadership of their journals changes.
+//! Loads a coordinator when this broker becomes the leader of its partition, and unloads it when that leadership ends.
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 

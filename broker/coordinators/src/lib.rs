@@ -1,9 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs the coordinators of one kind on this broker: one for each partition of their topic that it leads, with that partition
-//! as its journal. Drives [`odradek_coordinator_runtime`] with tokio and the replicas.
+//! Runs this broker's group, transaction and share coordinators, by connecting the state machines of
+//! [`odradek_coordinator_runtime`] to tokio and to the broker's replicas.
 //!
-//! - [`GroupCoordinators`]: consumer groups.
-//! - [`OffsetRead`]: reads of committed offsets.
+//! A `Coordinators` value manages the coordinators of one kind: one for each partition of their internal topic that
+//! this broker leads. That partition is the coordinator's log, which the code calls its *journal*. The server passes
+//! requests to these types:
+//!
+//! - [`GroupCoordinators`] serves groups, and [`OffsetRead`] reads their committed offsets.
+//! - `TransactionCoordinators` serves transactions.
+//! - `ShareCoordinators` serves the stored state of share partitions.
+//!
+//! Start reading at `Coordinators` in this file, and then `leadership.rs`.
 //!
 //! Must not depend on the wire protocol.
 mod any_kind;

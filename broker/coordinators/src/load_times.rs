@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! How long coordinators took to read their journals (`partition-load-time` in Kafka's metrics).
+//! Records how long coordinators took to read their logs (`partition-load-time` in Kafka's metrics).
 use std::sync::{Mutex, PoisonError};
 
 /// Counts all journals since the start of the broker.

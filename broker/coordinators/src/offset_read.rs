@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads committed offsets after a read barrier, which confirms that this broker still leads the journal: a partitioned
-//! broker does not know that another one has become the coordinator and has newer offsets. Other responses from the
-//! coordinator's memory need no barrier. Members find out with their next offset commit.
+//! Reads committed offsets after a read barrier, which confirms that this broker still leads the coordinator's
+//! partition.
+//!
+//! A broker that is cut off by a network partition does not know that another broker has become the coordinator and
+//! holds newer offsets. Other responses from the coordinator's memory need no barrier, because members find out about
+//! the new coordinator with their next offset commit.
 use std::sync::Arc;
 
 use odradek_groups::{GroupCoordinator, GroupError, OffsetFetch, OffsetFetchResponse};

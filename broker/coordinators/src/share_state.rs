@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The coordinators of share partitions. Their journals are the partitions of `__share_group_state`.
+//! The share coordinators of this broker. Each one uses a partition of `__share_group_state` as its log.
 use std::sync::Arc;
 
 use odradek_share_state::{Backlog, Operation, ShareCoordinator, ShareKey, StateError, StateResult};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The coordinators of transactions. Their journals are the partitions of `__transaction_state`.
+//! The transaction coordinators of this broker. Each one uses a partition of `__transaction_state` as its log.
 use std::sync::Arc;
 use std::time::Duration;
 

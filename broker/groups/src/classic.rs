@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One classic group: its members, generation and state (`ClassicGroup` in Kafka). Timers and the journal belong to
-//! the coordinator.
+//! One classic group: its members, generation and state (`ClassicGroup` in Kafka). The coordinator, not the group,
+//! manages the timers and writes to the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The coordinator of all groups whose journal is one partition of `__consumer_offsets`.
+//! The coordinator of all groups that are stored in one partition of `__consumer_offsets`, the coordinator's log.
 //!
-//! Decisions use the newest state, committed or not. A response that depends on an append is sent once the append is
-//! committed. OffsetFetch reads committed offsets only. A failed append is reverted alone: members and generations
-//! live in memory, and the journal has whole generations only. The end of a transaction counts only once it is committed.
+//! The coordinator makes its decisions on the newest state, whether or not that state is committed. If a response
+//! depends on an append, it is held back until the append is committed. OffsetFetch reads only committed offsets, and
+//! the end of a transaction takes effect only once it is committed. When an append fails, only that append is reverted.
+//! This is enough because members and generations live in memory, and the log stores only whole generations.
 //!
-//! Modern groups differ: each of their records builds on the last, so they change only when a batch is committed.
+//! Modern groups (consumer, streams and share groups) work differently. Each of their records builds on the previous
+//! one, so their state changes only when a batch is committed.
 
 mod commit;
 mod deletion;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Errors of group operations, and how a failed journal append maps to them. The numbers of Kafka's error codes are
-//! in the server's `error_table`.
+//! The errors of group operations, and how a failed append to the coordinator's log maps to them. The server's
+//! `error_table` translates them to Kafka's error codes.
 
 use odradek_coordinator_runtime::AppendError;
 use thiserror::Error;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A group of any type, with what offsets, listings and metrics need of it.
+//! A group of any type, with the operations that offset handling, listings and metrics need for all types.
 
 use std::sync::Arc;
 

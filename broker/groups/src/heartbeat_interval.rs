@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Chooses the heartbeat interval that a response sets. Members learn of a rebalance only by their heartbeats, so a broker
-//! with few members asks for more of them than Kafka does (decision 21).
+//! Chooses the heartbeat interval that a response tells a member to use.
+//!
+//! Members learn of a rebalance only through their heartbeats. A broker with few members can afford more heartbeats, so
+//! it sets a shorter interval than Kafka does (decision 21).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Work that takes too long for a thread that serves clients, or needs other brokers.
+//! Jobs: work that the coordinator hands to its caller, because it would take too long on a thread that serves clients,
+//! or because it needs other brokers.
 
 use std::sync::Arc;
 

@@ -1,13 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The group coordinator: classic, consumer, streams and share groups and committed offsets, as a state machine without I/O.
+//! The group coordinator, as a state machine without I/O. It manages classic, consumer, streams and share groups, and
+//! their committed offsets.
 //!
-//! One [`GroupCoordinator`] holds the groups of one partition of `__consumer_offsets`, which is its journal. It is the
-//! [`CoordinatorMachine`](odradek_coordinator_runtime::CoordinatorMachine) that the runtime of all coordinators drives.
-//! Besides its duties, the caller reports deleted topics by [`GroupCoordinator::topics_deleted`], and runs each [`Job`].
+//! One [`GroupCoordinator`] holds the groups that belong to one partition of `__consumer_offsets`. That partition is
+//! the coordinator's log, which the code calls its *journal*. The type implements
+//! [`CoordinatorMachine`](odradek_coordinator_runtime::CoordinatorMachine), so the runtime that all coordinators share
+//! can drive it. In a broker, the caller is `broker/coordinators`. In addition to the duties that the runtime lists,
+//! the caller must report deleted topics with [`GroupCoordinator::topics_deleted`] and run each [`Job`].
 //!
-//! The crate must not depend on the wire protocol, tokio, clocks or randomness (the suffix of a new member id is
-//! part of the request). Behaviour follows Kafka 4.4 (`GroupMetadataManager`, `ClassicGroup`,
-//! `OffsetMetadataManager`) and docs/protocol/client-contract.md, "Consumer groups".
+//! Start reading at `messages.rs` for the requests and responses, and then `coordinator.rs`. The module `modern`
+//! contains what consumer, streams and share groups have in common.
+//!
+//! The crate must not depend on the wire protocol, tokio, clocks or randomness, which is why the caller passes the
+//! suffix of a new member id as part of the request. Behaviour follows Kafka 4.4 (`GroupMetadataManager`,
+//! `ClassicGroup`, `OffsetMetadataManager`) and docs/protocol/client-contract.md, "Consumer groups".
 
 mod assignors;
 mod classic;

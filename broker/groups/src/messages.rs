@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests, responses and effects of a coordinator. The server translates Kafka's messages to these; the differences
-//! between their versions are described at the fields.
+//! The requests, responses and effects of a group coordinator. The server translates Kafka's messages into these types.
+//! Where the versions of a message differ, the comment on the field says how.
 
 mod consumer;
 mod errors;

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Common to consumer, streams and share groups: members with epochs, whose assignment the broker computes. Kafka calls
-//! such groups modern.
+//! The code that consumer, streams and share groups have in common. Kafka calls these groups *modern*: their members
+//! have epochs, and the broker computes the assignment.
 //!
-//! A [`Snapshot`] is the result of a group's records. Requests write records into a [`Draft`], a copy of the committed snapshot,
-//! which replaces it once the journal has them. A [`ModernGroup`] has that snapshot and what is only in memory. A type of groups
-//! implements [`Format`], [`Schema`] and [`GroupKind`].
+//! A [`Snapshot`] is the state that results from a group's records. Requests write new records into a [`Draft`], which
+//! is a copy of the committed snapshot. The draft replaces that snapshot once its records are committed to the
+//! coordinator's log. A [`ModernGroup`] holds the committed snapshot together with the state that exists only in
+//! memory. Each type of group implements the traits [`Format`], [`Schema`] and [`GroupKind`].
 
 mod assignment;
 mod batching;

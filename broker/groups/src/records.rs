@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records of `__consumer_offsets` in Kafka's formats (`group-coordinator/src/main/resources/common/message`). A
-//! key is its type as int16 followed by fields; a value is its version as int16 followed by fields; null is a
-//! tombstone.
+//! The records of `__consumer_offsets`, in Kafka's formats (`group-coordinator/src/main/resources/common/message`).
+//!
+//! A key starts with the record type as an int16, and a value starts with its version as an int16. The fields follow in
+//! both cases. A null value is a tombstone.
 
 pub(crate) mod fields;
 mod group_metadata;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Share groups of KIP-932: their members, and which partitions have state (docs/protocol/share-groups.md). The state itself
-//! is with the share coordinators.
+//! Share groups of KIP-932 (docs/protocol/share-groups.md). The group coordinator tracks their members and the
+//! partitions for which they have state. The share coordinators store the state itself.
 
 mod assignment;
 mod description;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The topics that the consumers of a group are subscribed to, in about as much memory as their metadata: a set of strings
-//! would take ten times as much for short names.
+//! The set of topics that the consumers of a group subscribe to. It takes about as much memory as the consumers'
+//! metadata, whereas a set of strings would take ten times as much for short names.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes of a group that its members must not learn before the journal has the group's record.
+//! Changes to a classic group that its members must not learn about until the group's record is committed: the
+//! assignments of a new generation, and the new ids of static members that have rejoined.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The coordinator of the share partitions whose journal is one partition of `__share_group_state`.
+//! The coordinator of the share partitions that are stored in one partition of `__share_group_state`.
 //!
-//! An operation changes its entry at once, and its response waits until the entry is committed. One append is in flight;
-//! the next one has all entries that changed meanwhile. A failed append is not undone but repeated, with snapshots: its
-//! callers get [`StateError::Unavailable`], which leaves the outcome open.
+//! An operation changes the entry of its share partition immediately, but its response is held back until that entry is
+//! committed. At most one append is in flight, and the next append collects the entries that have changed in the
+//! meantime. A failed append is not undone: the coordinator writes its entries again, this time as snapshots. The
+//! callers that waited for it get [`StateError::Unavailable`], which means that the operation may or may not take
+//! effect.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a coordinator has for one share partition: how operations are fenced, what they change, and the next record.
+//! The coordinator's entry for one share partition. It decides whether an operation is fenced, what the operation
+//! changes, and which record to write next.
 
 use odradek_coordinator_runtime::JournalRecord;
 use odradek_model::{LeaderEpoch, Timestamp};

@@ -1,6 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The stored state of share partitions, and the coordinator that keeps it in `__share_group_state`.
-//! `docs/protocol/share-state.md` has the rules and their reasons.
+//! The share coordinator, which stores the state of share partitions in `__share_group_state`, as a state machine
+//! without I/O.
+//!
+//! One `ShareCoordinator` serves one partition of that topic. The partition is the coordinator's log, which the code
+//! calls its *journal*. In a broker, `broker/coordinators` drives the state machine. Start reading at `messages.rs` for
+//! the operations, and then `coordinator.rs`. `docs/protocol/share-state.md` explains the rules and the reasons for
+//! them.
 //!
 //! Must not depend on tokio, clocks or the wire protocol.
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the share coordinator is asked, and what it answers. Every operation may be repeated, and may arrive late.
+//! The operations of the share coordinator, and their results. Every operation may be repeated, and may arrive late.
 
 use std::sync::Arc;
 

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records of `__share_group_state` in Kafka's formats (`ShareSnapshotKey`, `ShareSnapshotValue`, `ShareUpdateKey`,
-//! `ShareUpdateValue`). What Kafka does not have is in tagged fields from 10,000 on, which its tools ignore.
+//! The records of `__share_group_state`, in Kafka's formats (`ShareSnapshotKey`, `ShareSnapshotValue`,
+//! `ShareUpdateKey`, `ShareUpdateValue`).
+//!
+//! Data that Kafka's formats do not provide for is stored in tagged fields numbered from 10,000, which Kafka's tools
+//! ignore.
 
 use bytes::Bytes;
 use odradek_coordinator_runtime::{MalformedRecord, RecordReader, RecordWriter};

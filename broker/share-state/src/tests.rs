@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Scenarios of the share coordinator, each also with the planted bugs that it must find.
+//! Scenarios for the share coordinator. Each scenario also runs with the planted bugs that it is meant to detect.
 
 mod journal;
 mod property;

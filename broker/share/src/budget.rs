@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The limits that all share leaders of a broker have in common.
+//! The limits that apply to all share leaders of a broker together, such as the number of sessions and ranges.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A share partition in its leader: its load, its calls in flight, their retries, and the requests that wait.
+//! The leader's entry for one share partition. It loads the stored state, tracks the calls in flight and their retries,
+//! and holds the requests that are waiting.
 
 use std::sync::Arc;
 

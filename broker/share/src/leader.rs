@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The share partitions and sessions of a set of groups on one broker.
+//! The share leader, which manages the share partitions and share sessions of a set of groups on one broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

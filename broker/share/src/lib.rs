@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Share partitions and share sessions on a partition's leader (KIP-932), as state machines without I/O.
-//! `docs/protocol/share-partitions.md` has the rules and their reasons.
+//! The share partitions and share sessions that a partition leader manages (KIP-932), as state machines without I/O.
 //!
-//! A fetch has three steps: [`ShareLeader::plan_read`], a read of the log into an [`Offer`], and
-//! [`ShareLeader::acquire`]. After each call, the caller carries out [`ShareLeader::take_effects`], and sets its timer to
-//! [`ShareLeader::next_deadline`].
+//! The broker's server and the simulation drive them. Start reading at `leader.rs`. `docs/protocol/share-partitions.md`
+//! explains the rules and the reasons for them.
+//!
+//! A fetch takes three steps: [`ShareLeader::plan_read`] says what to read, the caller reads that part of the log into
+//! an [`Offer`], and [`ShareLeader::acquire`] locks records from the offer. After each call, the caller must carry out
+//! the effects that [`ShareLeader::take_effects`] returns, and set its timer to [`ShareLeader::next_deadline`].
 //!
 //! Must not depend on tokio, clocks, logs or the wire protocol.
 

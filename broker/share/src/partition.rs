@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One loaded share partition: its ranges, what is stored of them, and its dead letters.
+//! One loaded share partition: its ranges of offsets, how much of their state is stored, and its dead letters.
 //!
-//! Every change takes effect in memory at once and is never rolled back. A write has all changes so far, so the stored
-//! state is always an earlier state of the memory, without its locks.
+//! Every change takes effect in memory immediately and is never rolled back. Each write covers all changes made so far,
+//! so the stored state always equals an earlier in-memory state, minus the locks.
 
 mod acquire;
 mod locks;

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The unfinished offsets of a share partition, in one sorted vector.
 //!
-//! A change is a list of ranges that replace what was there. It moves the vector's tail once, however long the list is.
+//! A change is given as a list of ranges that overwrite the existing state of their offsets. Applying it moves the tail
+//! of the vector only once, however long the list is.
 
 use odradek_model::{MonotonicTime, Offset, Timestamp};
 

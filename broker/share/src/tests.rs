@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tests of the leader with a log and a store in memory, and searches through histories of one share partition.
+//! Tests of the share leader against an in-memory log and state store, and searches through the possible histories of
+//! one share partition.
 
 mod delays;
 mod deliveries;

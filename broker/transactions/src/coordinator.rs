@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The coordinator of all transactional ids whose journal is one partition of `__transaction_state`.
+//! The coordinator of all transactional ids that are stored in one partition of `__transaction_state`.
 //!
-//! A transactional id has at most one change in flight, and decisions use its committed value. A failed append therefore
-//! changes nothing: in particular, repeated attempts to fence a producer use up one epoch (KAFKA-9666). An append that was
-//! refused because of a timeout may still be committed, but the next change of the id replaces its record.
+//! A transactional id has at most one change in flight, and decisions are based on its committed value. A failed append
+//! therefore changes nothing. In particular, repeated attempts to fence a producer use up only one epoch (KAFKA-9666).
+//! An append that timed out may still be committed later, but the next change to that id then replaces its record.
 //!
-//! Kafka refuses requests with `CONCURRENT_TRANSACTIONS` while a change is in flight or markers are missing. Here they wait
-//! for a moment, since this takes a few milliseconds and clients sleep longer before they repeat a request. They do not wait
-//! for markers that are late already: such a request would only delay those that share its connection.
+//! Kafka rejects requests with `CONCURRENT_TRANSACTIONS` while a change is in flight or markers are still to be
+//! written. This coordinator lets such requests wait briefly instead, because the work takes a few milliseconds and
+//! clients would back off for longer than that before they retry. A request does not wait if the markers are already
+//! late, because it would only delay the other requests on its connection.
 
 mod describing;
 mod ending;

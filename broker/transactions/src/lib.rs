@@ -1,21 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The transaction coordinator (KIP-98, KIP-890) as a state machine without I/O.
 //!
-//! One [`TransactionCoordinator`] holds the transactional ids of one partition of `__transaction_state`, which is its
-//! journal. It is the [`CoordinatorMachine`](odradek_coordinator_runtime::CoordinatorMachine) that the runtime of all
-//! coordinators drives. A transaction ends in three steps: the coordinator appends `PREPARE_COMMIT` or `PREPARE_ABORT`,
-//! which is the decision; each partition of the transaction gets a marker; the coordinator appends `COMPLETE_COMMIT` or
-//! `COMPLETE_ABORT`. Besides the duties of the runtime, the caller has these:
+//! One [`TransactionCoordinator`] holds the transactional ids that belong to one partition of `__transaction_state`.
+//! That partition is the coordinator's log, which the code calls its *journal*. The type implements
+//! [`CoordinatorMachine`](odradek_coordinator_runtime::CoordinatorMachine), so the runtime that all coordinators share
+//! can drive it. Start reading at `messages.rs`, and then `coordinator.rs`.
 //!
-//! 1. Add each [`SendMarkers`] with its leader epoch to the broker's [`MarkerSender`], and carry out the outputs of that.
-//!    After a coordinator was unloaded, drop its markers by [`MarkerSender::retain`].
-//! 2. Pass each [`MarkerOutput::Written`] to [`TransactionCoordinator::markers_written`] of the coordinator of that
+//! A transaction ends in three steps. First the coordinator appends `PREPARE_COMMIT` or `PREPARE_ABORT`, which decides
+//! the outcome. Then a marker is written to each partition of the transaction. Finally the coordinator appends
+//! `COMPLETE_COMMIT` or `COMPLETE_ABORT`.
+//!
+//! In addition to the duties that the runtime lists, the caller (a broker or the simulation) must do the following:
+//!
+//! 1. Add each [`SendMarkers`], with its leader epoch, to the broker's [`MarkerSender`], and carry out the sender's
+//!    outputs. After unloading a coordinator, drop its markers with [`MarkerSender::retain`].
+//! 2. Pass each [`MarkerOutput::Written`] to [`TransactionCoordinator::markers_written`] on the coordinator of that
 //!    transactional id.
-//! 3. Repeat a request whose response is [`TransactionResponse::NeedsProducerId`] with a new producer id.
-//! 4. Run the read barrier of the journal for a response that is [`TransactionResponse::Unconfirmed`].
+//! 3. If the response to a request is [`TransactionResponse::NeedsProducerId`], repeat the request with a new producer
+//!    id.
+//! 4. If a response is [`TransactionResponse::Unconfirmed`], run the read barrier of the coordinator's log, which
+//!    confirms that no other broker has replaced the coordinator.
 //!
-//! Two more state machines connect brokers: [`VerificationSender`] asks coordinators for the partitions of a broker, and
-//! [`SharedResponses`] decides when a broker responds to the markers and the verifications of another one.
+//! Two more state machines handle requests between brokers. [`VerificationSender`] asks coordinators whether
+//! transactions include this broker's partitions. [`SharedResponses`] decides when a broker responds to another
+//! broker's markers and verifications.
 //!
 //! The crate must not depend on the wire protocol, tokio, clocks or randomness. Behaviour follows Kafka 4.4
 //! (`TransactionCoordinator`, `TransactionMetadata`, `TransactionStateManager`, `TransactionMarkerChannelManager`).

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sends the markers of all transactions that this broker's coordinators have ended to the leaders of their partitions
+//! Sends transaction markers to the partition leaders, for all transactions that this broker's coordinators have ended
 //! (`TransactionMarkerChannelManager` in Kafka).
 //!
-//! Markers for one broker share requests, and a broker has one request at a time. A marker that cannot be written is retried
-//! later by itself, and the leader responds without it ([`SharedResponses`](crate::SharedResponses)), so it does not hold up
-//! others. The caller reports a request without a response after [`MARKER_TIMEOUT_MS`] like a disconnect.
+//! Markers for the same broker are combined into one request, and at most one request to each broker is in flight. If a
+//! marker cannot be written, the leader responds without waiting for it ([`SharedResponses`](crate::SharedResponses))
+//! and that marker alone is retried later, so it does not hold up the others. If a request gets no response within
+//! [`MARKER_TIMEOUT_MS`], the caller reports it in the same way as a disconnect.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

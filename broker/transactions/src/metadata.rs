@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the coordinator stores about a transactional id, and how that changes (`TransactionMetadata` and
-//! `TransactionState` in Kafka). Pure functions: the result of each change is a record for the journal.
+//! `TransactionState` in Kafka).
+//!
+//! The changes are pure functions. Each one returns a record for the coordinator's log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

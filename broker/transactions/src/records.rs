@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records of `__transaction_state` in Kafka's formats (`TransactionLogKey` and `TransactionLogValue`). A key is its
-//! type as int16 followed by the transactional id; a value is its version as int16 followed by fields; null is a
-//! tombstone. Version 1 is written, versions 0 and 1 are read.
+//! The records of `__transaction_state`, in Kafka's formats (`TransactionLogKey` and `TransactionLogValue`).
+//!
+//! A key consists of the record type as an int16 and the transactional id. A value consists of its version as an int16
+//! and its fields, and a null value is a tombstone. This module writes version 1, and reads versions 0 and 1.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

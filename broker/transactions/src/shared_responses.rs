@@ -1,12 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! When a broker responds to a request that many transactions share: WriteTxnMarkers, or AddPartitionsToTxn of a broker.
-//! Each part of such a request waits for the replicas of one partition, and its sender has one request at a time. So a
-//! partition that commits nothing would stop the transactions of all others.
+//! Decides when a broker responds to a request that many transactions share: WriteTxnMarkers, or an AddPartitionsToTxn
+//! that another broker sends.
 //!
-//! The response is therefore sent after [`FIRST_WAIT_MS`], without the parts that are *overdue*; the sender retries those.
-//! While a partition has an overdue part, its new parts fail at once: they cost other transactions no time, and retries
-//! append nothing. A retry never takes the outcome of an earlier part, since the markers of two transactions can be equal.
-//! So that a partition that is only slow makes progress, its wait doubles after an overdue part has succeeded.
+//! Each part of such a request waits for the replicas of one partition, and the sender has only one request in flight.
+//! If the response waited for every part, one partition that cannot commit would stall the transactions of all other
+//! partitions.
+//!
+//! The response is therefore sent after [`FIRST_WAIT_MS`]. It leaves out the *overdue* parts, which have not finished
+//! by then, and the sender retries them. While a partition has an overdue part, new parts for that partition fail
+//! immediately, so they do not delay other transactions, and retries append nothing. A retry never reuses the outcome
+//! of an earlier part, because the markers of two different transactions can be identical. To let a partition that is
+//! merely slow make progress, the wait for it doubles whenever an overdue part succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

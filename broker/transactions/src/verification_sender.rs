@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Asks transaction coordinators whether a producer's transaction includes a partition of this broker, or to include it
-//! (`AddPartitionsToTxnManager` in Kafka).
+//! Asks transaction coordinators to verify that a producer's transaction includes a partition of this broker, or to add
+//! the partition to it (`AddPartitionsToTxnManager` in Kafka).
 //!
-//! Each coordinator has several lanes with one request at a time, and the transactional id determines the lane. Verifications
-//! that arrive during a request are sent together by the next one. Each verification gets an answer: a failure is a refusal
-//! after which the producer retries.
+//! There are several *lanes* (connections) to each coordinator, and each lane has at most one request in flight. The
+//! transactional id determines the lane. Verifications that arrive while a request is in flight are sent together in
+//! the next request. Every verification gets an answer: if the request fails, the answer is an error that makes the
+//! producer retry.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What ACLs amount to: which principals may use a resource, and what a principal may do. The broker's authorizer takes
-//! the decisions, so prefixes, wildcards, denials and implied operations count as in Kafka.
+//! Works out the effect of ACLs: which principals may use a resource, and what a principal may do.
 //!
-//! The list of ACLs does not show two settings of the brokers: `super.users` may do everything, and with
-//! `allow.everyone.if.no.acl.found` all accounts may use a resource without ACLs.
+//! The decisions come from the same authorizer that the broker uses, so prefixes, wildcards, denials and implied
+//! operations are handled as in Kafka.
+//!
+//! Two broker settings grant access that the list of ACLs does not show: `super.users` may do everything, and with
+//! `allow.everyone.if.no.acl.found` every account may use a resource that has no ACLs.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The `odradek` command that makes a change, as text for a shell.
+//! Builds the `odradek` command that makes a given change, as text that can be pasted into a shell.
 
 use std::fmt::{self, Write as _};
 

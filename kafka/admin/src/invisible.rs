@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Characters that must not reach a terminal or a page as they are.
+//! Detects the invisible characters that must not be sent unescaped to a terminal or a web page.
 
 /// Whether a character controls a terminal, changes the direction of text, or has no width. The joiners U+200C and U+200D
 /// and the variation selectors do not count, since Persian and emoji need them. The console's `invisible.js` has the same list.

@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operations of the command line and the console: one function for each, with a serialisable result.
+//! The administrative operations behind the command line and the console. Each operation is one function that sends
+//! requests to a cluster and returns a serialisable result.
 //!
-//! Each operation gets a [`Client`](odradek_client::Client), and has the permissions of its account. Requests for changes are
-//! checked here, and give the [`Command`] that makes the same change. Scripts compare the JSON of the command line, so
-//! the fields of a result keep their names and their order.
+//! An operation takes a [`Client`](odradek_client::Client), and runs with the permissions of that client's account. A
+//! request to change something is validated here, and can produce the [`Command`] that would make the same change from
+//! a shell. Scripts compare the JSON output of the command line, so the fields of a result must keep their names and
+//! their order. Start reading at `topic.rs` for typical operations, or `overview.rs` for the state of a whole cluster.
 //!
-//! Uses only Kafka's protocol. Must not print, and must not depend on HTTP, files or a command-line parser.
+//! The crate uses only Kafka's protocol. It must not print, and must not depend on HTTP, files or a command-line
+//! parser.
 
 pub mod access;
 pub mod acl;

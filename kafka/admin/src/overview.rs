@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The state of a cluster at a glance: health, brokers, topics, the lag of groups, and replicas that move.
 //!
-//! People look at it when something is wrong, so a [`Survey`] repeats no request and waits only a short time for a
-//! broker. Each result has what the other brokers reported, and a list `missing` that says what it lacks and why.
+//! People look at the overview when something is wrong, so a [`Survey`] never retries a request and waits only briefly
+//! for each broker. Each result contains what the responding brokers reported, and a list `missing` that says what
+//! could not be retrieved and why.
 //!
-//! No result names the active controller: in Metadata and DescribeCluster a broker names any live broker instead.
+//! No result names the active controller, because in Metadata and DescribeCluster responses a broker reports an
+//! arbitrary live broker as the controller.
 
 mod brokers;
 mod findings;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Records: filters and masks, lists, searches and tails, writing and copying.
+//! Operations on records: filtering and masking, listing, searching and tailing, writing and copying.
 //!
-//! Keys, values and headers are untrusted bytes of any size. All work on them is linear in that size.
+//! Keys, values and headers are untrusted bytes of any size, so all work on them takes time linear in that size.
 
 mod backward;
 mod columns;

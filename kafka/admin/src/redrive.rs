@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Copies the dead letters of a share group (KIP-1191) back to the partitions of their jobs, at least once.
+//! Copies the dead letters of a share group (KIP-1191) back to the partitions that their jobs came from. Each letter is
+//! copied at least once.
 //!
-//! Each producer of the dead letter topic can forge a letter, and the copy is written with the caller's permissions. So only
-//! partitions of the group are written. The position is kept as the start offsets of a share group without members: unlike
-//! committed offsets they do not expire, and they do not apply to a recreated topic.
+//! Any producer that can write to the dead letter topic can forge a letter, and the copy is written with the caller's
+//! permissions. A redrive therefore writes only to the group's own partitions.
+//!
+//! The position in the dead letter topic is stored as the start offsets of a share group that has no members. Unlike
+//! committed offsets, start offsets do not expire, and they do not carry over to a recreated topic.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU32;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the changes of a topic's settings that let the brokers delete more records.
+//! Warns about changes to a topic's settings that would let the brokers delete more records.
 
 use odradek_client::Client;
 

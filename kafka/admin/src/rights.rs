@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operations that the brokers allow the client's own account (KIP-430).
+//! Asks the brokers which operations the client's own account is authorised to perform (KIP-430).
 
 use odradek_client::Client;
 use odradek_model::TopicName;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Establishes a connection to a broker: TCP, TLS, SASL. A broker with other security settings than the client just
-//! closes the connection, so a second connection without credentials finds the reason.
+//! Establishes a connection to a broker: TCP, then TLS, then SASL.
+//!
+//! If the broker's security settings differ from the client's, the broker simply closes the connection. The client then
+//! opens a second connection without credentials to find out why.
 
 use std::io::ErrorKind;
 use std::ops::{Deref, DerefMut};

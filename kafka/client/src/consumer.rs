@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads records of assigned partitions. Has at most one request to each leader at a time, on connections of its own,
-//! so that heartbeats of a group never wait for records. A partition that fails does not delay the others.
+//! Reads records from assigned partitions.
+//!
+//! The consumer has at most one request in flight to each leader. It uses its own connections, so that group heartbeats
+//! never wait behind a fetch. A partition that fails does not delay the others.
 
 mod batch_starts;
 mod fetched;

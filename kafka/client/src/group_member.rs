@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A member of a group with the classic protocol, of any protocol type. Metadata and assignments are bytes here.
+//! A member of a group that uses the classic protocol, with any protocol type. This module treats member metadata and
+//! assignments as opaque bytes.
 
 use bytes::Bytes;
 use odradek_wire::ErrorCode;

@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A client for Kafka-compatible clusters: topics, groups, transactions, a producer, a consumer and a share consumer.
+//! An asynchronous client for Kafka-compatible clusters. It administers topics, groups and transactions, and provides a
+//! producer, a consumer and a share consumer.
 //!
-//! [`Client`] finds the broker for each request: any broker, the leader of a partition or the coordinator of a group
-//! or a transactional id.
-//! Requests that failed for a passing reason, such as an election, are repeated for a limited time. Each request has a
-//! timeout, and each buffer a bound.
+//! The command line, the operator and the HTTP services use it. Start reading at [`ClientConfig`], which holds the
+//! broker addresses and the [`Tls`] and [`Sasl`] settings, and then [`Client`].
 //!
-//! [`ClientConfig`] has the addresses, [`Tls`] and [`Sasl`].
+//! The client routes each request to the right broker: any broker, the leader of a partition, or the coordinator of a
+//! group or a transactional id. A request that fails for a transient reason, such as a leader election, is retried for
+//! a limited time. Every request has a timeout, and every buffer is bounded.
 //!
-//! Uses only Kafka's protocol, and HTTP for OAuth tokens and schema registries. Must not depend on a command line, on files, or on how a
-//! broker works.
+//! The crate uses only Kafka's protocol, plus HTTP for OAuth tokens and schema registries. It must not depend on a
+//! command line, on files, or on how a broker works internally.
 
 mod acls;
 mod cluster;

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Membership in a consumer group with the classic protocol. Supports the range assignor, which all of Kafka's clients
-//! offer by default, so that they can share a group with this one. In a group with members of KIP-848 the coordinator
-//! assigns the partitions, and no member is the leader.
+//! Membership in a consumer group that uses the classic protocol.
+//!
+//! It supports the range assignor, which all of Kafka's clients offer by default, so they can be in the same group as
+//! this client. If the group also has members that use KIP-848, the coordinator assigns the partitions and no member is
+//! the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

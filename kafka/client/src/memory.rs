@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bounds the memory for records, also of many consumers together.
+//! Bounds the memory used for records. Many consumers can share one bound.
 //!
-//! A reader has a response before it reserves memory to decompress it, and never the other way round. So the two parts
-//! are separate, and readers cannot wait for each other in a circle.
+//! Responses and decompression have separate budgets. A reader always holds its response before it reserves memory to
+//! decompress it, and never the other way round, so readers cannot deadlock.
 
 use std::sync::Arc;
 

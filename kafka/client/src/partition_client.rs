@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests to the leader of one partition that is the log of a state machine. Each call is one attempt with a short
-//! timeout: the caller decides what an unknown outcome means.
+//! Sends requests to the leader of a single partition that serves as the log of a state machine.
+//!
+//! Each call makes one attempt with a short timeout, and the caller decides how to handle an unknown outcome.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the records of many callers to any topics. A batch has whatever waits when its leader can take a request, so
-//! there is no `linger.ms`. With `acks=all` the producer is idempotent: a repeated batch is written once.
+//! A producer that writes records from many callers to any number of topics.
+//!
+//! A batch consists of the records that are waiting when the partition's leader can take another request, so there is
+//! no `linger.ms`. With `acks=all` the producer is idempotent: a batch that is retried is written only once.
 
 mod planted;
 mod queue;

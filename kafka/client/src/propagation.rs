@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Waits until all brokers have a change of the metadata, so that the next request finds it on any broker.
+//! Waits until a metadata change has reached all brokers, so that the next request sees the change whichever broker it
+//! goes to.
 
 use std::time::Duration;
 

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A member of a share group (KIP-932) that many callers use at the same time. Fetches only for callers that wait, and
-//! never ahead: each acquired record uses one of its delivery attempts, also if no caller reads it.
+//! A member of a share group (KIP-932) that many callers can use at the same time.
 //!
-//! `dispatcher` takes the decisions, and `driver` sends its requests. A consumer without callers and locks leaves the
-//! group, since the partitions that are assigned to it may have no other member. Its next call joins again.
+//! It fetches only for callers that are waiting and never prefetches, because acquiring a record uses up one of its
+//! delivery attempts even if no caller reads it.
+//!
+//! The module `dispatcher` makes the decisions, and `driver` sends the resulting requests. A consumer that has neither
+//! callers nor locks leaves the group, because it may be the only member that its partitions are assigned to. It
+//! rejoins on the next call.
 
 mod acquired;
 mod dispatcher;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A [`Producer`] for commands: one caller, one existing topic, and a summary in place of each record's result.
+//! A wrapper around [`Producer`] for commands. It serves one caller, writes to one existing topic, and returns a
+//! summary instead of a result for each record.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Administration of topics, their replicas and settings. Messages of the brokers are returned as they are.
+//! Administration of topics, their replicas and their settings. The brokers' error messages are passed on unchanged.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Administration of transactions (KIP-664): lists, describes and aborts them, also those that no coordinator ends.
+//! Administration of transactions (KIP-664): lists, describes and aborts them, including hanging transactions that no
+//! coordinator will end.
 
 use std::collections::{BTreeMap, BTreeSet};
 

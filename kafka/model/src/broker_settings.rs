@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The table of broker settings, by Kafka's names. [`TopicSettings::descriptions`] has those that are defaults of topic
-//! settings.
+//! The table of broker settings, under Kafka's names. The broker settings that provide the defaults of topic settings
+//! are listed in [`TopicSettings::descriptions`].
 
 mod general;
 mod groups;

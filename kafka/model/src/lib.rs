@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Basic types of the broker: ids, principals, offsets, epochs and topic settings.
+//! The basic types that the broker, the operator and the clients share: ids, principals, offsets, epochs and topic
+//! settings.
 //!
-//! Contains only validation and parsing. Must not depend on the wire protocol, the disk, clocks or any other crate
-//! of the workspace.
+//! The crate only validates and parses values, and does no I/O. It must not depend on the wire protocol, the disk,
+//! clocks or any other crate of the workspace. Start reading at `identity.rs` for the ids, or `topic_settings.rs` for
+//! the settings.
 
 mod broker_settings;
 mod coordinator_kind;

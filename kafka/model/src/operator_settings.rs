@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operator's settings: the part of the brokers' configuration that is in the metadata, so that it changes without a
-//! restart (docs/decisions/0012). They take precedence over the configuration file, and dynamic settings over them.
+//! The operator's settings: the part of the brokers' configuration that is stored in the cluster metadata, so that it
+//! can change without a restart (docs/decisions/0012).
+//!
+//! These settings override the configuration file, and dynamic settings override them in turn.
 
 use crate::{DynamicScope, SettingKind, TopicSettings, dynamic_broker_setting};
 

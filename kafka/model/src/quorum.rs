@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The members of the metadata quorum, and how far their logs and promises reach (docs/protocol/coordination.md). Must
-//! not depend on how a controller is elected.
+//! Types that identify the members of the metadata quorum, the ends of their logs, and the controller epochs that they
+//! have promised (docs/protocol/coordination.md).
+//!
+//! Must not depend on how a controller is elected.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Types and valid values of settings (`ConfigDef.Type` and `ConfigDef.Validator` in Kafka), and whether they are
-//! obeyed.
+//! The types and valid values of settings (`ConfigDef.Type` and `ConfigDef.Validator` in Kafka), and whether a setting
+//! has any effect in Odradek.
 
 use crate::{OffsetReset, Principal, ThrottledReplicas};
 

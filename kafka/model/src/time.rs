@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A monotonic time, for durations. Must not read a clock.
+//! A point in monotonic time, for measuring durations. This module must not read a clock.
 
 /// Milliseconds of a monotonic clock, with any origin that is the same for all calls to one object. A type of its own,
 /// so that wall-clock time cannot be passed: a step of the system's clock must not remove followers from the ISR, nor

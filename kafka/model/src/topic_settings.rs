@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Topic settings (`LogConfig` in Kafka), and the precedence of overrides. The table says which settings are obeyed.
+//! Topic settings (`LogConfig` in Kafka), and the order in which overrides apply. The table in `descriptions` says
+//! which settings have an effect.
 
 use std::collections::BTreeMap;
 

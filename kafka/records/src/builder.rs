@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Builds batches, for coordinator journals, control records, tests and our own clients.
+//! Builds batches, for the coordinators' logs, control records, tests and our own clients.
 //!
 //! Records are collected uncompressed and compressed at the end. A batch starts at offset 0 until the log assigns
 //! its offsets.

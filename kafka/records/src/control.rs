@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Control records: transaction markers (KIP-98). The key has version and type, the value version and coordinator
-//! epoch (`ControlRecordType`, `EndTransactionMarker` in Kafka).
+//! Control records, which are the transaction markers of KIP-98 (`ControlRecordType`, `EndTransactionMarker` in Kafka).
+//!
+//! The key contains a version and the type of the marker. The value contains a version and the coordinator epoch.
 
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use thiserror::Error;

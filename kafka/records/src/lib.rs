@@ -1,14 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Record batch format version 2 (magic 2), used on the wire and on disk (KIP-98, KIP-82).
+//! Parses, validates, builds and compresses record batches in format version 2 (magic 2), which Kafka uses both on the
+//! wire and on disk (KIP-98, KIP-82).
 //!
-//! A batch has a 61-byte header and records, which are compressed as a whole. Input is untrusted unless its type
-//! says otherwise ([`ValidatedBatch`]): lengths are checked against the available bytes before anything is
-//! allocated or skipped, and decompression is limited ([`MAX_DECOMPRESSED_BYTES`]).
+//! The crate does no I/O, and is used by both the broker and the clients.
 //!
-//! Reading: [`Batches`] iterates over batches, [`Batch::verify`] verifies the checksum, [`Batch::records`] returns
-//! the records. Producing: [`validate_produced`] validates a client's batch and returns a [`ValidatedBatch`]; the
-//! log assigns offsets ([`ValidatedBatch::assign`]) and writes it. [`BatchBuilder`] creates batches of the broker
-//! itself. Compaction: [`Batch::retain`] removes records from a stored batch. Consumer lag: [`UnreadCounter`].
+//! A batch consists of a 61-byte header and the records, which are compressed together. All input is untrusted unless
+//! its type says otherwise ([`ValidatedBatch`]). Lengths are checked against the available bytes before anything is
+//! allocated or skipped, and the size after decompression is limited ([`MAX_DECOMPRESSED_BYTES`]).
+//!
+//! Where to start depends on the task:
+//!
+//! - To read, iterate with [`Batches`], check the checksum with [`Batch::verify`], and get the records from
+//!   [`Batch::records`].
+//! - To accept a batch from a producer, call [`validate_produced`], which returns a [`ValidatedBatch`]. The log then
+//!   assigns the offsets ([`ValidatedBatch::assign`]) and writes the batch.
+//! - To create a batch, as the broker does for its own records, use [`BatchBuilder`].
+//! - To remove records from a stored batch during compaction, use [`Batch::retain`].
+//! - To compute consumer lag, use [`UnreadCounter`].
 //!
 //! Must not depend on logs, the wire protocol, files or clocks.
 

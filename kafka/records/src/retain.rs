@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Removes records from stored batches, for compaction (`MemoryRecords.filterTo` in Kafka).
 //!
-//! Offsets, sequence numbers and leader epoch of a batch never change, so that gaps in the offsets are all that a
-//! consumer notices. The records that remain are copied as they are. Differences from Kafka: the base timestamp changes
-//! only with a new delete horizon.
+//! The offsets, sequence numbers and leader epoch of a batch never change, so a consumer notices only gaps in the
+//! offsets. The remaining records are copied unchanged. Unlike in Kafka, the base timestamp changes only when a new
+//! delete horizon is set.
 
 use crate::batch::Batch;
 use crate::codec::{Compression, MAX_DECOMPRESSED_BYTES, compress_into};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Counts the records that a `read_committed` consumer gets from a range of offsets, if all open transactions commit.
-//! The brokers' metrics, the console and the command line all take a group's lag from here.
+//! Counts the records that a `read_committed` consumer would receive from a range of offsets, assuming that all open
+//! transactions commit.
+//!
+//! The brokers' metrics, the console and the command line all use this module to compute a group's lag.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

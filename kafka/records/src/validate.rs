@@ -12,9 +12,9 @@
 //!   validated, which consumers will see. Kafka validates the maximum timestamp in the header.
 //! - The decompressed size is limited.
 //!
-//! As in Kafka, a wrong maximum timestamp in the header is corrected, with a new checksum, and a batch is compressed
-//! again if its codec is not that of `compression.type`; the level does not matter for this. Must not depend on the
-//! log or on producer state.
+//! As in Kafka, a wrong maximum timestamp in the header is corrected and the checksum is recomputed. A batch is
+//! recompressed if its codec differs from `compression.type`, but not if only the compression level differs. Must not
+//! depend on the log or on producer state.
 
 mod scan;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Access control lists (`AclBinding`), and decisions by them with the rules of `StandardAuthorizer`.
+//! Access control lists (`AclBinding`), and the authorization decisions based on them, which follow the rules of
+//! Kafka's `StandardAuthorizer`.
 
 mod authorizer;
 mod filter;

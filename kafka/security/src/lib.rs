@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Authentication and authorization of clients, and their quotas: principals, access control lists, SASL. State
-//! machines and pure functions; no I/O, no protocol messages.
+//! Authentication, authorization and quotas for Kafka clients: principals, access control lists and SASL.
+//!
+//! The crate consists of state machines and pure functions. It does no I/O and does not depend on protocol messages.
+//! The broker uses it to check its clients, and the client, the operator and the services use parts of it too. Start
+//! reading at `acl.rs`, `sasl.rs` or `quota.rs`.
 
 pub mod acl;
 mod certificate;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `ssl.principal.mapping.rules`: the user's name in the distinguished name of a client certificate
-//! (`SslPrincipalMapper`, KIP-371).
+//! Implements `ssl.principal.mapping.rules`, which derives the user name from the distinguished name of a client
+//! certificate (`SslPrincipalMapper`, KIP-371).
 
 use regex::{Captures, Regex};
 use thiserror::Error;

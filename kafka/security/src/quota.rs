@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Client quotas: which quota applies to a client, and how long a client has to wait that exceeds it (KIP-13, KIP-546,
-//! KIP-599, KIP-612). Time is a parameter.
+//! Client quotas: which quota applies to a client, and how long a client that exceeds it is throttled (KIP-13, KIP-546,
+//! KIP-599, KIP-612). The caller passes in the time.
 
 mod filter;
 mod index;

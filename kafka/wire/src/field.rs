@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Encoding of each field type. The derive macro implements it for structs.
+//! Defines how each type of field is encoded. The derive macro generates the implementations for structs.
 
 use bytes::Bytes;
 use uuid::Uuid;

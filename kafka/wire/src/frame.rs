@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Frames: each request and response follows its size in four bytes.
+//! Framing: each request and each response is preceded by its size, as a four-byte integer.
 
 use bytes::Bytes;
 use thiserror::Error;

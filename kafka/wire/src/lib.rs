@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Kafka's wire protocol: codec, messages, framing, and a client connection.
 //!
-//! Decoding does not copy: strings, bytes and records are slices of the received frame. Counts and lengths are
-//! checked against the remaining bytes before anything is allocated, and each frame has an allocation limit
-//! ([`decode::allocation_limit`]). Encoding returns segments for a vectored write, with gaps for records that are
-//! sent from a file. [`ApiKey`] lists the APIs.
+//! The broker and the clients share this crate. [`ApiKey`] lists the APIs. Start reading at `messages`, which contains
+//! one file for each API key.
 //!
-//! Must not depend on how a broker processes messages. Domain crates do not depend on this crate: `server` and
-//! clients convert the messages.
+//! Decoding does not copy: strings, bytes and records are slices of the received frame. Counts and lengths are checked
+//! against the remaining bytes before anything is allocated, and the memory allocated for each frame is limited
+//! ([`decode::allocation_limit`]). Encoding returns segments for a vectored write, and leaves gaps for records that are
+//! sent from a file.
+//!
+//! The crate must not depend on how a broker processes messages. The domain crates do not depend on it either: `server`
+//! and the clients convert between messages and domain types.
 
 pub mod api_versions;
 pub mod client;

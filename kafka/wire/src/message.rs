@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The trait of all messages.
+//! The trait that all messages implement.
 
 use bytes::Bytes;
 

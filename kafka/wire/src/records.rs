@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Records in a response.
+//! The records in a response, either as bytes in memory or as a gap that is filled when the response is sent, for
+//! example from a file.
 
 use bytes::Bytes;
 

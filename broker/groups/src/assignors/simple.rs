@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The assignor of share groups: the uniform one, and then each member without a partition shares the one with the fewest
-//! members.
+//! The assignor of share groups. It runs the uniform assignor first. Each member that is left without a partition then
+//! shares the partition that has the fewest members.
 
 use std::collections::BTreeMap;
 

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Balances the numbers of partitions as far as the subscriptions allow (`UniformAssignor`).
+//! Gives all members the same number of partitions, as far as their subscriptions allow (`UniformAssignor`).
 //!
-//! Members keep their partitions, and each free partition goes to the subscriber with the lowest load. Then the member with
-//! the highest load passes a partition to one that has at least two less, if necessary through other members. The balance is
-//! optimal once there is no such path (Harvey et al., "Semi-matchings for bipartite graphs and load balancing").
-//! With equal subscriptions, no balanced assignment moves fewer partitions.
+//! Members first keep the partitions that they already own, and each unassigned partition goes to the subscriber with
+//! the lowest load. Then the member with the highest load passes a partition to a member with at least two partitions
+//! fewer, if necessary along a path of other members. The balance is optimal once no such path is left (Harvey et al.,
+//! "Semi-matchings for bipartite graphs and load balancing"). If all members have the same subscription, no other
+//! balanced assignment moves fewer partitions.
 //!
-//! Members with equal subscriptions form a *pool*, and topics with equal subscribers a *class*. Most groups have one of each.
+//! Members with the same subscription form a *pool*, and topics with the same subscribers form a *class*. Most groups
+//! have only one pool and one class.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Members of a consumer group that use JoinGroup, SyncGroup and Heartbeat. Their generation is their member epoch, and
-//! none of them is a leader (`classicGroupJoinToConsumerGroup` and the following in Kafka).
+//! Serves the members of a consumer group that still use the classic requests JoinGroup, SyncGroup and Heartbeat
+//! (`classicGroupJoinToConsumerGroup` and the methods after it in Kafka).
+//!
+//! The member epoch serves as the generation of such a member, and none of these members is the group's leader.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A consumer group in its coordinator.
+//! The behaviour that is specific to consumer groups (the implementation of `GroupKind`), and the state that such a
+//! group keeps only in memory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The work of a consumer group for a [`Job`](crate::Job).
+//! The work that a consumer group hands to a [`Job`](crate::Job): computing a large assignment, or searching for the
+//! topics that match a regex.
 
 use super::Snapshot;
 use super::regex::Search;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts a group with members from the classic protocol and back (`ConsumerGroup.fromClassicGroup`,
+//! Converts a classic group that has members into a consumer group, and back again (`ConsumerGroup.fromClassicGroup`,
 //! `ClassicGroup.fromConsumerGroup`).
 
 use std::collections::BTreeSet;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The member ids that classic members have got with `MEMBER_ID_REQUIRED` and not used yet (KIP-394).
+//! Remembers the member ids that classic members have received with `MEMBER_ID_REQUIRED` but not yet used to join
+//! (KIP-394).
 //!
-//! Kafka accepts any unknown id. A member whose session has expired then joins without learning that it has lost its
-//! partitions, and commits their old offsets.
+//! Kafka accepts any unknown id instead. There, a member whose session has expired can rejoin without learning that it
+//! has lost its partitions, and then commits its old offsets for them.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Moves a member towards its target, so that no partition has two owners (`CurrentAssignmentBuilder`).
+//! Moves a member step by step towards its target assignment, so that no partition ever has two owners
+//! (`CurrentAssignmentBuilder`).
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Record types 3, 5 to 8 and 16: a consumer group (`ConsumerGroupMetadataKey` and the following). All values have the
-//! flexible version 0.
+//! The records that store a consumer group: types 3, 5 to 8 and 16 (`ConsumerGroupMetadataKey` and the schemas after
+//! it). All values use version 0, which is a flexible version.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The subscriptions of a consumer group and the owners of its partitions, as indexes of its records.
+//! Indexes over the records of a consumer group, which tell what the group subscribes to and which partitions are
+//! owned.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes of the subscriptions in a consumer group, and when they raise its epoch.
+//! Applies changes to the subscriptions in a consumer group, and decides when a change raises the group epoch.
 
 use std::sync::Arc;
 

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! DeleteGroups and OffsetDelete (`GroupCoordinatorShard.deleteGroups`, `OffsetMetadataManager.deleteOffsets`).
 //!
-//! Each tombstone repeats the name of the group, so the tombstones of a small request can have any size. A request
-//! appends one batch, and is handled again once that is committed, until nothing is left.
+//! Each tombstone repeats the name of the group, so even a small request can produce any amount of tombstone data. A
+//! request therefore appends one batch at a time. Once that batch is committed, the request is handled again, until
+//! nothing is left to delete.
 //!
-//! A request that finds a tombstone in flight waits for its outcome: that append may fail, and writing the tombstone again
-//! would let each repetition of the request write the same batch.
+//! If a request finds that one of its tombstones is already in flight, it waits for the outcome of that append. It
+//! cannot respond earlier, because the append may fail. It does not write the tombstone again either, because every
+//! retry of the request could then write the same batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

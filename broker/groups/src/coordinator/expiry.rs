@@ -2,8 +2,9 @@
 //! Deletes expired offsets, offsets of deleted topics, and groups without members and offsets
 //! (`OffsetExpirationConditionImpl` and `cleanupExpiredOffsets` in Kafka).
 //!
-//! The tombstones can have any size, so one batch of them is in flight at a time. The queue has only the groups to look at:
-//! what is deleted is decided when a batch is appended, since clients may use a group meanwhile.
+//! A cleanup can produce any amount of tombstone data, so only one batch is in flight at a time. The queue lists only
+//! the groups to examine. What to delete is decided when a batch is appended, because clients may use a group while it
+//! waits in the queue.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Appends the record of a group with members: for the assignments of a generation, and for static members that return.
+//! Appends the record of a classic group that has members. The record is needed to store the assignments of a
+//! generation, and when a static member rejoins.
 //!
-//! The record has all members and assignments, so it can be much larger than the request that needs it. A group
-//! therefore has one record in flight; changes that arrive meanwhile share the next one. What the requests did not contain
-//! counts towards the journal's `RewriteLimit`.
+//! The record contains all members and their assignments, so it can be much larger than the request that causes it. A
+//! group therefore has at most one record in flight, and all changes that arrive in the meantime go into the next one.
+//! The bytes that the requests themselves did not contain are charged to the `RewriteLimit` of the coordinator's log.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The changes that an append to the journal consists of, with their size and their records.
+//! The changes that make up an append to the coordinator's log, with the size and the record of each change.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Estimates the memory of groups and offsets, for the budget of the broker's coordinators. The constants include the
-//! nodes of maps, which have space for eleven entries.
+//! Estimates how much memory groups and offsets use, for the budget that the broker's coordinators share. The constants
+//! include the nodes of maps, each of which has space for eleven entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

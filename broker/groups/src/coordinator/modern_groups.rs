@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs consumer, streams and share groups: appends their batches, responds, and keeps the timers of their members.
+//! Runs consumer, streams and share groups: appends their batches, sends their responses, and manages the timers of
+//! their members.
 
 use std::sync::Arc;
 

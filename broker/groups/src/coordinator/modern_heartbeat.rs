@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the group for a heartbeat or a change of share offsets. The first join or reset creates it, or converts a classic group.
+//! Routes a heartbeat, or a request to change share offsets, to its group. The first join or offset reset creates the
+//! group, or converts an existing classic group.
 
 use std::sync::Arc;
 

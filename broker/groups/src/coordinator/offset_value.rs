@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The committed offset of one partition, and the offsets that open transactions will commit.
 //!
-//! When a transaction is committed, its offset replaces the current one only if its record is later in the journal. The
-//! order of the markers must not matter: compaction removes the earlier record, so a coordinator that loads the journal
-//! would otherwise find another offset (KAFKA-14505).
+//! When a transaction commits, its offset replaces the current offset only if its record comes later in the
+//! coordinator's log. The order of the transaction markers must not matter. Compaction removes the earlier of the two
+//! records, so a coordinator that loads the log would otherwise arrive at a different offset (KAFKA-14505).
 
 use std::collections::BTreeMap;
 

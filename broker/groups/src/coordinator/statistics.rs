@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the metrics need of the groups: their states and sizes, and the committed offsets in parts.
+//! Provides the data for the group metrics: the state and size of each group, and the committed offsets, which the
+//! caller can read a few topics at a time.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tombstones of one append: each key once, and a bounded size that is known before they are encoded.
+//! Collects the tombstones for one append. Each key occurs only once, and the total size is bounded and known before
+//! the tombstones are encoded.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

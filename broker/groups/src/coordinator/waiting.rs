@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests that wait for the appends in flight: a stable OffsetFetch (KIP-447), and deletions. Each waits for at most
-//! `offsets.commit.timeout.ms`.
+//! Holds the requests that must wait for appends in flight: an OffsetFetch that asks for stable offsets (KIP-447), and
+//! deletions. Each request waits for at most `offsets.commit.timeout.ms`.
 
 use odradek_coordinator_runtime::{AppendToken, RequestToken};
 use odradek_model::MonotonicTime;

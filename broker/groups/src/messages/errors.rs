@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Responses with an error for the whole request.
+//! Builds the responses that report an error for a whole request.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The member that sends a heartbeat to a modern group.
+//! Identifies the member that sends a heartbeat to a consumer, streams or share group.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The time, the metadata and the settings as a group sees them.
+//! What a group receives from its coordinator for the duration of one call: the time, the metadata and the settings.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A multiset that is cheap to clone. Counts make an index independent of the order of the records.
+//! A multiset that is cheap to clone. An index that counts its keys does not depend on the order in which records are
+//! applied.
 
 use std::borrow::Borrow;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A group in its coordinator: the committed snapshot, the batch in flight, and what waits for the next batch.
+//! A modern group as its coordinator holds it: the committed snapshot, the batch in flight, and the requests and
+//! changes that wait for the next batch.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a type of modern groups decides for itself.
+//! The trait `GroupKind`, which covers the behaviour that differs between consumer, streams and share groups.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records that all types of modern groups have. Each type has its own numbers and formats for them.
+//! The records that all types of modern groups have in common. Each type of group stores them with its own record type
+//! numbers and in its own formats.
 
 use std::fmt::Debug;
 use std::sync::Arc;

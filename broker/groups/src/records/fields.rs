@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads and writes values of the flexible version 0.
+//! Reads and writes the fields of record values that use version 0 with the flexible encoding.
 
 use bytes::Bytes;
 use odradek_coordinator_runtime::{MalformedRecord, RecordReader, RecordWriter};

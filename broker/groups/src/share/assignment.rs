@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Computes the target assignment of a share group. It also has the partitions that are not initialised yet, so their
-//! members need not wait for another assignment.
+//! Computes the target assignment of a share group. The target includes partitions that are not initialised yet, so
+//! that members can get those partitions later without waiting for another assignment.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A share group in its coordinator.
+//! The behaviour that is specific to share groups (the implementation of `GroupKind`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a share group keeps beside its records. A new coordinator derives all calls from the table.
+//! The state that a share group keeps only in memory, mainly about its calls to share coordinators. A new coordinator
+//! derives all necessary calls from the group's stored table of partitions.
 
 use odradek_model::MonotonicTime;
 use odradek_share_state::{ShareKey, StartAt, StateEpoch, StateError};

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Record types 10 to 15: a share group (`ShareGroupMemberMetadataKey` and the following). All values have the flexible
-//! version 0.
+//! The records that store a share group: types 10 to 15 (`ShareGroupMemberMetadataKey` and the schemas after it). All
+//! values use version 0, which is a flexible version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

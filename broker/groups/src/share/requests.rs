@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Heartbeats, resets and deletions. They change the table; the calls follow when it is committed.
+//! Handles the heartbeats, offset resets and deletions of a share group. These requests change the group's table of
+//! partitions. The share coordinators are called once that change is committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

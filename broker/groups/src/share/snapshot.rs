@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The table and the subscriptions of a share group, as indexes of its records.
+//! Indexes over the records of a share group: its table of partitions, and its subscriptions.
 
 use std::sync::{Arc, LazyLock};
 

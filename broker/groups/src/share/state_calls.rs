@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Makes the state of the share partitions agree with the committed table, by one job at a time.
+//! Calls the share coordinators to bring the state of the share partitions in line with the group's committed table of
+//! partitions. A group runs one job with such calls at a time.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The partitions for which a share group has state, and the changes of that state that are still to be made.
+//! A share group's table of partitions. It lists the partitions for which the group has state, and the changes to that
+//! state that are still pending.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Derives the tasks and the sizes of internal topics from a topology and the existing topics (`InternalTopicManager`).
+//! Derives the tasks, and the partition counts of internal topics, from a topology and the existing topics
+//! (`InternalTopicManager`).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The state of a streams group that a new coordinator derives again, or does without.
+//! The state that a streams group keeps only in memory. A new coordinator either derives it again or works without it.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Moves a member towards its target, so that no task is active twice, and no process has it twice
-//! (`CurrentAssignmentBuilder` of streams groups).
+//! Moves a member towards its target assignment, so that no task is active on two members and no process holds the same
+//! task twice (`CurrentAssignmentBuilder` of streams groups).
 //!
-//! A task changes its role on a member within one assignment, so that the client keeps the state open.
+//! When a task switches between active and standby on the same member, a single assignment makes the switch, so that
+//! the client keeps the task's state open.
 
 use std::sync::Arc;
 

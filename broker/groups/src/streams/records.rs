@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Record types 17 and 19 to 23: a streams group (`StreamsGroupMetadataKey` and the following). All values have the flexible
-//! version 0.
+//! The records that store a streams group: types 17 and 19 to 23 (`StreamsGroupMetadataKey` and the schemas after it).
+//! All values use version 0, which is a flexible version.
 
 use std::sync::Arc;
 

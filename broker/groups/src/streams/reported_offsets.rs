@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The offsets of the state that members have on their disks. They are hints for the assignor, and not stored.
+//! The offsets that members report for the task state on their disks. They are only hints for the assignor, and are not
+//! written to the coordinator's log.
 
 use std::sync::Arc;
 

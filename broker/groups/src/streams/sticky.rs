@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The assignor of streams groups, as a pure function (`StickyTaskAssignor`).
 //!
-//! The numbers of active tasks differ by at most one, and as few as possible move. Standbys even out the members' totals.
-//! Tasks, members and processes are indexes here.
+//! The members' numbers of active tasks differ by at most one, and as few active tasks as possible move. Standby tasks
+//! are placed so that they even out the members' total numbers of tasks. Within this module, tasks, members and
+//! processes are identified by indexes.
 
 mod loads;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A coordinator with one share partition and a journal in memory.
+//! A test fixture: a coordinator with one share partition, whose log is kept in memory.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random writes, failed appends, cuts and failovers, beside a model with one value for each offset.
+//! Runs random writes, failed appends, failovers and cuts (a new leader's load drops the state above an offset), and
+//! compares the coordinator with a model that stores one value for each offset.
 
 use odradek_coordinator_runtime::AppendError;
 use proptest::collection::vec;

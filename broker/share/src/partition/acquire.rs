@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Locks the records of an offer, and sets those aside whose timestamp is in the future.
+//! Locks the records of an offer for a member, and delays the records whose timestamp is in the future.
 //!
-//! The offer says only what the log contains. Every decision is made from the present ranges, so concurrent fetches need
-//! no lock between plan and acquisition.
+//! The offer only describes what the log contains. Every decision is based on the current ranges, so concurrent fetches
+//! do not need to hold a mutex between planning a read and acquiring its records.
 
 use odradek_model::{Offset, Timestamp};
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which offsets the next fetch reads, within the bounds of locks and ranges.
+//! Decides which offsets the next fetch reads, within the limits on the number of locks and ranges.
 
 use odradek_model::{MonotonicTime, Offset, Timestamp};
 use odradek_share_state::MAX_STORED_RANGES;

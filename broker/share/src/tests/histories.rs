@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! All short histories of a share partition, and random long ones, judged by what the workers see.
+//! Checks all short histories of a share partition, and random long ones, from the workers' point of view.
 //!
-//! Nothing is lost, nothing comes back after its acknowledgement, a job has one owner at a time, and none is early.
+//! No job may be lost, delivered again after its acknowledgement, owned by two workers at once, or delivered before it
+//! is due.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! EndTxn (`endTransaction` in Kafka, with a table of all cases). The decision counts once `PREPARE_*` is committed.
+//! EndTxn (`endTransaction` in Kafka, which has a table of all cases). The decision to commit or abort takes effect
+//! once the `PREPARE_*` record is committed.
 
 use odradek_model::TransactionVersion;
 

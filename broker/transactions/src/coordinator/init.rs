@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! InitProducerId (`handleInitProducerId` in Kafka): which producer continues, and with which epoch.
+//! InitProducerId (`handleInitProducerId` in Kafka): decides which producer may continue to use a transactional id, and
+//! with which epoch.
 
 use odradek_model::{NO_PRODUCER_EPOCH, ProducerIdAndEpoch, TransactionVersion};
 

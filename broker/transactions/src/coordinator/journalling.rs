@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Appends to the journal, loads it, and reverts failed appends.
+//! Appends to the coordinator's log, replays the log when the coordinator loads, and reverts failed appends.
 
 use std::sync::Arc;
 

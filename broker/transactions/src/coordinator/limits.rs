@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Limits what requests make the journal hold and write. The record of a transaction has all its partitions, so a small
-//! AddPartitionsToTxn can write up to 1 MiB.
+//! Limits how much requests can make the coordinator store and write. The record of a transaction lists all of its
+//! partitions, so even a small AddPartitionsToTxn can cause a write of up to 1 MiB.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

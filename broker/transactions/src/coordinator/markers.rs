@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! From `PREPARE_*` to `COMPLETE_*`: the markers of a transaction's partitions.
+//! Takes a transaction from `PREPARE_*` to `COMPLETE_*`, by requesting a marker for each of its partitions and tracking
+//! which markers have been written.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The brokers, also those that are down, with their volumes and their share of the partitions.
+//! Lists the brokers, including those that are down, with their volumes and their share of the partitions.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};

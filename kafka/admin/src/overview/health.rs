@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What is wrong with a cluster, in sentences, each with the next step.
+//! Describes each problem of a cluster in a sentence, together with the next step to take.
 
 use std::collections::{BTreeSet, HashMap};
 

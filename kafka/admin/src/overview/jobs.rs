@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The jobs of a queue by state (docs/guides/queues.md, "Watch a queue").
+//! Counts the jobs of a queue (a share group) by state (docs/guides/queues.md, "Watch a queue").
 
 use odradek_model::Timestamp;
 use odradek_wire::messages::QueueCounts;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The members of groups of each type, and what a rebalance waits for. Has no I/O.
+//! Describes the members of each type of group, and what a rebalance is waiting for. This module does no I/O.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A part of the list of topics, and of the partitions of a topic. Offsets and sizes are requested for that part only.
+//! Returns one page of the list of topics, or of the partitions of a topic. Offsets and sizes are requested only for
+//! that page.
 
 use std::collections::{BTreeMap, BTreeSet};
 

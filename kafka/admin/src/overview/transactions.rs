@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The open transactions at which `read_committed` consumers wait.
+//! Finds the open transactions that block `read_committed` consumers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

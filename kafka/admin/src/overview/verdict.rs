@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! How a group is doing and why, in sentences. Has no I/O and no clock.
+//! Judges how a group is doing, and explains the reason in sentences. This module does no I/O and reads no clock.
 
 use odradek_model::Timestamp;
 use schemars::JsonSchema;

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Orders a search from the newest record to the oldest. Kafka's protocol reads only forwards, so the search reads
-//! windows of offsets from the end of each partition, and holds a match until no partition can have a newer one.
-//! Decides only what to read and to report; the caller reads.
+//! Orders a search from the newest record to the oldest.
+//!
+//! Kafka's protocol can only read forwards, so the search reads windows of offsets, starting at the end of each
+//! partition. It holds back a match until no partition can contain a newer one. This module only decides what to read
+//! and what to report, and the caller does the reading.
 
 use std::collections::BTreeMap;
 

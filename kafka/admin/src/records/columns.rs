@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shows why a record matches a filter: the fields that the filter names as columns, and the texts to mark.
+//! Shows why a record matches a filter. It turns the fields that the filter names into columns, and lists the texts to
+//! highlight.
 
 use serde::Serialize;
 

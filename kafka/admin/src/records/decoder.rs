@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The port to a schema registry. A decoder turns keys and values into text before masks and filters read them.
+//! The trait through which this crate uses a schema registry. A decoder turns keys and values into text before masks
+//! and filters read them.
 
 use std::fmt::Debug;
 use std::pin::Pin;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Masks hide parts of records. Filters, previews, downloads and copies get only a [`Masked`] record: a filter on a
-//! hidden field would reveal it.
+//! Masks hide parts of records. Filters, previews, downloads and copies only ever receive a [`Masked`] record. That
+//! includes filters because filtering on a hidden field would reveal its value.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the newest records of a topic. Kafka's protocol reads only forwards, and offsets may have no record, so this
-//! reads windows of offsets from the end of each partition: growing ones across gaps, and by bisection before a gap.
-//! Decides only what to read; the caller reads.
+//! Finds the newest records of a topic.
+//!
+//! Kafka's protocol can only read forwards, and some offsets may have no record, so the search reads windows of
+//! offsets, starting at the end of each partition. The windows grow to cross a gap in the offsets, and bisection then
+//! finds the last records before the gap. This module only decides what to read, and the caller does the reading.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;

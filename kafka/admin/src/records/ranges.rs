@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The offsets that are still to be read. As text they are part of the URL that continues a list or a search.
+//! The ranges of offsets that remain to be read. Their text form is part of the URL that continues a listing or a
+//! search.
 
 use std::collections::BTreeMap;
 use std::fmt;

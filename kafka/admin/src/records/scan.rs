@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads ranges of offsets of one topic, each record once, also while leaders change. The ends are known before the
-//! first Fetch, so no request waits for records that do not exist.
+//! Reads ranges of offsets from one topic, and returns each record once even while leaders change. The end offsets are
+//! known before the first Fetch, so no request waits for records that do not exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};

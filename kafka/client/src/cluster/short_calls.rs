@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests that only read, with a short timeout that includes the time to connect. They are for callers that prefer
-//! a partial result to a late one.
+//! Read-only requests with a short timeout, which includes the time to connect. They are for callers that prefer a
+//! partial result to a late one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

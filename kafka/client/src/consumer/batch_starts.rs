@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Fetches the start of the batches of partitions, for their headers. The whole response counts in the client's memory,
-//! but only until that start is copied.
+//! Fetches only the first bytes of each partition's batches, for callers that need just the batch headers. The whole
+//! response is charged to the client's memory, but only until those bytes are copied.
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records in the batches of a response.
+//! Extracts the records from the batches of a response.
 
 use std::ops::ControlFlow;
 use std::thread;

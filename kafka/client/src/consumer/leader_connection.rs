@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A connection for Fetch requests. A broker returns the first batch whole, whatever size the request allows (KIP-74).
-//! So a response stays in the socket until there is memory for the size that it announces.
+//! A connection for Fetch requests.
+//!
+//! A broker always returns the first batch whole, even if it exceeds the size that the request allows (KIP-74). The
+//! connection therefore leaves a response in the socket until memory is available for the size that the response
+//! announces.
 
 use std::io;
 use std::pin::pin;

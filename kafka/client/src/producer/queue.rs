@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records of one partition: batches, sequences and retries (KIP-98). Has no I/O, and gets the time as a parameter.
+//! Queues the records for one partition, and manages their batches, sequence numbers and retries (KIP-98). It does no
+//! I/O, and takes the time as a parameter.
 //!
-//! A leader recognises a repeated batch by producer id and sequences, not by its records. So:
-//! - There is one batch at a time, and a retry has the same records, producer id and sequence.
-//! - Other records get that sequence only if each attempt was refused before the append.
-//! - After a batch with an unknown outcome, the partition never uses its producer id again.
+//! A leader recognises a duplicate batch by its producer id and sequence numbers, not by its records. The queue
+//! therefore follows these rules:
+//!
+//! - Only one batch is in flight at a time, and a retry uses the same records, producer id and sequence number.
+//! - That sequence number is reused for other records only if every attempt was rejected before the append.
+//! - After a batch with an unknown outcome, the partition never uses that producer id again.
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The task of a producer. It owns all state and never waits for a broker: each request is a task of its own.
+//! The background task of a producer. It owns all state and never waits for a broker, because each request runs in a
+//! separate task.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A topic of a producer: its cached metadata, and the partition of each record. Has no I/O.
+//! The producer's state for one topic: it caches the metadata and chooses the partition for each record. It does no
+//! I/O.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The client's messages of SCRAM (RFC 5802), as Kafka has it: no channel binding, no normalisation of passwords.
+//! The client's messages in SCRAM (RFC 5802). As in Kafka, there is no channel binding, and passwords are not
+//! normalised.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

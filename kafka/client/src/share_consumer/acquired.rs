@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records of a ShareFetch response that are locked for the member. Its batches can have other records too. They
-//! stay compressed until a caller reads its jobs.
+//! The records in a ShareFetch response that are locked for this member. The batches of the response can contain other
+//! records too. A batch stays compressed until a caller reads the jobs in it.
 
 use std::fmt::Debug;
 use std::ops::{ControlFlow, RangeInclusive};

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decides which request each leader gets, and which caller gets each job. Has no I/O; time is a parameter.
+//! Decides which request to send to each leader, and which caller receives each job. It does no I/O, and takes the time
+//! as a parameter.
 //!
-//! One fetch runs at a time, for as many records as the waiting callers want, and those callers stay until it ends.
-//! Fetches from several leaders at once would acquire more. Acknowledgements go to all leaders at once.
+//! Only one fetch runs at a time, because fetching from several leaders at once would acquire more records than are
+//! wanted. The fetch asks for as many records as the waiting callers want, and those callers keep waiting until it
+//! ends. Acknowledgements are sent to all leaders concurrently.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;

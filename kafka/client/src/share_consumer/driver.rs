@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tasks of a share consumer: the loop around its dispatcher, one for heartbeats and lookups, and one for each
-//! request to a leader. So a broker that does not respond delays no acknowledgement for another one.
+//! The tasks of a share consumer: one runs the loop around the dispatcher, one sends heartbeats and lookups, and one is
+//! started for each request to a leader.
+//!
+//! As a result, an unresponsive broker does not delay acknowledgements to other brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The locks of one share session, and their acknowledgements. Has no I/O.
+//! Tracks the record locks of one share session, and their acknowledgements. It does no I/O.
 //!
-//! A leader knows only offsets, so a late acknowledgement would apply to the next delivery of its record. And it refuses
-//! all acknowledgements for a partition if one lock has expired. Here each receipt gets a result of its own.
+//! A leader identifies records only by offset, so it would apply a late acknowledgement to the next delivery of the
+//! same record. It also rejects all acknowledgements for a partition if one of their locks has expired. This module
+//! hides both effects from callers: each receipt, which names one delivery of a record, gets its own result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The share session with one leader: its epoch, its partitions, and the acknowledgements to send. Has no I/O.
+//! The share session with one leader: its epoch, its partitions, and the acknowledgements to send. It does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The settings of brokers, without `group.*`.
+//! The broker settings other than `group.*`.
 
 use super::setting::{BrokerSetting, default_only, no_effect, obeyed};
 use crate::SettingKind;

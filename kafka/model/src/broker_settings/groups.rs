@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The settings of groups: those of brokers (`GroupCoordinatorConfig`), and those that override them for
-//! one group (`GroupConfig`).
+//! The settings for groups: the broker-wide settings (`GroupCoordinatorConfig`), and the settings that override them
+//! for a single group (`GroupConfig`).
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The rows of the tables of broker and group settings.
+//! The types that describe one row in the tables of broker and group settings.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Gzip: one or more members. Like Java's reader, ignores trailing bytes that do not start another member.
+//! The gzip codec. The input consists of one or more gzip members. Like Java's reader, this one ignores trailing bytes
+//! that do not start another member.
 //!
-//! Reads the header and the trailer of a member itself (RFC 1952): in its gzip mode, flate2 allocates and clears a new
-//! context at each reset.
+//! The module parses the header and the trailer of each member itself (RFC 1952), because flate2 in its gzip mode
+//! allocates and clears a new context at each reset.
 
 use std::io::Write as _;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes the codec of records (`compression.type`). Decompresses and compresses in steps, so that the memory depends
-//! on the compressed sizes only.
+//! Converts records from one compression codec to another (`compression.type`). It decompresses and compresses in
+//! steps, so that memory use depends only on the compressed sizes.
 
 use std::io::{self, Write};
 

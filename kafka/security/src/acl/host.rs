@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The hosts of ACLs: an address, a network in CIDR notation, or all.
+//! The host that an ACL applies to: one address, a network in CIDR notation, or all hosts.
 
 use std::net::IpAddr;
 

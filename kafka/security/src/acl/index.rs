@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! All ACLs of a cluster, by resource, so that a decision reads only those of its resource.
+//! Indexes all ACLs of a cluster by resource, so that a decision reads only the ACLs for the resource in question.
 
 use std::ops::Bound;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decisions by ACLs, compared with a scan of all ACLs.
+//! Tests authorization decisions, and compares them with the result of scanning all ACLs.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Lets webpki verify end-entity certificates in forms that Java accepts and webpki does not, such as X.509 version 1.
 //!
-//! This module makes no decision about trust. It writes the fields of the certificate in a form that webpki accepts, and
-//! webpki verifies that copy: chain, validity, usage, name constraints, and the peer's signature of the handshake. The
-//! issuer has signed the original, so the signature algorithms get the original bytes in place of those of the copy.
+//! This module makes no decision about trust. It copies the fields of the certificate into a form that webpki accepts,
+//! and webpki verifies that copy: the chain, validity, usage, name constraints, and the peer's signature of the
+//! handshake. Because the issuer signed the original, the signature algorithms are given the original bytes instead of
+//! the copy's bytes.
 //!
-//! Invariants: the copy is a function of the signed bytes, and has their issuer, validity, subject and key. It is never
-//! marked as a CA unless the original is. Intermediate certificates are never normalized.
+//! The following invariants hold. The copy is derived only from the signed bytes, and has the same issuer, validity,
+//! subject and key. It is never marked as a CA unless the original is. Intermediate certificates are never normalized.
 
 use rustls_pki_types::{
     AlgorithmIdentifier, CertificateDer, DnsName, InvalidSignature, SignatureVerificationAlgorithm,

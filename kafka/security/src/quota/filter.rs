@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Selects entities to describe.
+//! Selects the entities whose quotas a client asks to describe.
 
 use thiserror::Error;
 

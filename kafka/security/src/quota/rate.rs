@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Measures what a client uses.
+//! Measures the rate at which a client uses a resource that has a quota.
 
 use std::collections::VecDeque;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Compares passwords with SCRAM credentials, and makes unknown users look like users with another password.
+//! Checks passwords against SCRAM credentials. To a client, an unknown user looks the same as an existing user with a
+//! different password.
 
 use std::collections::{HashSet, VecDeque};
 use std::fmt;

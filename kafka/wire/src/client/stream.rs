@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The bytes of a client connection: a socket, or TLS over a socket.
+//! The byte stream under a client connection: a plain socket, or TLS over a socket.
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::pin;

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! TLS for the connections to private listeners, from other brokers and from the operator. Both sides present a
-//! certificate of the same authority.
+//! TLS for connections to a broker's private listener, from other brokers and from the operator. Both sides present a
+//! certificate issued by the same authority.
 //!
-//! Between brokers the names in certificates do not matter: the authentication by the cluster secret identifies the
-//! other broker, and is bound to the TLS connection ([`channel_binding`]). So the owner of another certificate of that
-//! authority cannot relay it. Brokers need no names that resolve, e.g. while they look for each other at the addresses
-//! of pods. The operator does not know that secret, and checks the names.
+//! Between brokers, the names in the certificates are not checked. A broker is identified by proving that it knows the
+//! cluster secret, and that proof is bound to the TLS connection ([`channel_binding`]), so the owner of another
+//! certificate from the same authority cannot relay it. Brokers therefore need no resolvable names, for example while
+//! they look for each other at pod addresses. The operator does not know the cluster secret, so it does check the
+//! names.
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The contents of certificate files in PEM format, as the TLS library needs them. Reads no files.
+//! Converts the contents of PEM certificate files into the form that the TLS library needs. It does not read files
+//! itself.
 use std::fmt;
 
 use tokio_rustls::rustls::RootCertStore;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! AddPartitionsToTxn (key 24): adds partitions to a transaction (KIP-98). Producers use versions 0 to 3. Brokers use
-//! the later ones, which have several transactions, to add or verify partitions (KIP-890).
+//! AddPartitionsToTxn (key 24): adds partitions to a transaction (KIP-98).
+//!
+//! Producers use versions 0 to 3. Brokers use the later versions, which can carry several transactions, to add or
+//! verify partitions (KIP-890).
 
 use odradek_wire_derive::Wire;
 

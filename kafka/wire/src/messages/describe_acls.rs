@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! DescribeAcls (key 29): lists access control lists. The numbers of types, patterns, operations and permissions are
-//! those of Kafka's enums in `org.apache.kafka.common.acl` and `.resource`.
+//! DescribeAcls (key 29): lists access control lists. Types, patterns, operations and permissions are numbered as in
+//! Kafka's enums in `org.apache.kafka.common.acl` and `.resource`.
 
 use odradek_wire_derive::Wire;
 

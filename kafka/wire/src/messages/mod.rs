@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Kafka's messages, one file per API key, and the list of keys. Numbers that several crates use have a name in the
-//! file of their message.
+//! Kafka's messages, with one file for each API key, and the list of the keys. If several crates use a numeric value of
+//! a message, the file of that message gives the value a name.
 //!
-//! Structs and fields have the names in Kafka 4.4's message definitions, and `Default` gives Kafka's default
-//! values: a nullable field is *not* null by default unless Kafka says so. Fields that a version does not have get
-//! their default value when decoding. Encoding them with another value is an error, unless the field is ignorable.
+//! Structs and fields are named as in Kafka 4.4's message definitions, and `Default` gives Kafka's default values: a
+//! nullable field is *not* null by default unless Kafka says so. A field that does not exist in a version is decoded as
+//! its default value. Encoding any other value for it is an error, unless the field is ignorable.
 //!
 //! Must not depend on how a broker processes a message.
 

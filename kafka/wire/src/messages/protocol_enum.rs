@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Kafka's enums in messages. A message has the number, since the sender may know values that the receiver does not
-//! know.
+//! The enums that Kafka's messages use. A message stores the raw number rather than the enum, because the sender may
+//! know values that the receiver does not.
 
 /// Defines an enum with Kafka's numbers. The conversion of an unknown number returns this number as the error.
 macro_rules! protocol_enum {

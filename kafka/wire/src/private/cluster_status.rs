@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! ClusterStatus: the state of the cluster, and whether a broker may stop, for the operator. The HTTP port returns the
-//! same to callers on its host. The operator may send it without the authentication of brokers.
+//! ClusterStatus: tells the operator the state of the cluster, and whether a broker may stop.
+//!
+//! The operator may send this request without authenticating as a broker. The HTTP port returns the same information to
+//! callers on the broker's own host.
 
 use bytes::Bytes;
 use odradek_wire_derive::Wire;

@@ -1,11 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Private messages between brokers, in addition to Kafka's own. One file per API key, encoded like Kafka's
-//! flexible versions. Their keys start at 10,000 and are never advertised. Brokers accept them only on the private
-//! listener, and, except for the authentication and the operator's ClusterStatus, only from authenticated peers.
+//! The private messages that brokers exchange in addition to Kafka's own. There is one file for each API key, and the
+//! messages are encoded like Kafka's flexible versions.
 //!
-//! **Versions**: each message has version 0. A later version can be used once the cluster's feature level
-//! guarantees that all brokers support it. A new tagged field needs no new version. A broker closes the connection at
-//! a key that it does not know, so a new key is sent only to brokers that name it in their [`ChallengeResponse`].
+//! Their keys start at 10,000 and are never advertised. Brokers accept them only on the private listener, and only from
+//! authenticated peers. The authentication messages themselves and the operator's ClusterStatus need no prior
+//! authentication.
+//!
+//! **Versions**: every message has a version 0. A later version can be used once the cluster's feature level guarantees
+//! that all brokers support it. Adding a tagged field needs no new version. A broker closes the connection when it
+//! receives a key that it does not know, so a new key is sent only to brokers whose [`ChallengeResponse`] shows that
+//! they know it.
 //!
 //! Must not depend on how a broker processes the messages.
 

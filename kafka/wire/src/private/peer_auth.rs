@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Challenge and AuthenticatePeer: mutual authentication of two brokers, before any other private message.
 //!
-//! The connecting broker requests a challenge and responds with a proof; the response proves the other broker too.
-//! The cluster secret itself is never sent. Any process may request a challenge, also to learn which broker is at an
-//! address.
+//! The connecting broker requests a challenge and answers it with a proof that it knows the cluster secret. The
+//! response to that contains the other broker's proof. The secret itself is never sent. Any process may request a
+//! challenge, even just to learn which broker is at an address.
 
 use bytes::Bytes;
 use odradek_wire_derive::Wire;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Quorum: messages between the members of the metadata log's quorum (`broker/quorum`). Responses are
-//! separate messages on the connection in the opposite direction.
+//! Quorum: messages between the members of the metadata log's quorum (`broker/quorum`). A response is a separate
+//! message, sent on the connection in the opposite direction.
 //!
-//! Exactly one body is set. Bodies are tagged fields, so that older versions skip those of newer ones. Records and
-//! snapshot parts are not copied.
+//! Each message sets exactly one body. The bodies are tagged fields, so an older broker skips the bodies that a newer
+//! version has added. Records and snapshot parts are not copied.
 
 use bytes::Bytes;
 use odradek_wire_derive::Wire;

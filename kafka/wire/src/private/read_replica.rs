@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! ReadReplica: a damaged replica reads batches from another replica of its partition, whatever role that one has
-//! (docs/protocol/replication.md, "Repair of a damaged replica"). Unlike a Fetch, it does not count as progress of a follower.
-//! A broker also sends it before it deletes the directory of a replica that has moved away.
+//! ReadReplica: a damaged replica reads batches from another replica of its partition, whether leader or follower
+//! (docs/protocol/replication.md, "Repair of a damaged replica").
+//!
+//! Unlike a Fetch, this request does not count as a follower's progress. A broker also sends it before it deletes the
+//! directory of a replica that has moved away.
 
 use bytes::Bytes;
 use odradek_wire_derive::Wire;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! ShareCalls: what brokers ask of share coordinators and of partition leaders for share groups, in place of Kafka's
-//! keys 83 to 87 (docs/protocol/share-state.md). The calls of a request are independent of each other.
+//! ShareCalls: the calls that brokers make to share coordinators and partition leaders on behalf of share groups. It
+//! replaces Kafka's API keys 83 to 87 (docs/protocol/share-state.md).
+//!
+//! The calls within one request are independent of each other.
 
 use bytes::Bytes;
 use odradek_wire_derive::Wire;

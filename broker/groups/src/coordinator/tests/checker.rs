@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks from the outside what a coordinator holds and writes, and that members are told what the journal has. It sees
-//! requests, appends and responses. Its bounds are above the coordinator's, and are not derived from its constants.
+//! Checks from the outside how much a coordinator holds and writes, and that what it tells members agrees with its log.
+//!
+//! The checker sees only requests, appends and responses. Its bounds are higher than the coordinator's own limits, and
+//! are not derived from the coordinator's constants.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;

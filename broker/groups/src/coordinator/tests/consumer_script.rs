@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The part of the scenarios' language for consumer groups.
+//! The scenario commands for consumer groups.
 //!
-//! `beat` is a ConsumerGroupHeartbeat; with the default epoch 0 it is a complete join. `denied` is a topic that the client may
-//! not describe. `1-0+1-2` are partitions of the topic with id 1. `assign=MEMBER:t/0+2` is the assignment of a classic
-//! consumer. `jobs` runs the jobs that wait.
+//! `beat` sends a ConsumerGroupHeartbeat, which is a complete join if the epoch is left at its default of 0. `denied`
+//! is a topic that the client may not describe. `1-0+1-2` stands for partitions 0 and 2 of the topic with id 1.
+//! `assign=MEMBER:t/0+2` gives the assignment of a classic consumer. `jobs` runs the waiting jobs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

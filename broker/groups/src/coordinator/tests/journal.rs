@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The journal of a test: records, in transactions or not, and the ends of transactions.
+//! The coordinator's log in a test. It contains plain and transactional records, and the ends of transactions.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The limits of what small requests make the coordinator hold and write, with large state.
+//! Tests the limits on how much small requests can make the coordinator hold and write when its state is large.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random event sequences: no panics, the invariants hold after each event, each request gets one response, the
-//! journal restores the state, and the [`Checker`] finds nothing.
+//! Runs random sequences of events. Nothing may panic, the invariants must hold after each event, and each request must
+//! get exactly one response.
+//!
+//! In addition, replaying the coordinator's log must restore the state, and the [`Checker`] must find no violation.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

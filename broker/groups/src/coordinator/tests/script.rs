@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The language of the scenarios: a verb followed by `key=value` words. Times are in milliseconds.
 //!
-//! `at T` lets time pass until T and handles the timers until then. `clock MS` steps the system's clock forward or
-//! back. After `auto off`, `ok` or `fail ERROR` sets the outcome of the oldest append. `restart` loads a new
-//! coordinator from the journal; `new` creates one that is still loading. `topics NAME=ID …` lists the topics that exist
-//! after a load.
+//! `at T` advances the time to T and fires the timers that are due by then. `clock MS` steps the system clock forward
+//! or back. After `auto off`, appends stay in flight until `ok` or `fail ERROR` sets the outcome of the oldest one.
+//! `restart` loads a new coordinator from the log, and `new` creates one that is still loading. `topics NAME=ID …`
+//! lists the topics that exist after a load.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Share groups with a real share coordinator. The tests decide when calls arrive, and which coordinator loses what.
+//! Tests share groups together with a real share coordinator. Each test controls when calls reach the share
+//! coordinator, and which of the two coordinators loses which state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

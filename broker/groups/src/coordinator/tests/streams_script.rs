@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The part of the scenarios' language for streams groups, which have one standby.
+//! The scenario commands for streams groups. These groups are configured with one standby replica.
 //!
-//! `thread` is a StreamsGroupHeartbeat, like `beat`. The first letter of a member is its process. The topology reads the
-//! copartitioned `topics`, and has the changelog `c`. `A0+S1` are the active task 0 and the standby task 1.
+//! `thread` sends a StreamsGroupHeartbeat, and is used like `beat`. The first letter of a member's id names its
+//! process. The topology reads the copartitioned `topics`, and uses the changelog topic `c`. `A0+S1` stands for the
+//! active task 0 and the standby task 1.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

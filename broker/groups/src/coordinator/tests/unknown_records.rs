@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Records of other or newer programs: unknown types are ignored, unknown versions are refused.
+//! Tests with records that other or newer programs have written: unknown types are ignored, and unknown versions are
+//! rejected.
 
 use odradek_coordinator_runtime::CoordinatorMachine;
 use odradek_model::MonotonicTime;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The sizes of internal topics, and invalid topologies.
+//! Tests the partition counts of internal topics, and the handling of invalid topologies.
 
 use odradek_model::TopicId;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the member with the fewest tasks outside some processes, without visiting the threads of those.
+//! Finds the member with the fewest tasks while skipping a given set of processes, without visiting each thread of the
+//! skipped processes.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Drives a coordinator with a journal in memory, and collects what it does.
+//! Drives a coordinator whose log is kept in memory, and collects its effects.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

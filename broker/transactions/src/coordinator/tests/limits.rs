@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The limits of what small requests make the coordinator hold and write, with large transactions.
+//! Tests the limits on how much small requests can make the coordinator hold and write when transactions are large.
 
 use std::ops::Range;
 

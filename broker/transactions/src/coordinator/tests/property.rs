@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random requests, failed appends and reloads. After each event the coordinator agrees with its journal, and its records
-//! and responses keep the promises of transactions. In the end all transactions complete.
+//! Runs random requests, failed appends and reloads.
+//!
+//! After each event, the coordinator's state must agree with its log, and its records and responses must uphold the
+//! guarantees of transactions. At the end, all transactions must complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,12 +2,13 @@
 //! The language of the scenarios. Times are in milliseconds; a producer is written as `id:epoch`, partitions as
 //! `topic-0,topic-1`. The transactional id is `x` unless `id=` names another.
 //!
-//! `init [current=P]`, `add P PARTITIONS`, `verify P PARTITIONS`, `commit P`, `abort P` (with `v1` the older protocol) are
-//! requests; the new producer ids that they need are 1, 2, 3 and so on. `marked N [PARTITIONS]` reports partitions, or all,
-//! for the markers that were sent as
-//! number N, or last. After `auto off`, `ok` or `fail ERROR` sets the outcome of the oldest append.
-//! `at T` lets time pass, `clock MS` steps the system's clock. `restart [with-appends]` loads a new coordinator from the
-//! journal, to which `journal P STATE` adds a record.
+//! - `init [current=P]`, `add P PARTITIONS`, `verify P PARTITIONS`, `commit P` and `abort P` send requests, and `v1`
+//!   selects the older protocol. New producer ids are handed out as 1, 2, 3 and so on.
+//! - `marked N [PARTITIONS]` reports that markers have been written. N counts the marker requests sent so far, and
+//!   defaults to the last one. Without a list, the command applies to all partitions of that request.
+//! - After `auto off`, appends stay in flight until `ok` or `fail ERROR` sets the outcome of the oldest one.
+//! - `at T` advances the time, and `clock MS` steps the system clock.
+//! - `restart [with-appends]` loads a new coordinator from the log, and `journal P STATE` adds a record to that log.
 
 use std::fmt::Write;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Seeded histories of a queue and a leader that recognises repeated batches as Kafka's does.
+//! Runs seeded random histories of a queue against a leader that recognises duplicate batches as a Kafka leader does.
 
 use super::*;
 use crate::error::Subject;
