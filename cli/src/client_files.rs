@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek client-files`: writes the Secret of a `User` into a folder, for clients on this machine. Prints no content
-//! of the Secret but the name of the user and the addresses.
+//! `odradek client-files`: writes the Secret of a `User` into a directory, for clients on this machine.
+//!
+//! The only contents of the Secret that the command prints are the user name and the addresses.
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::io::{ErrorKind, Write as _};

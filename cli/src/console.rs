@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek console`: serves the pages of `odradek-console` for a cluster. This file has the options.
+//! `odradek console`: serves the pages of `odradek-console` for a cluster. This file defines the options.
 mod kubernetes;
 
 use std::net::{Ipv4Addr, SocketAddr};

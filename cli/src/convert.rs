@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek convert`: writes the resources for another Kafka cluster, and reports what they lack.
+//! `odradek convert`: writes Odradek's resources for another Kafka cluster, and reports what could not be converted.
 mod bootstrap;
 mod input;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek dev`: runs brokers in this process, for application developers and for tests. This file has the
-//! options and the sequence of a run.
+//! `odradek dev`: runs brokers in this process, for application developers and for tests. This file defines the options
+//! and the steps of a run.
 mod broker;
 mod certificates;
 mod cluster;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek download-plugins`: the init container of a Connect's pods. The operator copies its error into the status, so that
-//! has no more of a URL than the server and the file name: paths and queries can have tokens.
+//! `odradek download-plugins`: downloads the plugins of a Connect, as the init container of its pods.
+//!
+//! The operator copies this command's error message into the status. The path and query of a URL can contain tokens, so
+//! the message shows only the server and the file name.
 mod archive;
 mod fetch;
 mod proxy;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads and changes objects on Kubernetes with kubectl, which has the user's kubeconfig, credentials and their plugins.
+//! Reads and changes objects on Kubernetes by running kubectl, which already handles the user's kubeconfig, credentials
+//! and credential plugins.
 mod object;
 pub(crate) mod resource;
 

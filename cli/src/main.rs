@@ -1,5 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek`, the command-line tool. This file parses the command line; each subcommand has its own module.
+//! The `odradek` command-line tool. It runs brokers on a developer's machine, is a client for any Kafka-compatible
+//! cluster, serves the HTTP services, and sends requests to the operator.
+//!
+//! This file parses the command line and turns errors into exit codes. Each subcommand has its own module, so start
+//! reading at the `run` function of the module that interests you. The subcommands do the terminal and file I/O, and
+//! leave most other work to library crates.
 mod acl;
 #[cfg(feature = "jemalloc")]
 #[path = "../../broker/src/allocator.rs"]

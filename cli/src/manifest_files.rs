@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the files with resources for Kubernetes in a folder.
+//! Finds the Kubernetes manifest files in a directory.
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};

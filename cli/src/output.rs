@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Output of all commands: tables, JSON, and the end of a pipe.
+//! Writes the output of all commands as tables or JSON, and detects when the reader has closed the pipe.
 use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::os::fd::AsFd as _;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A partition as an argument.
+//! Parses a command-line argument of the form `TOPIC:PARTITION`.
 use odradek_model::{TopicName, TopicPartition};
 
 /// Parses `TOPIC:PARTITION`.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The program as a plugin of kubectl: with the name `kubectl-odradek`, its texts say `kubectl odradek`.
+//! Supports running this program as a kubectl plugin. When it is started under the name `kubectl-odradek`, its help and
+//! messages say `kubectl odradek`.
 use std::path::Path;
 
 use clap::Command;

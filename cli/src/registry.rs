@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek registry`: serves the schema registry of `odradek-registry-server` for a cluster. This file has the options.
+//! `odradek registry`: serves the schema registry of `odradek-registry-server` for a cluster. This file defines the
+//! options.
 mod import;
 
 use std::net::{Ipv4Addr, SocketAddr};

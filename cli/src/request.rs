@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek restart`, `rebalance`, `pause` and `resume`: requests to the operator, each by one annotation or field of a
-//! resource. This file has the options, sends the request and waits for it.
+//! `odradek restart`, `rebalance`, `pause` and `resume`: each sends a request to the operator by setting one annotation
+//! or field of a resource.
+//!
+//! This file defines the options, sends the request, and waits for the operator to complete it.
 mod change;
 mod progress;
 #[cfg(test)]

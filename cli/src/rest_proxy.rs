@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek rest-proxy`: serves the proxy of `odradek-rest-proxy` for a cluster. This file has the options.
+//! `odradek rest-proxy`: serves the proxy of `odradek-rest-proxy` for a cluster. This file defines the options.
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;

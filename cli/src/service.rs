@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the commands that serve HTTP share: options, sockets, certificate files, logs and signals.
+//! The code that the commands which serve HTTP have in common: options, sockets, certificate files, logs and signals.
 pub(crate) mod peers;
 
 use std::io::ErrorKind;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The settings of a topic, a group or a broker as text.
+//! Parses and prints the settings of a topic, a group or a broker.
 use odradek_admin::settings::Setting;
 
 use crate::output::{self, escaped, or_dash};

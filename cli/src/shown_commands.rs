@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tests that the parser understands the commands that the console shows, also with hostile names.
+//! Tests that the command-line parser understands the commands that the console shows, even if they contain hostile
+//! names.
 use std::collections::BTreeMap;
 
 use clap::CommandFactory as _;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek status`: shows the state of a resource on Kubernetes. This file has the options, and repeats the output
-//! with `--watch`.
+//! `odradek status`: shows the state of a resource on Kubernetes. This file defines the options, and refreshes the
+//! output for `--watch`.
 mod brokers;
 mod console;
 mod page;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `spec.access` of a Cluster: which other namespaces may have Topics, Groups and Users of it. Types and validation rules only.
+//! `spec.access` of a Cluster: which other namespaces may contain Topics, Groups and Users that refer to the Cluster.
+//! Types and validation rules only.
 
 // The schema derive repeats each struct inside of a function, where `pub` is unreachable.
 #![allow(unreachable_pub)]

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The console of a `Cluster`. Types and validation rules only. The operator checks what depends on the listeners, so that the
-//! API server never refuses a change of the brokers because of the console.
+//! The console of a `Cluster`. Types and validation rules only.
+//!
+//! Rules that depend on the listeners are checked by the operator instead, so that the API server never rejects a
+//! change to the brokers because of the console.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

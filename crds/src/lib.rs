@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The custom resources, which [`Kind`] lists: types, schema, validation rules, the names of derived objects, and
-//! the generated YAML files. Does no I/O.
+//! The Rust types of Odradek's custom resources, with their schemas and validation rules. [`Kind`] lists the resources.
+//!
+//! The crate also defines the names of the objects that are derived from a resource, and renders the generated YAML
+//! files. It does no I/O. The operator, the `odradek` command and the generator in `tools/generate` use it. Start
+//! reading at `cluster`, or at `topic` for a smaller resource.
 //!
 //! A field is added only together with the operator code that implements it.
 

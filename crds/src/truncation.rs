@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keeps a status within the limits of its schema. It quotes specs, annotations and messages of others, and the API
-//! server refuses all of it for one value that is too long.
+//! Truncates a status to the length limits of its schema.
+//!
+//! A status quotes specs, annotations and messages from other components, and the API server rejects the whole status
+//! if a single value is too long.
 
 use std::sync::LazyLock;
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The cached resources of all watched namespaces. An operator for named namespaces has a cache for each of them, but a
-//! Topic or User may refer to a Cluster in another namespace, and conflict with one there. So a change in one namespace also
-//! triggers reconciliations in others.
+//! Gives access to the cached resources of all watched namespaces.
+//!
+//! An operator that watches a list of namespaces keeps a separate cache for each of them. However, a Topic or User may
+//! refer to a Cluster in another namespace, and may conflict with a resource there. A change in one namespace therefore
+//! also triggers reconciliations in others.
 
 use std::collections::HashSet;
 use std::fmt;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reconciles a Connect: its certificates, its User and its workers. `odradek_plan::connect` decides.
+//! Reconciles a Connect: its certificates, its User and its workers. The decisions are made in `odradek_plan::connect`.
 //!
-//! Calls only the API server, so a worker that does not respond delays nothing. Garbage collection deletes the objects; the
-//! topics with settings and offsets stay.
+//! This reconciler calls only the API server, so an unresponsive worker cannot delay it. When a Connect is deleted,
+//! garbage collection deletes its objects, but the topics with its settings and offsets remain.
 
 use std::fmt::Debug;
 use std::time::Duration;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! How the operator reaches the workers of Connects. All Connectors of a Connect share each poll. Connects share nothing
-//! that is held during a request to a worker, so one that does not respond delays no other.
+//! Connects the operator to the workers of each Connect.
+//!
+//! All Connectors of a Connect share the result of each poll. Nothing that is held during a request to a worker is
+//! shared between Connects, so an unresponsive Connect does not delay the others.
 
 mod rest;
 

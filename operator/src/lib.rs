@@ -1,8 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operator as a library, so that tests run the same code as the binary.
+//! The Kubernetes operator, which reconciles Odradek's custom resources. It is a library so that the tests run the same
+//! code as the `odradek-operator` binary.
 //!
-//! Each resource is reconciled in the same steps: `fetch` -> `validate` -> `build`/`plan` -> `apply` -> `status`. This
-//! crate does the I/O; the decisions are in `odradek-plan`.
+//! Every resource is reconciled in the same steps: `fetch` -> `validate` -> `build`/`plan` -> `apply` -> `status`. This
+//! crate does the I/O, such as reading and writing Kubernetes objects. The decisions are made in `odradek-plan`.
+//!
+//! Start reading at `run`, which the binary calls. Then read `controllers`, which sets up the watches, and `cluster`,
+//! which reconciles a `Cluster`.
 
 pub mod apply;
 pub mod backoff;

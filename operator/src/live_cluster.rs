@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads a Cluster from the API server, where a decision must not depend on an outdated one.
+//! Reads a Cluster directly from the API server, for decisions that must not rely on an outdated copy in the cache.
 
 use kube::api::Api;
 use odradek_crds::Cluster;

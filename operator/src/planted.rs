@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bugs that the histories in `tests/operator/histories.rs` switch on to show that they find them. Product builds contain none, and
-//! each check for one is `false` at compile time. Must not hold behaviour.
+//! Deliberate bugs that the tests in `tests/operator/histories.rs` switch on, to show that the tests detect them.
+//!
+//! Product builds contain none of these bugs: there, every check for one is `false` at compile time. This module must
+//! contain only the switches, and no behaviour.
 
 /// A bug that the operator once had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

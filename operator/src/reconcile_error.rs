@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Why the reconciliation of a Cluster, Topic, Group or User was aborted.
+//! The error that aborts the reconciliation of a resource.
 
 use std::time::Duration;
 

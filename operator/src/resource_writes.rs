@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the finalizer and the status of a Cluster, Topic, Group or User.
+//! Writes the finalizer and the status of Odradek's resources.
 
 use std::fmt::Debug;
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Filters watch events: only relevant changes trigger a reconciliation. Does no I/O.
+//! Filters watch events, so that only relevant changes trigger a reconciliation. Does no I/O.
 //!
-//! While the watch lists all objects again, the cache still has the previous ones. So the changes of a list are
-//! reported once it is complete, together with the objects that are missing in it, which have been deleted.
+//! While a watch relists all objects, the cache still holds the previous ones. The changes that a relist finds are
+//! therefore reported only once it is complete. Objects that are missing from the new list are then reported as
+//! deleted.
 
 use std::collections::HashMap;
 use std::collections::hash_map::DefaultHasher;

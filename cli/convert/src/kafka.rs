@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Converts the topics, group settings, users, ACLs and quotas of a running Kafka cluster.
 //!
-//! Writes no Cluster: Kafka's protocol reveals neither volumes nor certificates. The findings say what it needs.
+//! The result contains no Cluster resource, because Kafka's protocol reveals neither volumes nor certificates. Instead,
+//! the findings tell the user what the Cluster needs.
 
 mod script;
 mod users;

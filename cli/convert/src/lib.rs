@@ -1,8 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts the description of another Kafka cluster into the resources `Cluster`, `Topic`, `Group` and `User`, and reports all
-//! that these lack. Does no I/O.
+//! Converts the description of another Kafka cluster into Odradek's resources, such as `Cluster`, `Topic`, `Group` and
+//! `User`, and reports everything that could not be carried over.
 //!
-//! A [`Conversion`] has only resources that the API server and the operator accept, and no secret values.
+//! The crate does no I/O: `odradek convert` reads the input and writes the result. Start reading at `strimzi::convert`,
+//! which takes files with Strimzi's resources, or at `kafka::convert`, which takes what a running cluster has reported.
+//!
+//! Both return a [`Conversion`]. It contains only resources that the API server and the operator accept, and never
+//! contains secret values.
 
 pub mod kafka;
 pub mod names;

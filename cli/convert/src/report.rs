@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The result of a conversion: the resources, and a finding for all that they lack.
+//! The result of a conversion: the new resources, and a finding for everything that could not be carried over to them.
 
 use std::fmt;
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic`, `KafkaUser`, `KafkaBridge`, and its kinds for Kafka Connect.
-//! docs/guides/convert.md has the mapping.
+//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic`, `KafkaUser`, `KafkaBridge`, and its kinds for Kafka
+//! Connect. `docs/guides/convert.md` describes the mapping.
 //!
-//! The mapping reads the input only through `field::Field`, which reports each field that the mapping has not used. Where
-//! a restriction of access cannot be converted, the mapping leaves out the listener or the permission that it restricts.
+//! The conversion reads the input only through `field::Field`, which reports every field that was not used. If an
+//! access restriction cannot be converted, the conversion leaves out the listener or the permission that it restricts.
 
 mod authentication;
 mod bootstrap;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds out whether the API server or the operator would refuse a resource, or a part of one.
+//! Checks whether the API server or the operator would reject a resource, or a part of one.
 //!
-//! The schemas and the operator's validation are used as they are. Of the API server's rules that compare fields, those
-//! are repeated here that a conversion does not meet by the way in which it builds a resource.
+//! The checks reuse the schemas and the operator's validation unchanged. The API server also applies rules that compare
+//! fields. This file repeats such a rule only if a conversion does not already satisfy it by the way it builds a
+//! resource.
 
 use std::collections::BTreeSet;
 

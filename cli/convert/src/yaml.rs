@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Writes a resource as YAML, with the fields in the order in which people write them.
 //!
-//! `kubectl` reads YAML 1.1, where `on`, `1_000` and `1:30` are no strings. So a string is written without quotes only if
-//! all versions of YAML read it as one.
+//! `kubectl` reads YAML 1.1, in which `on`, `1_000` and `1:30` are not strings. A string is therefore written without
+//! quotes only if all versions of YAML read it as a string.
 
 use serde_json::{Map, Value};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The value of `sasl.jaas.config`: `MODULE FLAG NAME="VALUE" ...;` (`JaasConfig` in Kafka). Errors have no part of it.
+//! Parses the value of `sasl.jaas.config`, which has the form `MODULE FLAG NAME="VALUE" ...;` (`JaasConfig` in Kafka).
+//! Error messages never quote any part of the value.
 use std::iter::Peekable;
 use std::str::Chars;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The settings `sasl.*` of Kafka's Java client. Those for OAUTHBEARER are from KIP-768 and KIP-1139.
+//! Reads the `sasl.*` settings of Kafka's Java client. KIP-768 and KIP-1139 define the settings for OAUTHBEARER.
 use std::path::PathBuf;
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The syntax of Java's properties files (`java.util.Properties.load`). Errors have no values, which may be secret.
+//! Parses Java's properties files (`java.util.Properties.load`). Error messages never quote values, which may be
+//! secret.
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};

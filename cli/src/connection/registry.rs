@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the schema registry of a command: by its option, in the file of `--command-config`, or beside `odradek dev`.
+//! Finds the schema registry that a command uses. Its address comes from the command's option or from the
+//! `--command-config` file, or is the default address of the registry in `odradek dev`.
 use std::path::Path;
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads a `Connector` for the commands and the console. The operator can be older or newer than this program.
+//! Reads a `Connector` for the commands and the console. The operator that wrote its status may be older or newer than
+//! this program.
 use odradek_console::{ConnectorSummary, ConnectorTask};
 use serde_json::Value;
 

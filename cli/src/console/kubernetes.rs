@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads a `Cluster` and the resources that refer to it for the console: with kubectl on a laptop, and by HTTPS in a pod,
-//! whose image has no kubectl.
+//! Reads a `Cluster`, and the resources that refer to it, for the console. On a laptop it runs kubectl. In a pod it
+//! uses HTTPS, because the image does not contain kubectl.
 use std::path::PathBuf;
 use std::sync::Arc;
 

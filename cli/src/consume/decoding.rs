@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decodes records, and says on the standard error why some are printed as bytes.
+//! Decodes records. If a record has to be printed as raw bytes, the reason is written to standard error.
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Records as text or JSON.
+//! Formats records as text or JSON.
 use std::io::{self, Write};
 use std::str::FromStr;
 

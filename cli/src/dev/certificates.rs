@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Makes the certificates of `odradek dev`: an authority, one certificate for the brokers, and one for a client.
-//! The authority and the client's certificate stay in use, so that applications trust a kept data directory after a
-//! restart. The brokers get another certificate for further hosts.
+//! Creates the certificates of `odradek dev`: a certificate authority (CA), one certificate for the brokers, and one
+//! for a client.
+//!
+//! If the data directory is kept, the CA and the client's certificate are reused after a restart, so that applications
+//! still trust the brokers. The brokers get a new certificate when they need one for additional hosts.
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};

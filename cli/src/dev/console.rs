@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The console of `odradek dev`. It is a client like any other, on threads of its own, and only on loopback.
+//! Runs the console of `odradek dev`. The console is an ordinary client of the brokers, runs on its own threads, and
+//! listens only on the loopback address.
 use std::path::PathBuf;
 use std::sync::Arc;
 

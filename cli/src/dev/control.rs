@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The control socket between `odradek dev broker` and a running `odradek dev`, with its protocol: one request per
-//! connection, as a line of JSON, and one response likewise.
+//! The control socket between `odradek dev broker` and a running `odradek dev`, and its protocol. Each connection
+//! carries one request and one response, each as a line of JSON.
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek dev --demo`: a small shop, so that the console and the commands have something to show. It is a client like
-//! any other, and goes on when brokers are killed and restarted.
+//! `odradek dev --demo`: simulates a small shop, so that the console and the commands have something to show.
+//!
+//! The demo is an ordinary client, and keeps running when brokers are killed and restarted.
 mod shop;
 
 use std::collections::BTreeSet;

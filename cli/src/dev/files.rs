@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek dev --file`: brokers that behave as the `Cluster`, `Topic`, `Group` and `User` resources in YAML files say, by the
-//! code of the operator, without Kubernetes. Reads the files; `reconciler` applies them.
+//! `odradek dev --file`: runs brokers as described by the `Cluster`, `Topic`, `Group` and `User` resources in YAML
+//! files. It uses the operator's code, but no Kubernetes.
+//!
+//! This module reads the files, and `reconciler` applies them.
 mod cluster;
 pub(super) mod resources;
 pub(super) mod secrets;

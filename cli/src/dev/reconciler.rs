@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Applies the files to the running brokers, and again after each change of the files.
+//! Applies the resources in the files to the running brokers, at the start and again whenever the files change.
 mod broker_access;
 mod desired;
 mod users;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Secured connections to `odradek dev`: its options have the names and values of the clients' settings. The
-//! certificates, the user and the clients' configuration are made by this command.
+//! Sets up secured connections to `odradek dev`. The options use the same names and values as the clients' settings.
+//!
+//! The command itself creates the certificates, the user and the clients' configuration.
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 

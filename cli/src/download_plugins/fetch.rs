@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Downloads into a file. Unlike `odradek_client::http` it keeps no response in memory, follows redirects and uses proxies.
+//! Downloads a URL into a file. Unlike `odradek_client::http`, this client does not hold the response in memory, and it
+//! follows redirects and uses proxies.
 use std::fs::File;
 use std::io::{Seek as _, Write as _};
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The fields of resources that commands use. Each kind has some of them.
+//! The fields of resources that the commands use. Each kind of resource contains only some of them.
 //!
-//! Each is optional, and unknown fields and values are accepted: the operator can be older or newer than this program.
-//! The types of `odradek-crds` refuse a resource with, for example, a listener type that they do not know.
+//! Every field is optional, and unknown fields and values are accepted, because the operator may be older or newer than
+//! this program. The types in `odradek-crds` are too strict for that: they would reject a resource with an unknown
+//! listener type, for example.
 use std::collections::BTreeMap;
 
 use odradek_crds::Kind;

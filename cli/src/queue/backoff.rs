@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Slows the deliveries to a target that fails, since each one uses an attempt of a job. Has no I/O.
+//! Slows down deliveries to a failing target, because each failed delivery uses up one of a job's attempts. Does no
+//! I/O.
 use std::time::Duration;
 
 use tokio::time::Instant;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The request for a job. Headers of records are untrusted, so only a few keep their names: a producer cannot set
-//! `Authorization`, `Host` or `Content-Length`.
+//! Builds the HTTP request that delivers a job. Record headers are untrusted, so only a few keep their names in the
+//! request: a producer cannot set `Authorization`, `Host` or `Content-Length`.
 use std::fmt::Write as _;
 
 use bytes::Bytes;

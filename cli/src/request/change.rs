@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The annotation or field that a request sets, and the checks before that. Does no I/O.
+//! Determines which annotation or field a request sets, and checks the request before it is sent. Does no I/O.
 use anyhow::{bail, ensure};
 use clap::ValueEnum;
 use jiff::Timestamp;

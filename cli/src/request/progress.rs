@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Derives the progress of a request from the resource. Does no I/O.
 //!
-//! A status from before the request must not count as its completion. For a field of the spec, `observedGeneration`
-//! shows that. An annotation does not change the generation, so the status has to have the id of the request.
+//! A status that was written before the request must not be mistaken for its completion. If the request changes a field
+//! of the spec, `observedGeneration` shows whether the status is recent enough. An annotation does not change the
+//! generation, so in that case the status must contain the id of the request.
 use super::change::{Action, Change, Part};
 use crate::kubectl::resource::{Condition, Resource};
 use crate::status::{rebalance_text, rollout_text};

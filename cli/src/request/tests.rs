@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! States that are hard to reach with a real operator. `operator/tests/operator/commands` has the others.
+//! Tests of states that are hard to reach with a real operator. `operator/tests/operator/commands` tests the other
+//! states.
 use serde_json::{Value, json};
 
 use super::*;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The state of a resource as text for people: what is wrong comes first and last, where readers look. Does no I/O.
+//! Renders the state of a resource as text for people. Problems are shown at the top and at the bottom, where readers
+//! look first. Does no I/O.
 use std::fmt::Write as _;
 
 use jiff::Timestamp;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Why a field is refused, or a phase of a reconciliation fails. Must not import a module of a kind.
+//! Types that explain why a field was rejected, or why a phase of a reconciliation failed. Must not import the module
+//! of any resource kind.
 
 use crate::ownership::OwnershipError;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The interface to a Kafka cluster. [`wire`] implements it with Kafka's protocol, and with a private request for what
-//! that protocol lacks. Must not depend on Kubernetes objects.
+//! The operator's interface to a Kafka cluster. Must not depend on Kubernetes objects.
+//!
+//! [`wire`] implements the interface with Kafka's protocol, and uses a private request for information that this
+//! protocol does not offer.
 
 mod reassignments;
 pub mod users;

@@ -1,8 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decisions about `Cluster`, `Topic`, `Group` and `User` resources: validates them, builds their objects, plans actions, and
-//! derives statuses. Must not depend on a Kubernetes client, which takes minutes to compile.
+//! The operator's decisions about its custom resources. This crate validates a resource, builds its Kubernetes objects,
+//! plans the next actions and derives its status.
 //!
-//! Only [`kafka`], the client of the brokers, does I/O.
+//! `odradek-operator` calls it with the state that it has read from Kubernetes, and carries out the result.
+//! `odradek dev --file` and `odradek convert` use the same code without Kubernetes. The crate must not depend on a
+//! Kubernetes client, which takes minutes to compile. Only [`kafka`], the client that talks to the brokers, does I/O.
+//!
+//! There is a module for each kind of resource: `Cluster`, `Topic`, `Group`, `User`, `Connect` and `Connector`. Start
+//! reading at `topic` for a small example, and then read `cluster`.
 
 pub mod certificates;
 pub mod cluster;

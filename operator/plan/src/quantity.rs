@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Quantities and numbers in the form that Kubernetes has for them.
+//! Converts quantities and numbers between Rust's types and the forms that Kubernetes uses.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The conditions Ready, Reconciling and Stalled of a Topic, Group or User. Does no I/O.
+//! Derives the summary conditions `Ready`, `Reconciling` and `Stalled` of a Topic, Group, User, Connect or Connector.
+//! Does no I/O.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 

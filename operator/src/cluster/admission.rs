@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Creates the next pod of a broker in a dry run (`odradek_plan::cluster::admission`).
+//! Creates the next pod of a broker in a dry run, to find out whether Kubernetes will admit it.
+//! `odradek_plan::cluster::admission` explains why.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};

@@ -2,8 +2,8 @@
 //! Reads and writes the Secrets with the certificates of a Cluster. `odradek_plan::cluster::certificates` decides what
 //! they contain.
 //!
-//! Secrets are not cached. They are read by name, after a change and now and then: of a Cluster with 200 brokers there are more
-//! than 200.
+//! Secrets are not cached. A Cluster with 200 brokers needs more than 200 of them, so they are read by name, and only
+//! after a change and at intervals.
 
 use std::collections::BTreeMap;
 

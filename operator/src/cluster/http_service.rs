@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes and deletes the objects of the HTTP services, after those of the brokers. `odradek_plan::cluster::service_step` decides.
+//! Writes and deletes the objects of the HTTP services, after the brokers' objects have been written.
+//! `odradek_plan::cluster::service_step` decides what to do.
 //!
-//! The objects are read by name and have no watches of their own, so that Clusters without such services cost nothing.
+//! The objects are read by name and are not watched separately, so that they cost nothing for Clusters without such
+//! services.
 
 use std::fmt::Debug;
 

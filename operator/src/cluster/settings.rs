@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Gives running brokers the settings and log levels that need no restart. `odradek_plan::cluster::broker_settings`
-//! decides which.
+//! Applies the settings and log levels that need no restart to the running brokers.
+//! `odradek_plan::cluster::broker_settings` decides which changes are needed.
 
 use kube::Resource;
 use kube::runtime::events::EventType;

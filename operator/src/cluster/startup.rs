@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Asks brokers that start what they wait for. Their private listener may not be open yet, so this reads the startup probe
-//! on their HTTP port.
+//! Asks brokers that are starting what they are waiting for. Their private listener may not be open yet, so this module
+//! reads the startup probe on their HTTP port.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

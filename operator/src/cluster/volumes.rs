@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Replaces lost volumes by empty ones, if other brokers have all their records or the user gives them up. Finds out to
-//! which Kafka cluster old volumes belong. The decisions are in `odradek_plan::cluster::volume`.
+//! Replaces lost volumes with empty ones, if other brokers hold all their records or the user gives the records up.
+//! Also finds out which Kafka cluster old volumes belong to.
+//!
+//! The decisions are made in `odradek_plan::cluster::volume`.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the connectors that have no resource: deletes those of the operator, and lists the others for the status of their
-//! Connect. So Connectors need no finalizer, and their deletion never waits for workers.
+//! Finds connectors for which no Connector resource exists. It deletes the ones that the operator manages, and lists
+//! the others for the status of their Connect.
+//!
+//! Because of this sweep, Connectors need no finalizer, and their deletion never waits for the workers.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

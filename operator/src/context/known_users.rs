@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the lists of known users contain, so that a list is read once, and written only for new names.
+//! Caches each Cluster's list of known users, so that the list is read only once and is written only for new names.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Limits how many Clusters restart brokers at the same time, so that a change of all Clusters, or a new operator, does
-//! not restart brokers everywhere at once. A restarted operator begins without slots, which only delays rollouts less.
+//! Limits how many Clusters restart brokers at the same time, so that a change to all Clusters, or a new operator, does
+//! not restart brokers everywhere at once.
+//!
+//! The slots are kept in memory. After a restart of the operator all slots are free, and the only effect is that some
+//! rollouts wait less.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! When to look again at Clusters that wait for the user. Many corrections are made in objects that the operator does not
-//! watch, such as one that has a name that a Cluster needs.
+//! Decides when to requeue Clusters that are waiting for the user to fix something.
+//!
+//! These Clusters have to be polled, because many fixes are made in objects that the operator does not watch. An
+//! example is an unrelated object that occupies a name which the Cluster needs.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, PoisonError};

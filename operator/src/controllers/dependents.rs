@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which other resources a change concerns, in all watched namespaces. Each function handles the events of one watch.
+//! Determines which other resources, in all watched namespaces, are affected by a change. Each function handles the
+//! events of one watch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

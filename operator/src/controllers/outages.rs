@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Asks the brokers of each Cluster for their state, and triggers a reconciliation when it changes. They notice a lost
-//! broker within seconds, Kubernetes a lost node only after 40 s, and a partition without a leader never. No watch reports
-//! a volume that has to grow either.
+//! Polls the brokers of each Cluster for their state, and triggers a reconciliation when it changes.
+//!
+//! Watches are not enough for this. The brokers notice a lost broker within seconds, whereas Kubernetes notices a lost
+//! node only after 40 s, and never notices a partition without a leader. No watch reports that a volume has to grow,
+//! either.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reconciles a `User`: validate -> password or certificate -> compare with Kafka -> change -> Secret -> status.
 //!
-//! The Secret is created after the brokers know the user, so a pod that waits for it can work at once. A later password goes to
-//! the Secret first: if that is refused, the brokers must not have one that no client knows.
+//! The Secret is created only after the brokers know the user, so a pod that waits for the Secret can connect
+//! immediately. When the password changes later, the Secret is written first: if that write is rejected, the brokers
+//! must not be left with a password that no client knows.
 
 mod certificate;
 pub mod known_users;

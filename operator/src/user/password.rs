@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Determines the password of a User: from the Secret that the spec refers to, or from the User's own one.
+//! Determines the password of a User, either from the Secret that the spec refers to or from the User's own Secret.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;

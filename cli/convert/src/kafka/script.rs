@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shell commands for Secrets and for quotas. Names come from the source, so [`Command`] quotes them.
+//! Builds the shell commands that create Secrets and set quotas. The names in them come from the source cluster, so
+//! [`Command`] quotes them.
 
 use odradek_admin::Command;
 use odradek_admin::quota::QuotaEntity;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Converts SCRAM users, ACLs and quotas into Users.
 //!
-//! The operator removes each ACL of a principal that its User does not list. So a principal has either a User with all
-//! its ACLs, or only commands in [`Conversion::access_commands`].
+//! The operator removes every ACL of a principal that the principal's User does not list. A principal therefore gets
+//! either a User with all of its ACLs, or no User and only commands in [`Conversion::access_commands`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

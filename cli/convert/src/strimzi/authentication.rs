@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts the authentication of a listener. An option that restricts the clients is converted, or there is no result.
+//! Converts the authentication of a listener. If an option restricts which clients may connect and cannot be converted,
+//! the authentication is not converted at all.
 
 use odradek_crds::Kind;
 use serde_json::{Value, json};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the `Kafka` of a client, such as a bridge, by `bootstrapServers`. A client has no label that names it.
+//! Finds the `Kafka` resource that a client, such as a bridge, connects to. No label of the client names that resource,
+//! so it is derived from `bootstrapServers`.
 
 use serde_json::Value;
 

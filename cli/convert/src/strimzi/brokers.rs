@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Merges the node pools of a `Kafka` into one set of equal brokers, with one volume each.
+//! Merges the node pools of a `Kafka` into one set of identical brokers, with one volume each.
 
 use odradek_crds::Kind;
 use odradek_plan::quantity::bytes;

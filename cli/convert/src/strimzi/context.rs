@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the cluster of a document, and the name and namespace that it gets.
+//! Finds the cluster that an input document belongs to, and determines the name and namespace to use after the
+//! conversion.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

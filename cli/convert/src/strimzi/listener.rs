@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts the listeners. One whose protection cannot be converted is left out.
+//! Converts the listeners. A listener is left out if its security settings cannot be converted.
 
 use odradek_crds::Kind;
 use odradek_crds::names::{HTTP_PORT, PRIVATE_PORT};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts what all kinds have: name, labels, annotations.
+//! Converts the metadata that all kinds share: name, labels and annotations.
 
 use odradek_crds::Kind;
 use serde_json::{Map, Value, json};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Completes the namespaces of files of which some get theirs from Argo CD, Kustomize or `kubectl -n`.
+//! Fills in missing namespaces. Some input documents may name no namespace, because they get it from Argo CD, Kustomize
+//! or `kubectl -n` when they are applied.
 
 use std::collections::BTreeSet;
 

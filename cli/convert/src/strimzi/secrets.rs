@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the shell commands that copy entries of Secrets. The values are in no file, argument of a program, or output.
+//! Writes the shell commands that copy entries of Secrets. The secret values never appear in a file, in the arguments
+//! of a program, or in the output.
 //!
-//! A command replaces the Secret if it exists. So each copy has a name of its own, with `-strimzi-`.
+//! A command replaces its target Secret if that already exists. Each copy therefore gets a name of its own, which
+//! contains `-strimzi-`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts the templates of Services. Strimzi has one for each kind of Service, Odradek one for all.
+//! Converts the templates of Services. Strimzi uses a separate template for each kind of Service, whereas Odradek uses
+//! one template for all of them.
 
 use serde_json::Value;
 

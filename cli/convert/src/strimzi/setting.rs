@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts one of Kafka's settings, of the brokers or of a topic.
+//! Converts a single Kafka setting of the brokers or of a topic.
 
 use serde_json::{Value, json};
 

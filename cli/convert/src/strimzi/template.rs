@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts the templates of pods and volumes, and reports those of objects that Odradek does not have.
+//! Converts the templates of pods and volumes, and reports templates for objects that Odradek does not create.
 
 use odradek_crds::Kind;
 use serde_json::{Value, json};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tests with changed samples, and of bad input. The tests of the command compare the results for the samples themselves.
+//! Tests the conversion with modified samples and with bad input. The results for the unmodified samples are checked by
+//! the tests of `odradek convert`.
 
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The Cluster as this machine runs it: the operator's code determines the certificates and the configuration of each
-//! broker. Only addresses and folders are different.
+//! Adapts a Cluster resource to run on this machine. The operator's code determines the certificates and the
+//! configuration of each broker; only addresses and directories differ from Kubernetes.
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the resources in YAML files, of which each may have several documents. Must not depend on running brokers.
+//! Reads resources from YAML files. Each file may contain several documents. Must not depend on running brokers.
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keeps Secrets on this machine: each is a folder with a file for each key, like in a pod that mounts it. Only the
-//! user can read them.
+//! Stores Secrets on this machine. Each Secret is a directory with one file per key, as in a pod that mounts it. Only
+//! the current user can read them.
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 

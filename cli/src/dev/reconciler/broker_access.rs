@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! How the operator's code reaches the brokers of this process: through their private listeners, with the certificate
-//! of the operator. So it may change everything, whatever the access control lists say.
+//! Connects the operator's code to the brokers in this process, through their private listeners.
+//!
+//! It presents the operator's certificate, so it may change anything, regardless of the access control lists.
 use std::pin::Pin;
 use std::sync::Arc;
 

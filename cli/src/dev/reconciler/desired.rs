@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The valid Topics, Groups and Users of the files, each with its status, and those that the files have no more. This is what
-//! the API server keeps on Kubernetes. Must not depend on running brokers.
+//! Tracks the valid Topics, Groups and Users in the files, each with its status, and the resources that have been
+//! removed from the files.
+//!
+//! On Kubernetes, the API server stores this state. This module must not depend on running brokers.
 use std::path::Path;
 use std::sync::Arc;
 

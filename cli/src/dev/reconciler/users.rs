@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reconciles a User: password or certificate -> compare with Kafka -> change -> files for clients. The operator takes
-//! the same steps with a Secret.
+//! Reconciles a User: determines its password or certificate, compares the user with Kafka, applies the changes, and
+//! writes the files for clients.
+//!
+//! The operator takes the same steps, but writes a Secret instead of files.
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The keys of a CA that the operator has generated: renewal with the same key, and replacement of the key in steps
-//! that the user takes.
+//! Manages the keys of a CA that the operator has generated. The CA is renewed with the same key. Its key is replaced
+//! in several steps, each of which the user requests.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Signs certificates for brokers and clients, and decides when they are due. Their keys are ECDSA keys on the curve
-//! P-256, which Java 8 and OpenSSL 1.0 know, and which cost a broker a twentieth of the time of RSA.
+//! Signs certificates for brokers and clients, and decides when they are due for renewal.
+//!
+//! The certificates use ECDSA keys on the curve P-256. Java 8 and OpenSSL 1.0 support these keys, and they cost a
+//! broker a twentieth of the time that RSA keys do.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Certificate authorities (CAs), and the certificates that they sign: creates them, and decides when to renew or
-//! replace them. Time is a parameter; only keys are random. Must not depend on Kubernetes objects.
+//! Creates certificate authorities (CAs) and the certificates that they sign, and decides when to renew or replace
+//! them.
 //!
-//! Neither brokers nor clients learn at once which CA to trust: the kubelet updates the files of brokers after a while,
-//! and Java clients read theirs only at their start. So a CA keeps its key when it is renewed: clients that trust the
-//! old certificate trust what the new one signs. Another key is published first, and signs later
-//! ([`GeneratedAuthority`]).
+//! The current time is a parameter, and only the keys are random. This module must not depend on Kubernetes objects.
+//!
+//! Neither brokers nor clients learn immediately which CA to trust: the kubelet updates a broker's files after a delay,
+//! and Java clients read their files only when they start. A CA therefore keeps its key when it is renewed, so that
+//! clients which trust the old CA certificate also trust what the new one signs. A replacement key is published first,
+//! and is used for signing only later ([`GeneratedAuthority`]).
 
 mod authority;
 mod certificate;

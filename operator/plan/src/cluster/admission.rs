@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds out in advance whether Kubernetes will admit the next pod of a broker. Pod Security, quotas and policies refuse pods, not
-//! their StatefulSet, so the running pod would be gone by then. Does no I/O.
+//! Finds out in advance whether Kubernetes will admit the next pod of a broker. Does no I/O.
+//!
+//! Pod Security, quotas and policies reject pods, not their StatefulSet. Without this check, the operator would learn
+//! of a rejection only after the running pod was gone.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Decides how `spec.config` and `spec.logging` reach the brokers (docs/decisions/0012). Does no I/O.
 //!
-//! Settings that need a restart are in the configuration file. All others are only in the operator's settings in the
-//! brokers' metadata, so that a removed one returns to its default.
+//! Settings that need a restart are written to the configuration file. All other settings are stored only in the
+//! brokers' metadata, as the operator's settings, so that a setting returns to its default when it is removed from the
+//! spec.
 
 use std::collections::{BTreeMap, BTreeSet};
 

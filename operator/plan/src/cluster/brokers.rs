@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Determines the brokers of a Cluster: their ids, their zones, and the Kafka cluster id. Does no I/O.
 //!
-//! An id is allocated once. The annotations of the broker's PersistentVolumeClaim record it, together with its zone and
-//! the cluster id; for ephemeral storage the StatefulSet does. An id is never used again for another volume: the Lease
-//! of a removed broker stays and reserves it.
+//! A broker id is allocated once. It is recorded, together with the broker's zone and the cluster id, in the
+//! annotations of the broker's PersistentVolumeClaim, or of its StatefulSet if the storage is ephemeral. An id is never
+//! reused for another volume: the Lease of a removed broker is kept, and reserves the id.
 
 use std::collections::{BTreeMap, BTreeSet};
 

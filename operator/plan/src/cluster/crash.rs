@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Brokers whose process was killed. Does no I/O.
+//! Detects brokers whose process was killed, and decides when to replace their pods. Does no I/O.
 //!
-//! Kubernetes restarts a killed container at once, but after further kills it waits for 10 s, then 20 s, and up to 5
-//! minutes. A broker that was killed by a signal, or for lack of memory, can run again at once, so the operator replaces
-//! its pod: a new pod has no such pause. A broker that ends by itself, for example because of its configuration, would only
-//! end again.
+//! Kubernetes restarts a killed container immediately, but after further kills it backs off for 10 s, then 20 s, and up
+//! to 5 minutes. A broker that was killed by a signal or for lack of memory can run again at once, so the operator
+//! replaces its pod, which resets the back-off. A broker that exits by itself, for example because of its
+//! configuration, would only exit again, so its pod is not replaced.
 
 use std::collections::BTreeMap;
 

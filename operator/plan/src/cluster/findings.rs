@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Turns what the brokers have found on their volumes into conditions of the Cluster. Does no I/O.
+//! Turns the problems that brokers have found on their volumes into conditions of the Cluster. Does no I/O.
 //!
-//! Each condition exists only while its problem does, and none of them affects `Ready`: `Available` already says whether
-//! clients can use the cluster.
+//! Each condition exists only as long as its problem does. None of them affects `Ready`, because `Available` already
+//! says whether clients can use the cluster.
 
 use std::collections::BTreeMap;
 

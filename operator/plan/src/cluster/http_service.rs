@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The HTTP services of a Cluster: clients of its brokers that run as Deployments. Validates their fields. Does no I/O.
+//! Validates the fields for the HTTP services of a Cluster. These services are clients of the brokers, and run as
+//! Deployments. Does no I/O.
 //!
-//! The module of a kind turns its field into an [`HttpService`]. Objects, certificate and condition follow from that.
-//! Each service has its own condition. None of its problems is a problem of the brokers, or a part of `Ready`.
+//! The module for each kind of service turns its field of the spec into an [`HttpService`], from which the service's
+//! objects, certificate and condition are derived. Each service reports its problems in a condition of its own. They
+//! never count as problems of the brokers, and do not affect `Ready`.
 
 pub mod condition;
 mod console;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decides about the controller Lease: whether it has to be created, belongs to this cluster, or is left over from one
-//! whose data is gone. Does no I/O.
+//! Decides what to do with the controller Lease: whether it has to be created, belongs to this cluster, or is left over
+//! from a cluster whose data is gone. Does no I/O.
 //!
-//! A Lease that names voters is replaced only if the data of each of them is gone. Otherwise the brokers alone decide
-//! about it (`docs/protocol/coordination.md`, "Lease recovery").
+//! The operator replaces a Lease that names voters only if the data of every voter is gone. Otherwise it leaves the
+//! Lease to the brokers (`docs/protocol/coordination.md`, "Lease recovery").
 
 use std::collections::BTreeSet;
 

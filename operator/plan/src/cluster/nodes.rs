@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decides on which nodes a broker can run, as the scheduler does by labels and taints. Free resources and other pods do
-//! not count, since they change all the time. Does no I/O.
+//! Decides on which nodes a broker can run, using labels and taints as the scheduler does. Free resources and other
+//! pods are ignored, because they change all the time. Does no I/O.
 
 use std::collections::BTreeMap;
 

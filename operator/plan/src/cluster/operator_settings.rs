@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operator's own settings, as far as decisions depend on them.
+//! The settings of the operator itself that affect its decisions.
 
 use super::omitted::OmittedKinds;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Validates the fields of `spec.template.pod` that have the types of Kubernetes: affinity, variables, volumes and
-//! sidecars. Their schema is open, so the API server accepts everything in them. Does no I/O.
+//! Validates the fields of `spec.template.pod` that use Kubernetes' own types: affinity, environment variables, volumes
+//! and sidecars. Does no I/O.
+//!
+//! The schema of these fields is open, so the API server accepts any content in them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Decides which replicas move next, and describes the progress. Does no I/O.
 //!
-//! Replicas move because brokers leave, because brokers have joined, or on request. The moves in progress are read from
-//! the brokers. The status only records over which brokers the replicas were spread last, and the last completed
-//! request.
+//! Replicas move because brokers are leaving, because brokers have joined, or because the user requested a rebalance.
+//! The moves in progress are read from the brokers. The status only has to remember two things: the brokers over which
+//! the replicas were last spread, and the last completed request.
 
 use std::collections::BTreeSet;
 

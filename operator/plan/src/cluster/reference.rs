@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What Topics, Groups and Users need to know of the Cluster that they refer to, and whether they may use it. Does no I/O.
+//! Provides what Topics, Groups and Users need to know about the Cluster that they refer to, and decides whether they
+//! may use it. Does no I/O.
 
 use std::sync::Arc;
 

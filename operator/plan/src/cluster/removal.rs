@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decides when a broker that leaves can be stopped permanently. Does no I/O and keeps no state.
+//! Decides when a broker that is leaving the cluster can be stopped permanently. Does no I/O and keeps no state.
 //!
-//! The controller has to confirm that the broker is cordoned and has no replica, and neither the controller nor its
-//! Lease may name it as a voter of the metadata log. Since a cordoned broker gets no replicas, that stays true.
+//! The controller must confirm that the broker is cordoned and hosts no replicas, and neither the controller nor the
+//! controller Lease may list the broker as a voter of the metadata log. A cordoned broker is assigned no new replicas,
+//! so the confirmation stays valid.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 

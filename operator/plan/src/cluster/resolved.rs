@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The values of one broker, as the validation resolves them. Must not import a phase.
+//! The values that validation resolves for one broker, such as its image and storage. Must not import the module of any
+//! reconciliation phase.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Plans the next step of a rollout from what exists. Does no I/O and keeps no state, so an interrupted rollout
-//! continues where it was.
+//! Plans the next step of a rollout from the objects that exist. Does no I/O and keeps no state, so an interrupted
+//! rollout continues where it stopped.
 //!
-//! A broker's step: write its ConfigMap and StatefulSet, restart its pod, and wait until it is ready. A broker that
-//! runs is restarted only if all others run too and the controller agrees. A broker that does not run needs no
-//! permission, so a corrected spec replaces one that did not start. As long as a broker with the current spec does not
-//! run, the spec reaches no other broker.
+//! To update a broker, the operator writes its ConfigMap and StatefulSet, restarts its pod, and waits until the pod is
+//! ready. A running broker is restarted only if all other brokers are running too and the controller agrees. A broker
+//! that is not running needs no such permission, so a corrected spec can replace a spec with which the broker failed to
+//! start. While a broker with the current spec is not running, that spec is not rolled out to any other broker.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The TLSRoutes of the Gateway API, with the fields that the operator uses, and whether their Gateways have accepted them.
+//! Defines the Gateway API's TLSRoutes, with the fields that the operator uses, and checks whether their Gateways have
+//! accepted them.
 //!
-//! A route has one host, and another host gets another route. A Gateway accepts a route if it serves any of its hosts, so a
-//! former host would hide that it does not serve the new one.
+//! Each route contains exactly one host, so a new host gets a new route. A Gateway accepts a route if it serves any of
+//! the route's hosts. If a route also listed a former host, its acceptance would hide that the Gateway does not serve
+//! the new one.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The result of the validation of a Cluster, which is the input of all phases. Must not import a phase.
+//! The result of validating a Cluster, which is the input of all reconciliation phases. Must not import the module of
+//! any phase.
 
 use std::collections::{BTreeMap, BTreeSet};
 

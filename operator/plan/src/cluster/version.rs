@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Decides which version the brokers of a Cluster run. Does no I/O.
 //!
-//! An operator supports all patches of its own minor version and of the one before. Brokers of successive minor versions
-//! work together, so a Cluster goes through each of them. The pod template of a version is fixed, so an update of the
-//! operator restarts no broker.
+//! An operator supports all patch releases of its own minor version and of the previous one. Brokers of successive
+//! minor versions work together, so a Cluster is upgraded through every minor version in turn. The pod template for a
+//! given version is fixed, so updating the operator restarts no broker.
 
 use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};

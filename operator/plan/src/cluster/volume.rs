@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Checks whether a broker's volume is usable. Does no I/O.
 //!
-//! While the volume has a problem, the operator neither starts a broker on it nor stops a pod that still uses it. A
-//! lost volume is replaced by an empty one only if other brokers have all its records, or the user gives them up. The
-//! broker then copies its replicas again, and no other broker is refilled at the same time.
+//! While a volume has a problem, the operator neither starts a broker on it nor stops a pod that still uses it. A lost
+//! volume is replaced by an empty one only if other brokers hold all of its records, or if the user gives those records
+//! up. The broker then copies its replicas again. Only one broker is refilled at a time.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube_core::ResourceExt;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Decides when `spec.storage.autoGrow` enlarges a volume. Does no I/O.
 //!
-//! A decision needs only the claim and the figures of its broker. So it survives a restart of the operator and a restore, and a
-//! growth by the spec or by hand counts like an automatic one.
+//! The decision depends only on the volume claim and on the disk usage that its broker reports. It is therefore
+//! unaffected by a restart of the operator or a restore, and a volume that was enlarged through the spec or by hand is
+//! treated like one that grew automatically.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds out to which Kafka cluster a volume belongs if only the volume knows: a pod reads it with `odradek-broker
-//! identity`. Does no I/O.
+//! Finds out which Kafka cluster a volume belongs to when that is recorded only on the volume itself. Does no I/O.
+//!
+//! A pod reads the volume with `odradek-broker identity`, and this module interprets the result.
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use kube_core::ResourceExt;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The User of the workers. It is reconciled like any other, so `spec.access` of the Cluster applies to it.
+//! The User resource with which the workers log in. It is reconciled like any other User, so `spec.access` of the
+//! Cluster applies to it.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube_core::ResourceExt;

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The Secret for the REST API of a Connect. A worker accepts every client of its CA, so each Connect has a CA of its own.
+//! Builds the Secret with the certificates for the REST API of a Connect. A worker accepts every client certificate
+//! that its CA has signed, so each Connect gets its own CA.
 //!
-//! One Secret has all files, so that they change together. Pods mount only the key store and its password.
+//! All files are stored in one Secret, so that they change together. Pods mount only the key store and its password.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Renders the settings of a worker and of its log. They refer to files for all credentials.
+//! Renders the configuration of a worker and of its logging. The configuration refers to files for all credentials
+//! instead of containing them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds the pod template of the workers.
 //!
-//! Its files are annotations, which the downward API mounts. Unlike a ConfigMap they belong to one pod, so a restarted
-//! container never gets the settings of a later spec.
+//! The workers' files are stored in pod annotations, which the downward API mounts. Unlike a ConfigMap, annotations
+//! belong to a single pod, so a restarted container never picks up the settings of a later spec.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A revision: the pod template of the workers, with the inputs from which it was built.
+//! Defines a revision: the pod template of the workers, together with the inputs from which it was built.
 //!
-//! The StatefulSet records its revision. It is built again only if an input changes, and nothing of the operator is an input.
-//! So an update of the operator restarts no worker; its new defaults arrive with the next change.
+//! The StatefulSet records its revision. The revision is rebuilt only when an input changes, and nothing about the
+//! operator itself counts as an input. Updating the operator therefore restarts no worker, and the new operator's
+//! defaults take effect with the next change of an input.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decides how a revision reaches the workers.
+//! Decides how a new revision is rolled out to the workers.
 //!
-//! Once a worker has run, the StatefulSet gets only a revision with which one more worker, the canary, has become ready. So a
-//! wrong spec stops no worker, and an evicted one returns with a template that works. The canary stays until the rollout ends,
-//! and runs the tasks of the worker that restarts. Each step follows from the objects alone.
+//! Once any worker has run, a new revision is first tried on one additional worker, the canary. The StatefulSet gets
+//! the revision only after the canary has become ready. A wrong spec therefore stops no worker, and an evicted worker
+//! comes back with a template that works.
+//!
+//! The canary stays until the rollout ends, and runs the tasks of the worker that is restarting. Each step is derived
+//! from the existing objects alone.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;

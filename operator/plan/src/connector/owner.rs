@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which resource manages a connector, and which connectors the operator may delete.
+//! Decides which resource manages a connector, and which connectors the operator may delete.
 //!
-//! A setting marks the connectors of the operator. It has no uid, so that a restored or renamed resource keeps its connector.
+//! The operator marks its own connectors with a setting. The marker does not contain a uid, so that a resource keeps
+//! its connector after it is restored or renamed.
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Turns the messages of workers into single lines without the values of Secrets. Plugins quote their settings in exceptions.
+//! Turns the workers' messages into single lines and removes the values of Secrets from them, because plugins quote
+//! their settings in exceptions.
 //!
-//! This prevents accidents. The author of a Connector can still have a plugin encode a value, or send it elsewhere.
+//! This only prevents accidental leaks. The author of a Connector can still make a plugin encode a value or send it
+//! elsewhere.
 
 use std::collections::BTreeSet;
 

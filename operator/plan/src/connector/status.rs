@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Derives the status of a Connector. It is also the memory of restarts, so their back-off survives the operator.
+//! Derives the status of a Connector. The status also records restarts, so that their back-off survives a restart of
+//! the operator.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use odradek_crds::connector::{FAILED, Restarts, TaskStatus};

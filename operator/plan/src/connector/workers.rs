@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the workers of a Connect report. The JSON is that of Kafka's `ConnectorsResource`.
+//! Types for what the workers of a Connect report. Kafka's `ConnectorsResource` defines the JSON format.
 
 use std::collections::BTreeMap;
 

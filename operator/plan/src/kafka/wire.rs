@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Talks to brokers with Kafka's protocol, through their private listeners.
 //!
-//! Each call uses a connection of its own, so a slow request delays no other one. After a call without a response, the
-//! calls of the next moment fail at once, so that the Topics of an unavailable Cluster do not wait for one timeout
-//! after another.
+//! Concurrent calls never share a connection, so a slow request does not delay others. After a call gets no response,
+//! further calls to that Cluster fail immediately for a short time. Otherwise the Topics of an unavailable Cluster
+//! would wait for one timeout after another.
 
 mod connect;
 mod first_answer;

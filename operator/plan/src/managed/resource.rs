@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which of several Topics or Groups manages an object in Kafka. Does no I/O.
+//! Decides which resource manages an object in Kafka when several Topics or Groups name it. Does no I/O.
 
 use std::fmt::Debug;
 use std::sync::Arc;

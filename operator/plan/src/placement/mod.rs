@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Plans which replicas move to which brokers. Pure functions of the current placement, so an interrupted
-//! reassignment continues from what the brokers report.
+//! Plans which replicas move to which brokers. The plan is a pure function of the current placement, so an interrupted
+//! reassignment continues from the state that the brokers report.
 //!
-//! [`plan`] computes all moves that are left. [`next_step`] selects those that may start now, so that few partitions
-//! are copied at a time. Both count a reassignment in progress as done.
+//! [`plan`] computes all remaining moves. [`next_step`] selects the moves that may start now, so that only a few
+//! partitions are copied at a time. Both treat a reassignment in progress as if it were complete.
 
 mod plan;
 mod step;

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Computes the moves that are left to reach a wish.
+//! Computes the moves that are still needed to reach the desired placement.
 //!
-//! Constraints: the replicas of a partition are on different brokers, and none is put on a leaving broker or on a
-//! volume that is nearly full. Goals, in this order: the replicas of a partition are in as many racks as before; few
-//! bytes are copied; the brokers are loaded evenly, half by bytes and half by the number of replicas.
+//! Every plan obeys two constraints: the replicas of a partition are on different brokers, and no replica is put on a
+//! broker that is leaving or on a volume that is nearly full.
+//!
+//! Within these constraints, the first goal is to keep the replicas of each partition in as many racks as before. The
+//! second is to copy few bytes. The third is to load the brokers evenly, where bytes and the number of replicas each
+//! make up half of the load.
 
 mod balance;
 mod leaders;

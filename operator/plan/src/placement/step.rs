@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Selects the moves that may start now. Few partitions are copied at a time, so that clients and in-sync followers
-//! keep the bandwidth, and a changed wish wastes little.
+//! Selects the moves that may start now.
+//!
+//! Only a few partitions are copied at a time. That leaves bandwidth for clients and in-sync followers, and wastes
+//! little work if the desired placement changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks a Topic against the limits of its namespace in `spec.access` of the Cluster. Only growth is refused, so a lower limit
-//! changes no existing topic. Does no I/O.
+//! Checks a Topic against the limits that `spec.access` of the Cluster sets for its namespace. Only growth is rejected,
+//! so lowering a limit does not change existing topics. Does no I/O.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decides which password a User has. Random bytes are a parameter.
+//! Determines the password of a User. The caller passes in the random bytes.
 //!
-//! The User's Secret is the only place that has the password. Brokers do not reveal whether they have the same one, so
-//! it is set again in each reconciliation, with the salt from the Secret: then it replaces any other password, and
-//! changes nothing if it is the same.
+//! The password is stored only in the User's Secret. Brokers do not reveal whether their credential matches it, so
+//! every reconciliation sets the password again, with the salt from the Secret. This replaces any other password, and
+//! changes nothing if the password is already the same.
 
 use std::collections::BTreeMap;
 use std::fmt;

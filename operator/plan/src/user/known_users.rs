@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The users that the brokers of a Cluster may know from Users. A Secret beside the Cluster lists them: one name for each
-//! key, with the namespace of the User. A name is listed before the brokers get it. So the access of a deleted User is
-//! revoked later, even if no operator runs or no broker responds when it is deleted, and Users need no finalizer, which would
-//! block the deletion of their namespace. It is a Secret and not a ConfigMap, since write access to it can prevent
-//! revocations. Does no I/O.
+//! Maintains the list of users that User resources may have created on the brokers of a Cluster. Does no I/O.
 //!
-//! A Secret has space for 10,000 users with names of 60 characters.
+//! The list is a Secret in the Cluster's namespace. Each key stands for a user name, and its value is the namespace of
+//! the User. A name is added before the user is created on the brokers. The operator can therefore revoke the access of
+//! a deleted User later, even if no operator was running or no broker responded at the time of the deletion. As a
+//! result, Users need no finalizer, which would block the deletion of their namespace.
+//!
+//! The list is a Secret and not a ConfigMap because write access to it is enough to prevent revocations. A Secret can
+//! hold 10,000 users with names of 60 characters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

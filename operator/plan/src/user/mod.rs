@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Decisions about a `User`: validate -> credential -> plan -> Secret and status. Does no I/O.
 //!
-//! The name of a User with a password is its name in Kafka. It has neither capital letters nor `=`, so it can be
-//! neither `ANONYMOUS` nor the subject of a certificate.
+//! For a User with a password, the name of the resource is also the user name in Kafka. A resource name contains
+//! neither capital letters nor `=`, so it cannot collide with `ANONYMOUS` or with the subject of a certificate.
 
 pub mod acls;
 pub mod certificate;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Compares a user with what the brokers have. Does no I/O.
+//! Compares the desired state of a user with the state that the brokers report. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 

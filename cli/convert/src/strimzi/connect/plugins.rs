@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts the plugins that Strimzi builds into an image to those that each pod downloads.
+//! Converts the plugins that Strimzi builds into an image to plugins that each worker pod downloads.
 
 use odradek_crds::Kind;
 use serde_json::{Value, json};

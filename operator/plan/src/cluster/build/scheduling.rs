@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Builds the rules for the node of a broker: its zone and `spec.hostSpread`, combined with those of the user.
+//! Builds the scheduling rules of a broker's pod from its zone and `spec.hostSpread`, and combines them with the user's
+//! own rules.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The certificates of the HTTP services. They change to a new CA together with those of the brokers, so the former CA stays
-//! trusted long enough for both. They give no access to the private listener, where brokers prove the cluster secret.
+//! Issues the certificates of the HTTP services.
+//!
+//! These certificates move to a new CA together with the brokers' certificates, so the former CA stays trusted long
+//! enough for both. They give no access to the private listener, where brokers must prove that they know the cluster
+//! secret.
 
 use super::secrets::{KEY_FILE, read_identity};
 use super::{Planner, service_hosts};

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The own certificates of listeners (`brokerCertChainAndKey`).
+//! Handles the certificates that users supply for individual listeners (`brokerCertChainAndKey`).
 //!
-//! Pods do not mount the user's Secret. The operator checks it, and copies it into the Secret of each broker, so that a
-//! missing or invalid one never keeps a broker from starting. Brokers then present the last valid copy, or without one
-//! their certificate of the cluster CA.
+//! Pods do not mount the user's Secret. The operator checks it and copies it into the Secret of each broker, so that a
+//! missing or invalid Secret never keeps a broker from starting. In that case a broker presents the last valid copy or,
+//! if there is none, its certificate from the cluster CA.
 
 use std::collections::BTreeMap;
 use std::error::Error;

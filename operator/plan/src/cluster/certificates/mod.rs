@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The certificates of a Cluster: decides which Secrets have to be written. Does no I/O.
+//! Plans the certificates of a Cluster, and decides which Secrets have to be written. Does no I/O.
 //!
-//! Two CAs, each with a Secret for its keys and one with the certificates that clients and brokers trust on the
-//! listeners for clients. The cluster CA signs the certificates of the brokers and of the operator, the clients CA
-//! those of clients. The keys of a CA belong to the data of the cluster, as its volumes do: without them, clients would
-//! have to trust another CA. The private listener trusts less (`private_trust.rs`).
+//! A Cluster uses two CAs. The cluster CA signs the certificates of the brokers and of the operator, and the clients CA
+//! signs client certificates. Each CA is stored in two Secrets: one holds its keys, and the other holds the
+//! certificates that clients and brokers trust on the client listeners. The private listener trusts fewer certificates
+//! (`private_trust.rs`).
+//!
+//! Like the volumes, the keys of a CA count as the cluster's data: if they were lost, clients would have to trust
+//! another CA.
 
 mod http_services;
 mod listeners;

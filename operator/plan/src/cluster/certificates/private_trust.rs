@@ -1,12 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What brokers and the operator trust on the private listener, in a Secret that all brokers mount: the CA certificates
-//! that sign for brokers, and the public keys of the operator.
+//! Maintains the Secret that says what brokers and the operator trust on the private listener.
 //!
-//! The operator is known by its key, since another CA below the same root can sign for the same name. Brokers always
-//! know its present and its next key, so the operator changes to the next one by a single write, and an interrupted
-//! operator finds all keys in its own Secret. Brokers may have the former files for some minutes
-//! ([`crate::certificates::PROPAGATION`]). Until all have the new ones, neither a new key nor a new CA is used; until
-//! all certificates of a former one are replaced, it stays trusted.
+//! All brokers mount this Secret. It contains the certificates of the CAs that sign broker certificates, and the
+//! operator's public keys.
+//!
+//! Brokers recognise the operator by its key, because another CA under the same root could sign a certificate for the
+//! same name. They always know both its current and its next key. The operator can therefore switch to the next key
+//! with a single write, and after an interruption it finds all keys in its own Secret.
+//!
+//! Brokers may still see the former files for some minutes ([`crate::certificates::PROPAGATION`]). A new key or CA is
+//! not used until all brokers have received the new files, and a former one stays trusted until all of its certificates
+//! have been replaced.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The kinds of HTTP services, and their properties that no spec changes. These suffice to remove a service.
+//! The kinds of HTTP services, and their fixed properties, such as names and ports. These do not depend on the spec,
+//! and are all that the operator needs to remove a service.
 
 use odradek_crds::names;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The condition `ConfigurationApplied`: whether the objects match the spec, and the brokers obey its settings.
+//! Derives the condition `ConfigurationApplied`: whether the objects match the spec, and whether the brokers use the
+//! settings in the spec.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Conditions that warn of a placement in which a node's failure or lack of memory stops more brokers than necessary.
+//! Derives the conditions that warn when brokers are placed so that a node that fails or runs out of memory would stop
+//! more brokers than necessary.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Spreads the load evenly over the brokers, with few bytes moved.
+//! Spreads the load evenly over the brokers, while moving few bytes.
 //!
-//! First, partitions with several replicas in one rack get one in a rack without any. Then load moves from crowded
-//! racks to others, as far as the partitions keep their racks. At last it is evened out within each rack. Each step
-//! only makes moves that reduce the distance to the mean by a good part of what they copy, so repeating it changes
-//! nothing, and no replica moves back.
+//! First, if a partition keeps several replicas in one rack, one of them moves to a rack that holds none. Then load
+//! moves from crowded racks to other racks, as far as that is possible without reducing the number of racks of a
+//! partition. Finally, the load is evened out within each rack.
+//!
+//! A move that balances load must reduce the distance to the mean by a large share of what it copies. Repeating a step
+//! therefore changes nothing, and no replica moves back.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Spreads the preferred leaders evenly over the brokers, by the order of the replicas. That copies nothing.
+//! Spreads the preferred leaders evenly over the brokers by reordering the replicas of partitions, which copies no
+//! data.
 
 use super::{Broker, Planner};
 
