@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bounds the memory of the bodies of requests and responses.
+//! Limits the memory that request and response bodies can occupy.
 use std::sync::Arc;
 use std::time::Duration;
 

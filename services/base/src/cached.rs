@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keeps a response that the login needs from another server, so that callers without an account cannot make the
-//! service send many requests.
+//! Caches a response that the login needs from another server, so that unauthenticated callers cannot make the service
+//! send many requests to that server.
 
 use std::time::Duration;
 

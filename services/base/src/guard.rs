@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Protects a service from web pages. Without these checks, each page that a developer opens could write to a service on
-//! localhost, and by DNS rebinding also read from it.
+//! Protects a service from requests sent by web pages of other origins.
+//!
+//! Without these checks, any page that a developer opens could write to a service on localhost, and could use DNS
+//! rebinding to read from it too.
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};

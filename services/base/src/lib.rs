@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What all services share. A service is a client of a cluster that serves HTTP, such as the console or the registry.
+//! The HTTP server, login and limits that all services share. A service is a client of a cluster that serves HTTP, such
+//! as the console or the schema registry.
 //!
-//! [`Server`] has the threads, connections, TLS, probes and metrics. The service gives it a router, which it makes from a
-//! [`RouteTable`] inside of these layers, from the outside:
+//! Start reading at [`Server`], which owns the threads, connections, TLS, probes and metrics. A service builds a router
+//! from a [`RouteTable`] and passes it to the server, wrapped in these layers (outermost first):
 //!
-//! 1. its own layer that writes the body of each [`Refusal`], and [`count_response`];
-//! 2. [`Guard`], against web pages of other origins;
-//! 3. the login: [`Accounts::authorize`], or without one [`Sessions::anonymous`], gives the [`Caller`];
-//! 4. [`read_body`] or [`BodyStream`], so that only callers with a session can send large bodies.
+//! 1. the service's own layer that writes the response body for each [`Refusal`], and [`count_response`];
+//! 2. [`Guard`], which rejects requests from web pages of other origins;
+//! 3. the login, which identifies the [`Caller`]: [`Accounts::authorize`], or [`Sessions::anonymous`] if the service
+//!    runs without a login;
+//! 4. [`read_body`] or [`BodyStream`], which come last so that only callers with a session can send large bodies.
 //!
-//! Has no accounts and no permissions of its own: the brokers decide. Must not depend on a command line, on files, on
-//! Kubernetes, or on one of the services.
+//! This crate does network I/O. It defines no accounts or permissions of its own, because the brokers authenticate and
+//! authorise each caller. It must not depend on a command line, on files, on Kubernetes, or on any of the services.
 
 mod bodies;
 mod cached;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Limits of which one caller gets at most half, so that the others can go on.
+//! Limits on the resources that callers share. One caller can take at most half of a limit, so that the service can
+//! still serve the others.
 use std::collections::HashMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};

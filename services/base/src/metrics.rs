@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The metrics that each service has. No label has text from a request, so callers cannot add series without bound.
+//! The metrics that every service exports. No label contains text from a request, so callers cannot create an unbounded
+//! number of series.
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The error of the checks before a handler. Each service writes it in the format of its own API.
+//! The error returned by the checks that run before a handler. Each service renders it in the error format of its own
+//! API.
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use thiserror::Error;

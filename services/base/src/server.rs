@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The HTTP server: its threads, its two ports, the probes, and the order of its stop.
+//! The HTTP server: its threads, its two ports, the probes, and the shutdown sequence.
 mod connections;
 #[cfg(test)]
 mod tests;

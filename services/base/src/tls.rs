@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! TLS of a service. Callers are not asked for a certificate, since a service could not log in at the brokers with it.
+//! Terminates TLS for a service. Callers are not asked for a client certificate, because the service could not use it
+//! to log in to the brokers.
 use std::sync::Arc;
 use std::{fmt, io};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the address of a caller behind load balancers, so that its wrong passwords do not count for other callers.
+//! Determines the address of a caller behind load balancers, so that one caller's wrong passwords are not counted
+//! against other callers.
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 

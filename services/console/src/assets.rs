@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The style sheet, the scripts and the icon. They are part of the program. Their URLs have a hash of the content, so
-//! browsers keep them until the program changes.
+//! The style sheet, the scripts and the icon, which are compiled into the program. Their URLs contain a hash of the
+//! content, so browsers can cache them until the program changes.
 use std::io::Write as _;
 use std::sync::LazyLock;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The list of brokers, the pages of one broker, and the table of replicas that move.
+//! The list of brokers, the pages of a single broker, and the table of replicas that are being moved.
 use axum::Extension;
 use axum::extract::{Path, Query, State};
 use maud::{Markup, Render, html};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The log of changes: one line for each change that a visitor asked for, also if it failed.
+//! Logs one line for each change that a visitor requested, even if the change failed.
 use std::fmt::Display;
 
 /// The target of these lines, for a filter.

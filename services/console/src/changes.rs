@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes of topics, groups, users, ACLs and replicas. A form and an operation of the API both make a [`Change`], and
-//! [`Change::apply`] is the only way from there to the brokers.
+//! Changes to topics, groups, users, ACLs and replicas. Forms and API operations both build a [`Change`], which can
+//! reach the brokers only through [`Change::apply`].
 mod change;
 mod cleanup;
 mod form;

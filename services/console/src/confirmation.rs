@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The message after a change. The browser is redirected, so that a reload does not repeat the change, and the next page
-//! shows the message once. It stays in the console's memory meanwhile: a link cannot forge it.
+//! The message that confirms a change.
+//!
+//! After a change the browser is redirected, so that a reload does not repeat the change, and the next page shows the
+//! message once. In between, the message is kept in the console's memory, so a link cannot forge it.
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The `Connector` resources and their states. Kafka has no ACLs for connectors, so those for the cluster decide.
+//! Shows the `Connector` resources and their states. Kafka defines no ACLs for connectors, so the visitor's permissions
+//! on the cluster decide what is shown.
 use axum::extract::{Path, Query, State};
 use maud::{Markup, html};
 use odradek_admin::Command;

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What protects the console from pages of other origins: checks of each request, and headers of each response.
+//! Protects the console from web pages of other origins, by checking each request and adding security headers to each
+//! response.
 //!
-//! Another port of localhost is another origin, although browsers send it the same cookies.
+//! A different port of localhost counts as a different origin, even though browsers send it the same cookies.
 use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, ORIGIN, REFERER, USER_AGENT};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The start page: whether the cluster is healthy, or what is wrong, since when, and the next step.
+//! The start page. It shows whether the cluster is healthy, and otherwise what is wrong, since when, and what to do
+//! next.
 use axum::Extension;
 use axum::extract::State;
 use maud::{Markup, Render, html};

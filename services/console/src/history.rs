@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What only successive samples tell: records a second, the lag of groups over 24 hours, since when a problem exists,
-//! and how long replicas will move.
+//! Samples the cluster to derive figures that a single request cannot provide.
 //!
-//! The console takes a sample every 30 s with its own account, which needs only the right to describe. A visitor never
-//! gets a name from here that the visitor's own account has not been shown: each function takes a result of that
-//! account, and adds figures to it.
+//! These figures are the number of records per second, the lag of groups over 24 hours, the time at which a problem
+//! began, and the time that replica moves still need.
 //!
-//! Memory: at most 8.1 MB for traffic, 12.3 MB for lag and 0.1 MB for moves, see the limits in each module. A cluster
-//! with 10,000 partitions and 100 groups that keep up needs less than 2 MB.
+//! The console takes a sample every 30 s with its own account, which needs only the permission to describe. The history
+//! never reveals a name that the visitor's account cannot see: each function takes a result that was obtained with the
+//! visitor's account, and only adds figures to it.
+//!
+//! The history uses at most 8.1 MB for traffic, 12.3 MB for lag and 0.1 MB for moves; each module defines its own
+//! limits. A cluster with 10,000 partitions and 100 groups that keep up with their topics needs less than 2 MB.
 mod arrivals;
 mod growth;
 mod lag;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The components of pages. `assets/console.css` has their styles, and lists the classes for direct use.
+//! The HTML components from which pages are built. `assets/console.css` defines their styles, and lists the classes
+//! that pages may use directly.
 //!
 //! maud escapes all text. No code of the console uses `PreEscaped` for text from outside.
 mod form;

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The console: pages and a JSON API for one Kafka-compatible cluster. [`start`] runs it.
+//! The web console: HTML pages and a JSON API for one Kafka-compatible cluster. `odradek console` and `odradek dev` run
+//! it by calling [`start`], which is the place to start reading.
 //!
-//! A request passes `guard` (host and origin) and `login`, and reaches a handler in one of the modules that
-//! `register` names. The handler calls `odradek-admin` with a client of the visitor's account, and returns a page or
-//! JSON. `render` writes the document.
+//! A request first passes `guard`, which checks its host and origin, and then `login`. It reaches a handler in one of
+//! the modules that `register` lists. The handler calls `odradek-admin` with a Kafka client that uses the visitor's
+//! account, and returns a page or JSON. `render` then writes the HTML document.
 //!
-//! Has no permissions of its own for visitors: the brokers' ACLs decide. All text from the cluster is untrusted. Must not
-//! depend on a command line, on files, on Kubernetes, or on how a broker works.
+//! The console defines no permissions of its own: the brokers' ACLs decide what a visitor may do. All text that comes
+//! from the cluster is untrusted. This crate does network I/O, but must not depend on a command line, on files, on
+//! Kubernetes, or on the internals of a broker.
 
 mod assets;
 mod brokers;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The limits that decide how much memory the console holds, and their sum.
+//! The limits that bound the console's memory use, and the total that they add up to.
 use odradek_client::RecordMemory;
 use odradek_service::{LARGE_RESPONSE, MAX_HEAD, TLS_BUFFER_BYTES};
 

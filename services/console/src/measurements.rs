@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Values that can be unknown, and what a page says about those that are missing.
+//! Displays values that may be unknown, and the notices with which a page explains what is missing.
 use maud::{Markup, Render, html};
 use odradek_admin::overview::{BlockingTransaction, LagAccuracy, LagSource, LagTime, Rows, Since};
 

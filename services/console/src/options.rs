@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the program that runs the console decides. Nothing here can be changed from a page.
+//! The options set by the program that runs the console. None of them can be changed from a page.
 use std::sync::Arc;
 
 use odradek_admin::records::Mask;

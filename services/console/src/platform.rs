@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What Kafka's protocol does not tell: the status of the `Cluster` resource, and the resources that refer to it.
-//! Must not depend on Kubernetes; the program that runs the console reads them.
+//! The interface for information that Kafka's protocol does not provide: the status of the `Cluster` resource, and the
+//! resources that refer to it.
+//!
+//! The program that runs the console reads these resources. This module must not depend on Kubernetes.
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;

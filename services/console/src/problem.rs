@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The error of handlers. `render` turns it into a page, or for the API into `application/problem+json`.
+//! The error type of the handlers. `render` turns it into a page, or into `application/problem+json` for the API.
 use std::fmt;
 
 use axum::http::StatusCode;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Records: the list, the search and the tail of a topic, one record, and the forms that write and copy.
+//! The pages and operations for records: listing, searching and tailing a topic, showing a single record, and the forms
+//! that write and copy records.
 //!
-//! Contents reach a visitor only through `odradek_admin::records`, which applies the masks first. They are never
-//! logged.
+//! The contents of records reach a visitor only through `odradek_admin::records`, which applies the masks first. They
+//! are never logged.
 
 mod api;
 mod buffer;

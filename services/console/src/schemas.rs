@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The subjects of the schema registry, their versions, and what has changed between two. The registry decides what a visitor
-//! may read.
+//! The pages for the schema registry: its subjects, their versions, and the differences between two versions. The
+//! registry decides what a visitor may read.
 mod difference;
 
 use axum::extract::{Path, Query, State};

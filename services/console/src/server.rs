@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Starts the console's HTTP server, and has the order of the checks around the handlers.
+//! Starts the console's HTTP server, and defines the order of the checks that wrap the handlers.
 #[cfg(test)]
 mod tests;
 

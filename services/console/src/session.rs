@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The sender of a request, with the limits of its searches and tails. The sessions are those of `odradek-service`.
+//! The caller of a request, and the limits on that caller's searches and tails. The sessions themselves are managed by
+//! `odradek-service`.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The bounds of requests. Replay does not apply them, so that the log of another registry is read completely.
+//! The limits that apply to requests. Replay does not enforce them, so that a log written by another registry can be
+//! read completely.
 
 /// The text of one schema. The same as Kafka's default for a batch, which bounds the schemas of other registries.
 pub const MAX_SCHEMA_BYTES: usize = 1 << 20;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Compatibility levels, further settings, and modes: of a subject, a context, or the registry.
+//! Compatibility levels, other settings, and modes. Each can apply to a subject, a context, or the whole registry.
 
 use serde_json::Value;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Why a request is refused, with the error codes of Confluent's API.
+//! The reasons for which a request is rejected, with the error codes of Confluent's API.
 
 /// The `error_code` of a response. Its first three digits are the HTTP status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The port to the parsers. The caller owns their threads, their cache and their budget.
+//! The interface through which the registry calls the schema parsers. The caller owns the parsers' threads, cache and
+//! budget.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The one writer of the log: "The leader" in `docs/protocol/schema-registry.md`.
+//! The state machine of the log's only writer. See "The leader" in `docs/protocol/schema-registry.md`.
 //!
-//! Invariant: a batch was decided on all changes before it, or the partition refuses it. This holds however
-//! many instances believe that they are elected.
+//! Invariant: the partition accepts a batch only if the leader knew all earlier changes in the log when it built that
+//! batch. This holds no matter how many instances believe that they are elected.
 
 use std::collections::VecDeque;
 

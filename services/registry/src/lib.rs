@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The state machines of the schema registry, which the server and the simulation run. The rules are in
-//! `docs/protocol/schema-registry.md`.
+//! The state machines of the schema registry, which both the server and the simulation run. The rules that they follow
+//! are in `docs/protocol/schema-registry.md`.
 //!
-//! - [`Store`] replays the topic `_schemas`, answers reads, and checks new schemas through the port [`Formats`].
+//! Start reading at these two types:
+//!
+//! - [`Store`] replays the topic `_schemas`, answers reads, and checks new schemas through the [`Formats`] trait.
 //! - [`Leader`] turns each [`Command`] into one batch of records, and fences all earlier writers.
 //!
-//! No I/O, tasks or clocks. Must not depend on HTTP, the wire protocol, or the parsers of schemas.
+//! This crate does no I/O, starts no tasks and reads no clock. It must not depend on HTTP, the wire protocol, or the
+//! schema parsers.
 
 mod attributes;
 mod bounds;

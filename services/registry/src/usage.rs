@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Counts memory by topic, so that the permission for one topic is not enough to fill the registry.
+//! Tracks the store's memory use per topic, so that an account with permission for one topic cannot fill the whole
+//! registry.
 
 use rpds::RedBlackTreeMapSync;
 

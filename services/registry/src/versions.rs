@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! All versions, with indexes by id, by GUID and by the target of a reference. A clone shares the memory.
+//! Stores all schema versions, indexed by id, by GUID and by the target of a reference. Clones share their memory.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What belongs to a principal, whichever of its passwords and tokens a request has: its share of the limits, and state.
+//! The state of a principal and its share of the limits. All requests of the principal share them, whichever password
+//! or token they use.
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Administration in API v3: the cluster, brokers, topics with partitions and configs, consumer groups, and ACLs.
-//! Each request has the permissions of its caller.
+//! The administrative operations of API v3, for the cluster, brokers, topics with their partitions and configs,
+//! consumer groups, and ACLs. Each request runs with its caller's permissions.
 
 mod acls;
 mod clusters;

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Consumer instances of API v2, in Confluent's and in Strimzi's dialect.
+//! The consumer instances of API v2, in both Confluent's and Strimzi's dialect.
 //!
-//! An instance is a static member of its group, and a [`record`] in a compacted topic. One replica, the [`holder`],
-//! has its positions in memory; the others forward to it. After a takeover the instance continues at its last commit or
-//! seek, so it repeats records and skips none.
+//! An instance is a static member of its group, and is stored as a [`record`] in a compacted topic. One replica of the
+//! proxy, the [`holder`], keeps the instance's positions in memory, and the other replicas forward requests to it. When
+//! another replica takes the instance over, it resumes from the last commit or seek, so it may repeat records but never
+//! skips any.
 
 mod holder;
 mod instance;

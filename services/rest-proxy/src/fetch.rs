@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Fetches records for requests, consumer instances and event streams, within bounded memory.
 //!
-//! All readers of a session share metadata and a few connections. A reader fetches without waiting, converts the
-//! response at once, and keeps only its positions. One long poll for each broker tells the readers when a partition has
-//! grown. So an idle or slow reader holds neither a connection nor a batch.
+//! All readers of a session share the metadata and a few connections. A reader sends a fetch that does not wait for new
+//! records, converts the response at once, and keeps only its positions. A single long poll per broker notifies the
+//! readers when a partition has grown. An idle or slow reader therefore holds neither a connection nor a batch.
 
 mod drain;
 mod layout;

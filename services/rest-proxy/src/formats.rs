@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keys and values in JSON, in both directions. Schemas come from the registry, with the caller's account.
+//! Converts keys and values to and from JSON. Schemas are requested from the registry with the caller's account.
 
 mod converter;
 mod format;

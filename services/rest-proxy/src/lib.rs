@@ -1,11 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The REST proxy: records over HTTP, by Confluent's APIs v2 and v3, and by Odradek's own under `/api/v1`.
+//! The REST proxy, which reads and writes records over HTTP. It serves Confluent's APIs v2 and v3, and Odradek's own
+//! API under `/api/v1`.
 //!
-//! `server` admits a request, and a handler of `api` gets it as a `Call`. State belongs to the replica (`Proxy`), to a
-//! principal (`Account`), or to one password or token (`Caller`). All that a caller can make the proxy hold counts in `limits`.
+//! The `odradek` command runs it by calling `start`. Start reading at `server`, which admits each request and passes it
+//! as a `Call` to one of the handlers that `api` lists.
 //!
-//! Has no permissions of its own: each request reaches the brokers with the account of its caller. Must not depend on a
-//! command line, on files, on Kubernetes, or on how a broker works.
+//! State belongs to this replica of the proxy (`Proxy`), to a principal (`Account`), or to a single password or token
+//! (`Caller`). Everything that a caller can make the proxy hold is charged to one of the budgets in `limits`.
+//!
+//! The proxy defines no permissions of its own: each request reaches the brokers with its caller's account. This crate
+//! does network I/O, but must not depend on a command line, on files, on Kubernetes, or on the internals of a broker.
 
 mod account;
 mod administration;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the user of a proxy decides.
+//! The options with which a proxy is started.
 use std::time::Duration;
 
 use odradek_client::ClientConfig;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bugs that tests switch on to show that their checks find them. Product builds contain none, and each check for one is
-//! `false` at compile time. Must not hold behaviour.
+//! Bugs that tests switch on to show that their checks find them.
+//!
+//! Product builds contain none of these bugs: every check for one is `false` at compile time. This module must not
+//! contain any behaviour of its own.
 
 /// A mistake that loses records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

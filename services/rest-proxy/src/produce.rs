@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes records. Each API parses its body into a `Request`, which is checked and encoded as a whole before the session's
-//! producer gets it. A handler returns an error only if nothing was written; later failures are responses with results.
+//! Writes records to topics.
+//!
+//! Each API parses its body into a `Request`, which is checked and encoded as a whole before it is passed to the
+//! session's producer. A handler returns an error only if nothing was written. Later failures are reported in a
+//! response that lists the results of the records.
 
 mod fuzz;
 mod plain;

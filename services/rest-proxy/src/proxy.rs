@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What all requests of a replica share.
+//! The state that all requests to one replica of the proxy share.
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Queues on share groups (docs/guides/queues.md, "Work over HTTP"). They are stateless only for callers: a lock belongs
-//! to a share session of the replica that has received the job, so its receipt names that replica.
+//! Queues over HTTP, built on share groups (docs/guides/queues.md, "Work over HTTP").
+//!
+//! The API is stateless only from the caller's point of view. The lock on a job belongs to a share session of the
+//! replica that received the job, so the job's receipt names that replica.
 
 mod acknowledge;
 mod receipt;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reading without state in the proxy: records by offset, and server-sent events. Only committed records are read.
+//! The ways of reading that keep no state in the proxy: fetching records by offset, and server-sent events. Both return
+//! only committed records.
 
 mod by_offset;
 mod event_id;

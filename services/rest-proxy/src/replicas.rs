@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the other replicas, and forwards requests to them.
+//! Finds the other replicas of the proxy, and forwards requests to them.
 //!
-//! Receipts and stored instances can be forged, so they name a replica only by a random id. The addresses come from the
-//! options alone. An address gets credentials only if it has just answered with that id.
+//! Receipts and stored instances can be forged, so they identify a replica only by a random id, and addresses come only
+//! from the options. Credentials are sent to an address only if it has just answered with that id.
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::net::SocketAddr;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Starts the service, and admits each request: origin, login, and the headers that all responses have.
+//! Starts the service, and handles what all requests share: the origin check, the login, and the headers that every
+//! response carries.
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 

@@ -1,53 +1,65 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random histories of whole clusters: the real metadata node, broker lifecycle, partitions with their logs, fetchers
-//! and ISR proposals, over simulated time, network, disks and API server.
+//! Random histories of whole clusters, in which time, the network, the disks and the API server are simulated.
 //!
-//! A run creates a cluster and its topics, then has a time of faults, then a time without. Processes are killed, paused
-//! and stopped, one by one and in rolling restarts. Machines lose power, one or all of them, or their folders. Disks
-//! are full, and crash in the middle of calls; logs are damaged while their broker is down, and volumes are
-//! restored from snapshots. Links are cut in one or
-//! both directions and are slow; messages are lost and late, and leaders read fetches long after the followers have
-//! given them up. The API server is unreachable, throttles, loses responses and applies writes late; the Lease is
-//! deleted, restored from a backup, and overwritten by other software. Clocks step. Brokers join, and are removed.
-//! Topics are created and deleted, partitions are added and reassigned, leaders are moved back and forth, and retention
-//! deletes segments. All the while there are producers with acks=all, 1 and 0, consumers that fetch from their rack,
-//! groups that commit offsets, a client that deletes records, and an administrator. Each broker compacts its logs of some
-//! topics, among them the journals of the groups.
-//! Brokers stay away, and new replicas copy, for longer than `delete.retention.ms`.
+//! The metadata node, the broker lifecycle, the partitions with their logs, the fetchers and the ISR proposals are the
+//! real code. A run creates a cluster and its topics, goes through a period with faults, and ends with a period without
+//! faults. The faults and changes are:
 //!
-//! A broker whose metadata stands still has to be fenced. Runs with [`Emphasis::Links`] begin with faults of links
-//! alone, and have to recover while all links are slow (`links`).
+//! - Processes are killed, paused and stopped, individually and in rolling restarts.
+//! - One machine or all machines lose power, and machines lose their data directories.
+//! - Disks fill up, and crash in the middle of a call. Logs are damaged while their broker is down, and volumes are
+//!   restored from snapshots.
+//! - Links are slow, or cut in one or both directions. Messages are lost or delayed, and leaders read fetch requests
+//!   long after the followers have abandoned them.
+//! - The API server is unreachable, throttles requests, loses responses and applies writes late. The Lease is deleted,
+//!   restored from a backup, and overwritten by other software.
+//! - Clocks jump.
+//! - Brokers join and are removed. Topics are created and deleted, partitions are added and reassigned, leaders are
+//!   moved back and forth, and retention deletes segments.
+//! - Brokers stay offline, and new replicas keep copying, for longer than `delete.retention.ms`.
+//!
+//! The workload runs throughout: producers with acks=all, 1 and 0, consumers that fetch from their own rack, groups
+//! that commit offsets, a client that deletes records, and an administrator. Each broker compacts its logs of some
+//! topics, including the group coordinators' logs.
+//!
+//! A broker whose metadata stops advancing must be fenced. Runs with [`Emphasis::Links`] begin with link faults only,
+//! and must recover while all links are slow (see `links`).
 //!
 //! # The budget
 //!
-//! No record acknowledged with acks=all may be lost, and after the faults every partition has its leader and all its
-//! replicas. That holds after any number of killed, paused and stopped processes, and after one machine has lost
-//! power, its folder or a part of one log, if each partition had another replica in sync and nothing else breaks
-//! until the machine is back. Meanwhile every replica that may be elected has all records that a client knows to be
-//! committed, and none whose deletion was acknowledged.
+//! The budget is the set of faults that the cluster must survive. Within it, no record acknowledged with acks=all may
+//! be lost, and after the faults every partition must have a leader and all its replicas. The budget allows any number
+//! of killed, paused and stopped processes. It also allows one machine to lose power, its data directory or part of one
+//! log, provided that each partition had another in-sync replica and nothing else breaks until the machine is back. At
+//! all times, every replica that may be elected must hold all records that a client knows to be committed, and no
+//! record whose deletion was acknowledged.
 //!
-//! It also holds after the volume of one broker was restored from an earlier snapshot, even if all brokers were down meanwhile,
-//! provided that the other replicas and another voter were complete and nothing else breaks until the broker is in sync.
+//! The same guarantees hold when the volume of one broker is restored from an earlier snapshot, even if all brokers
+//! were down in the meantime. The other replicas and another voter must have been complete, and nothing else may break
+//! until the broker is in sync.
 //!
-//! More losses of power, also of all machines at once, may cost records that no replica has fsynced, except for
-//! topics with `flush.messages=1`. Every partition gets a leader again, which has all committed records that any
-//! candidate still has (replication.md, "Loss of power").
+//! Further losses of power, including on all machines at once, may lose records that no replica has fsynced, except in
+//! topics with `flush.messages=1`. Every partition must still get a leader again, and that leader must hold all
+//! committed records that any candidate still holds (replication.md, "Loss of power").
 //!
-//! More losses of folders and logs ([`Emphasis::Beyond`]) may leave a partition without a leader. So does the loss of
-//! the only log, and a further fault before the broker with a lost log is back.
+//! Further losses of data directories and logs ([`Emphasis::Beyond`]) may leave a partition without a leader. The same
+//! can happen if a partition's only log is lost, or if another fault occurs before a broker with a lost log is back.
 //!
-//! A folder is lost only while another voter has the same metadata and the Lease is not lost: to repair the Lease
-//! without a controller takes the answers of all voters. Bits are flipped only where log recovery looks: above the
-//! recovery point of a log that was not closed. Elsewhere the next reader finds the damage, as in Kafka.
+//! A data directory is lost only while another voter holds the same metadata and the Lease is not lost, because
+//! repairing the Lease without a controller needs answers from all voters. Bits are flipped where log recovery looks,
+//! which is above the recovery point of a log that was not closed. They are also flipped below the recovery point, but
+//! only while another replica can repair the log. Recovery does not find that damage, so it is left to the scrubber or,
+//! as in Kafka, to the next reader.
 //!
-//! Runs with [`Emphasis::Faultless`] have none of these faults. There no transaction may fail, and none may stand still
-//! unless a partition that it needs is stalled.
+//! Runs with [`Emphasis::Faultless`] inject none of these faults. In those runs no transaction may fail, and a
+//! transaction may stop making progress only while a partition that it needs is stalled.
 //!
 //! # What is not the product's own code
 //!
-//! `process.rs` and its modules connect the state machines as the runtime and the server do, whose own connections
-//! need tasks and sockets. The data folder and the clients are simulated too. One group has the members and the checker of
-//! [`crate::groups`]. The others have at most one live member, which reads only the offsets that it has committed itself.
+//! The runtime and the server connect the state machines with tasks and sockets, so the simulation cannot use that
+//! code. `process.rs` and its modules make the same connections without them. The data directory and the clients are
+//! simulated too. One group uses the members and the checker of [`crate::groups`]. Every other group has at most one
+//! live member, which reads only the offsets that it has committed itself.
 
 mod faults;
 mod folder;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The controller Lease as an API server stores it: one object, changed by compare-and-set. It can also be deleted,
-//! restored from a backup, and written by clients that are no brokers.
+//! The controller Lease as an API server stores it: one object that is changed by compare-and-set. It can also be
+//! deleted, restored from a backup, and written by clients that are not brokers.
 
 use odradek_model::{BrokerIncarnation, ClusterId, LogPosition};
 use odradek_quorum::{LeaseChange, LeaseView, WriteOutcome};

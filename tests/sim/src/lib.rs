@@ -1,20 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Searches for mistakes that tests of single cases do not reach: all states of a small model, and random histories
-//! of the real state machines.
+//! Searches for bugs that tests of individual cases miss, by visiting all states of a small model and by running the
+//! real state machines through random histories.
 //!
-//! - [`model`]: the coordination protocol as a model, of which every reachable state is visited.
-//! - [`quorum`]: the quorum of the metadata log, [`odradek_quorum::quorum::QuorumMember`] on simulated disks.
+//! The tests in this crate's `tests` directory run the searches. Start reading at the module for the part that
+//! interests you:
+//!
+//! - [`model`]: a model of the coordination protocol, in which every reachable state is visited.
+//! - [`quorum`]: the quorum of the metadata log, with the real [`odradek_quorum::quorum::QuorumMember`] on simulated
+//!   disks.
 //! - [`cluster`]: whole clusters, with replicated topics and clients.
 //! - [`groups`]: a consumer group on one group coordinator.
-//! - [`queues`]: share groups, with their leaders and both coordinators.
-//! - [`registry`]: instances of the schema registry, on a model of the brokers.
+//! - [`queues`]: share groups, with their partition leaders, the share coordinator and the group coordinator.
+//! - [`registry`]: instances of the schema registry, running against a model of the brokers.
 //!
-//! The simulations have the same surroundings: `simulation` is time, events and processes, with their messages and
-//! their requests to the API server; `network` is the state of the links, `lease` that of the controller Lease. A seed
-//! decides everything; the same seed gives the same history.
+//! The simulations share one environment. `simulation` provides time, events and processes, including the processes'
+//! messages and their requests to the API server. `network` holds the state of the links, and `lease` holds the state
+//! of the controller Lease. A seed determines every choice, so the same seed always produces the same history.
 //!
-//! Checkers are separate from what they check, and every planted mistake must be found. Must not depend on the wire
-//! protocol, tokio or a real clock.
+//! Checkers are kept separate from the code that they check, and they must find every bug that a test plants
+//! deliberately. This crate must not depend on the wire protocol, tokio or a real clock.
 
 pub mod cluster;
 pub mod groups;

@@ -1,26 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The coordination protocol (docs/protocol/coordination.md) as a small model, of which every reachable state is
-//! visited.
+//! A small model of the coordination protocol (docs/protocol/coordination.md), and a search that visits every reachable
+//! state of it.
 //!
-//! Atomic steps: a broker acquires the Lease (also without seeing its write succeed), promises, starts an epoch,
-//! appends, replicates with truncation, commits, sends a change of voters or a renewal, reads the Lease, and
-//! restarts. The API server applies a request at any later time or never. Acknowledgements count whenever they
-//! arrive. Where the [`Bounds`] ask for it, the Lease names no voters yet, data folders are lost, and the Lease is
-//! deleted or restored from a backup, perhaps with an epoch that other software raises, and then repaired. Logs are
-//! matched by epochs alone, as in the product, though the records of the model also name their writers.
+//! Each of these actions is one atomic step: a broker acquires the Lease (possibly without learning that its write
+//! succeeded), makes a promise, starts an epoch, appends, replicates with truncation, commits, sends a change of voters
+//! or a renewal, reads the Lease, or restarts. The API server applies a request at any later time, or never.
+//! Acknowledgements count whenever they arrive.
 //!
-//! The properties: no two controllers commit different records at one offset, and no two lead the same epoch.
+//! The [`Bounds`] can enable further cases: the Lease names no voters yet; data directories are lost; or the Lease is
+//! deleted or restored from a backup, possibly with an epoch raised by other software, and is then repaired. As in the
+//! product, logs are matched by epochs alone, although the model's records also name their writers.
 //!
-//! Reductions: fetching a tail and promising are one step each; fsync is part of the step; a broker that asks all
-//! members of the voter sets gets all responses in one step; the known brokers are all brokers; states that differ
-//! only in the names of brokers are searched once (`symmetry`).
+//! The search checks two properties: no two controllers commit different records at the same offset, and no two
+//! controllers lead the same epoch.
 //!
-//! The model lacks timeouts and contact between brokers, snapshots, logs that are not fsynced, a controller's
-//! decisions before its epoch record is committed, and committed reads. The simulation has them. A controller that
-//! does not step down breaks no property of the model: promises and compare-and-set prevent that.
+//! Several simplifications reduce the number of states. Fetching the tail of a log and making a promise take one step
+//! each, and the fsync is part of the step. A broker that asks all members of the voter sets gets all responses in one
+//! step. The set of known brokers is the set of all brokers. States that differ only in the names of brokers are
+//! searched once (`symmetry`).
 //!
-//! `tests/sim/model.rs` has the bounds. `make model` prints of each search how many states there are and whether those
-//! were all, or else up to how many steps they were.
+//! The model leaves out timeouts and contact between brokers, snapshots, logs that are not fsynced, decisions that a
+//! controller makes before its epoch record is committed, and committed reads. The simulation covers these. A
+//! controller that fails to step down violates no property of the model, because promises and compare-and-set prevent a
+//! violation.
+//!
+//! The bounds are set in `tests/sim/model.rs`. For each search, `make model` prints the number of states and whether
+//! the search was exhaustive. If it was not, it prints the number of steps up to which all states were visited.
 
 mod state;
 mod steps;

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random histories of share groups (KIP-932): the real `ShareLeader` on three brokers, a real share coordinator and a real
-//! group coordinator.
+//! Random histories of share groups (KIP-932), with the real `ShareLeader` on three brokers, a real share coordinator
+//! and a real group coordinator.
 //!
-//! Workers accept, release, reject, renew, stall and crash. Messages are lost, late and repeated. Partitions change their
-//! leaders, which may go on serving or lose the end of the log. Journals fail, are compacted and are loaded. Retention removes
-//! jobs, transactions are aborted, clocks are set back, and dead letters cannot be written. Topics grow and are recreated,
-//! groups are reset and deleted. `checker` lists the properties.
+//! Workers accept, release, reject and renew jobs, and they stall and crash. Messages are lost, delayed and duplicated.
+//! Partitions change leaders; an old leader may keep serving, and the end of the log may be lost. The coordinators'
+//! logs fail, are compacted and are reloaded. Retention removes jobs, transactions are aborted, clocks are set back,
+//! and writes of dead letters fail. Topics grow and are recreated, and groups are reset and deleted. `checker` lists
+//! the properties that must hold.
 //!
-//! Logs are lists of jobs, and the tasks of the server that connect the state machines are imitated. A journal never loses a
-//! committed record.
+//! A partition's log is modelled as a list of jobs, and the server's tasks that connect the state machines are
+//! imitated. A coordinator's log never loses a committed record.
 
 mod checker;
 mod host;

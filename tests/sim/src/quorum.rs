@@ -1,21 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random histories of the quorum of the metadata log: the real members, with everything around them simulated.
+//! Random histories of the quorum of the metadata log. The members are the real code, and everything around them is
+//! simulated.
 //!
-//! A run has a time of faults, then a time without. During the faults members are killed, paused, cut off, stopped
-//! cleanly, lose their folders or only their metadata logs, and get earlier copies of them;
-//! messages are lost, late, repeated and out of order; the API server is
-//! unreachable, throttles, and loses responses; writes of the Lease take effect late; and the Lease is deleted,
-//! restored from a backup, and overwritten by other software, also with a holder that brokers cannot parse. The
-//! properties of `oracle` hold throughout, so no committed record is lost. After the faults a controller leads and
-//! commits, and no cordoned broker is a voter.
+//! A run consists of a period with faults, followed by a period without. The faults are:
 //!
-//! Links are also slow, or cut in one direction for long. Some runs begin with slow links alone (`slow_links`).
+//! - Members are killed, paused, cut off and stopped cleanly. They lose their data directories or only their metadata
+//!   logs, or get earlier copies of them.
+//! - Messages are lost, delayed, duplicated and reordered.
+//! - Links are slow, or cut in one direction for a long time. Some runs begin with slow links as the only fault
+//!   (`slow_links`).
+//! - The API server is unreachable, throttles requests and loses responses, and writes to the Lease take effect late.
+//! - The Lease is deleted, restored from a backup, and overwritten by other software, sometimes with a holder that
+//!   brokers cannot parse.
 //!
-//! The budget of faults that the protocol must survive: at most one lost folder among the voters at a time, with
-//! another voter that has the same records; the Lease is deleted or restored only while all brokers know its present
-//! voters. It may return with an earlier epoch and earlier voters, but never without voters.
+//! The properties in `oracle` must hold throughout, so no committed record is lost. After the faults, a controller must
+//! lead and commit, and no cordoned broker may be a voter.
 //!
-//! [`Tally`](crate::Tally) counts what really happened, and the tests demand every kind of fault.
+//! The faults stay within a budget that the protocol must survive. At most one voter's data directory is lost at a
+//! time, and only while another voter holds the same records. The Lease is deleted or restored only while all brokers
+//! know its current voters. It may come back with an earlier epoch and earlier voters, but never without voters.
+//!
+//! [`Tally`](crate::Tally) counts what actually happened, and the tests require every kind of fault to occur.
 
 mod memory_storage;
 mod oracle;

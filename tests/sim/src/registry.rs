@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random histories of the schema registry: the real `Store` and `Leader` of two or three instances.
+//! Random histories of the schema registry, with the real `Store` and `Leader` of two or three instances.
 //!
-//! Clients register, import and delete schemas with references. Instances are killed and paused, and read late. An election
-//! may not reach the old leader. Requests and responses are lost, late and repeated. The log is compacted, epochs run out,
-//! and producer ids expire. `checker` lists the properties.
+//! Clients register, import and delete schemas with references. Instances are killed and paused, and fall behind in
+//! reading the log. The old leader may not learn of an election. Requests and responses are lost, delayed and
+//! duplicated. The log is compacted, producer epochs run out, and producer ids expire. `checker` lists the properties
+//! that must hold.
 //!
-//! The brokers are a model that never loses an appended record. A schema is a number. HTTP and forwarding are left out.
+//! The brokers are replaced by a model that never loses an appended record, and a schema is just a number. HTTP and
+//! forwarding are not simulated.
 
 mod brokers;
 mod checker;

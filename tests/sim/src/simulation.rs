@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What both simulations have around their brokers: time and the events to come, the processes that get them, and the
-//! record of the run. `messages` adds what brokers send each other, `api_server` their requests for the controller
-//! Lease.
+//! The environment that the simulations share: time, the queue of future events, the processes that receive the events,
+//! and the record of the run.
 //!
-//! The seed decides everything: events happen in the order of their time, then in the order in which they were
-//! scheduled.
+//! `messages` adds the messages between brokers, and `api_server` adds the brokers' requests for the controller Lease.
+//!
+//! The seed determines the whole run. Events happen in order of time, and events with the same time happen in the order
+//! in which they were scheduled.
 
 mod api_server;
 mod messages;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! How often each thing happened in a run. A fault that never occurs tests nothing, so the tests demand each of
-//! them. Must not influence the run.
+//! Counts how often each kind of event happened in a run. A fault that never occurs tests nothing, so the tests require
+//! each one to occur. Must not influence the run.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;

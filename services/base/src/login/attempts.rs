@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Limits wrong passwords. Brokers see the service's address for all callers, so only the service can tell them apart.
+//! Limits the rate of logins with a wrong password. The brokers see all callers under the service's address, so only
+//! the service can tell callers apart.
 //!
-//! Nothing here locks an account. Attempts count for a user name and an address, or for a browser that has logged in
-//! with that name before (OWASP's "device cookies"). So an attacker behind the same proxy cannot keep that browser out.
+//! An account is never locked. Attempts are counted per pair of user name and address, and separately for each browser
+//! that has logged in with that name before (OWASP's "device cookies"). An attacker behind the same proxy therefore
+//! cannot lock such a browser out.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

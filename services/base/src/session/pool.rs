@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The clients of one session. A request reuses the connections of the previous one.
+//! The pool of Kafka clients that belongs to a session, which lets a request reuse the connections of the previous
+//! request.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

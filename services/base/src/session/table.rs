@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! All sessions of the service, in memory. A session exists only after the brokers have accepted its account. A
-//! login ends a session of another account only if the table is full.
+//! The in-memory table of all sessions of a service.
+//!
+//! A session is created only after the brokers have accepted its account. A login evicts another account's session only
+//! if the table is full.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;

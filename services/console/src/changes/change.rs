@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The changes, and what happens for each: the check for a resource, the operation of `admin`, and the line in the log.
+//! The kinds of change, and the steps that apply one: checking whether a resource manages the object, calling the
+//! operation in `admin`, and logging the result.
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use odradek_admin::acl::{self, Acl};

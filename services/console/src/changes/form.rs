@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What all forms do. GET shows the form. POST makes the change and redirects, or shows the form again with the error.
-//! A POST to the path with `/preview` changes nothing, and shows what the input would do.
+//! The request handling that all forms share.
+//!
+//! GET shows the form. POST applies the change and redirects, or shows the form again with the error. A POST to the
+//! form's path followed by `/preview` changes nothing, and shows what the input would do.
 use axum::Extension;
 use axum::extract::State;
 use axum::handler::Handler as _;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The values of a form, as text. A wrong value stays as it is, so that the form can show it again.
+//! The submitted values of a form, as text. An invalid value is kept as it was entered, so that the form can show it
+//! again.
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;

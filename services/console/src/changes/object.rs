@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a change is about, the account's permissions on it, and the resource that it belongs to.
+//! The object that a change applies to, the account's permissions on that object, and the resource that manages it.
 use std::fmt;
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A change of an object that belongs to a resource, as the YAML of that resource. The console does not write it.
+//! Shows a change to an object that a resource manages, such as a `Topic`, as the updated YAML of that resource. The
+//! console only displays the YAML, and never writes the resource.
 use odradek_admin::acl::{Acl, PatternType, Permission, ResourceType, WILDCARD};
 use serde_json::{Value, json};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The parts of a group's page that only a queue (a share group) has: its jobs by state, and its dead letters.
+//! The sections of a group's page that appear only for a queue (a share group): its jobs by state, and its dead
+//! letters.
 use maud::{Markup, Render, html};
 use odradek_admin::overview::{Group, Jobs, PartitionLag};
 use odradek_admin::redrive;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! When the records of a partition arrived, from the times at which the console saw its end. This gives the lag in
-//! time to an account that may not read records.
+//! Estimates when the records of a partition arrived, from the end offsets that the console saw at different times.
+//!
+//! This lets the console show lag as a duration even to an account that may not read records.
 
 use odradek_admin::overview::{LagSource, LagTime};
 use odradek_model::Offset;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bytes a second, from the sizes of the leaders' logs in successive samples. Kafka's protocol has no counter of bytes.
+//! Derives bytes per second from the sizes of the leaders' logs in successive samples, because Kafka's protocol offers
+//! no byte counter.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The lag of groups over time. It is kept for each topic of a group, so that a visitor gets only the lag in topics
-//! that the visitor's account may describe.
+//! The lag of groups over time. It is stored separately for each topic of a group, so that a visitor sees only the lag
+//! in topics that the visitor's account may describe.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Successive samples, and what visitors get from them.
+//! Tests that give the history successive samples, and check the figures that visitors see.
 
 use odradek_admin::overview::{
     Broker, BrokerTopic, LagTime, NewReplica, PartitionEnd, Problem, UnreadCounts, UnreadRecords,

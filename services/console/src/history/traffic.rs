@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Records a second, from the ends of all partitions in successive samples.
+//! Derives records per second from the end offsets of all partitions in successive samples.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tables, and the pages of long ones.
+//! HTML tables, and the pagination of long tables.
 use std::ops::Range;
 
 use maud::{Markup, Render, html};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the console adds to the login of all services: an OpenID provider, and cookies for known browsers.
+//! The console's additions to the login that all services share: an OpenID provider, and cookies that identify known
+//! browsers.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! OpenID Connect: the authorization code flow with PKCE (RFC 7636).
 //!
-//! The console stores nothing for a login that has begun, so unfinished ones cannot displace others. The browser keeps
-//! a random cookie. State, nonce and code verifier are keyed hashes of it, which binds all three to that browser.
+//! The console stores nothing for a login in progress, so unfinished logins cannot displace other logins. Instead, the
+//! browser keeps a random cookie. The state, the nonce and the code verifier are keyed hashes of that cookie, which
+//! binds all three to the browser.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The page that a visitor gets after the login. It comes from a link, so it must not lead to another site.
+//! The page to which a visitor returns after logging in. Its path comes from a link, so it is checked to ensure that it
+//! does not lead to another site.
 
 /// Longest path: the usual limit of a URL. The login page repeats it, also for visitors without an account.
 const MAX_BYTES: usize = 8 * 1024;

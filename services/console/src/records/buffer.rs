@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The lines of a stream between the thread that reads records and the connection. Each stream has its own buffer, so a
-//! slow browser delays no other one.
+//! Buffers the lines of a stream between the thread that reads records and the HTTP connection. Each stream gets its
+//! own buffer, so a slow browser does not delay other browsers.
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

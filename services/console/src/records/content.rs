@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keys and values as text, as numbers or as hex. `records.js` has the same rules for the rows that it draws.
+//! Displays keys and values as text, as numbers or as hex. `records.js` applies the same rules to the rows that it
+//! draws.
 use std::fmt::Write as _;
 
 use base64::Engine as _;

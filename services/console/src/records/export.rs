@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Downloads whole records, one JSON object on each line, as `odradek consume --output json` prints them. The file is
-//! complete before the response begins: a browser shows no message about a download that fails later.
+//! Downloads whole records with one JSON object per line, as `odradek consume --output json` prints them.
+//!
+//! The file is built completely before the response begins, because a browser shows no message if a download fails
+//! partway.
 use std::io::{Cursor, Write as _};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};

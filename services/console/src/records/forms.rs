@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writing a record and copying records, by form and by API. A POST to the path of a form with `/preview` changes
-//! nothing, and gives the command for its input.
+//! Writes a record or copies records, through a form or through the API.
+//!
+//! A POST to a form's path followed by `/preview` changes nothing, and returns the command line that is equivalent to
+//! the input.
 use std::collections::BTreeSet;
 
 use axum::extract::{Path, Query as UrlQuery, State};

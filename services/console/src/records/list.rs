@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The first page of a topic: its newest records, those from a position on, or a search. It works without scripts.
-//! `records.js` continues a search that takes longer, and draws a tail.
+//! The first page of a topic, which shows the newest records, the records from a given position, or the results of a
+//! search.
+//!
+//! The page works without scripts. `records.js` continues a search that takes longer, and draws the rows of a tail.
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 

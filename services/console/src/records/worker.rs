@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs work on records on threads of its own. Decompressing and filtering must not occupy the threads that serve
-//! pages.
+//! Runs the processing of records on dedicated threads, because decompression and filtering must not occupy the threads
+//! that serve pages.
 use std::sync::Arc;
 use std::time::Duration;
 

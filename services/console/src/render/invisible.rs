@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shows the invisible characters in the text of a page by their code points. A copy of the text still has the characters.
+//! Makes the invisible characters in a page's text visible by showing their code points. Text that is copied from the
+//! page still contains the original characters.
 use std::fmt::Write as _;
 
 use odradek_admin::is_invisible;

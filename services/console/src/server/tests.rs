@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The whole console on a socket, for a cluster that is not reachable.
+//! Tests the whole console over a socket, configured for a cluster that is unreachable.
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which topics the list has, and their order.
+//! Selects the topics that the list shows, and sorts them.
 use std::cmp::Reverse;
 
 use maud::{Markup, html};

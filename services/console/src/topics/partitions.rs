@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The replicas of a topic as a picture: brokers are columns, partitions are rows. It is a table, and each state has a
-//! shape and a word besides its colour.
+//! Draws the replicas of a topic as a grid, with brokers as columns and partitions as rows. The grid is an HTML table,
+//! and each state is shown by a shape and a word as well as a colour.
 use std::collections::BTreeSet;
 
 use axum::Extension;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tables that several pages about access have.
+//! The tables shared by several of the pages about access control.
 use maud::{Markup, Render as _, html};
 use odradek_admin::access::{ALL_USERS, Access};
 use odradek_admin::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};

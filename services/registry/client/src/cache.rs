@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The schemas that records have named, and the lookups that have failed.
+//! Caches the schemas that records refer to, and remembers failed lookups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decodes the records of a topic. A failed lookup leaves bytes with a reason, and never stops the reader.
+//! Decodes the records of a topic. If a schema lookup fails, the data stays undecoded and is returned with the reason,
+//! so the failure never stops the reader.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Confluent's wire format: a key or a value with the id of its schema.
+//! Confluent's wire format, which prefixes a key or a value with the id of its schema.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Copies a registry into another one through the mode IMPORT. Each run compares the two, and changes only what differs.
+//! Copies one registry into another, using the target's IMPORT mode. Each run compares the two registries, and changes
+//! only what differs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,8 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A client for any schema registry with Confluent's API: subjects ([`Registry`]), records ([`TopicDecoder`],
-//! [`Encoder`]), and the copy of a whole registry ([`Snapshot`]).
+//! A client for any schema registry that implements Confluent's API. The console, the REST proxy and the `odradek`
+//! command use it.
 //!
-//! Responses, schemas and records are untrusted. Must not depend on a command line, on files, or on how our registry works.
+//! Start reading at [`Registry`], which sends the HTTP requests about subjects. [`TopicDecoder`] and [`Encoder`] decode
+//! and encode records, and [`Snapshot`] is used to copy a whole registry.
+//!
+//! Responses, schemas and records are all untrusted. This crate must not depend on a command line, on files, or on the
+//! internals of Odradek's own registry.
 
 mod cache;
 mod connection;

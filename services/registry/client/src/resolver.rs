@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds or registers the schemas with which the callers of a service write. Each caller has its own cache entries.
+//! Finds or registers the schemas that a service's callers use to write records. Cache entries are kept separately for
+//! each caller.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Apache Avro. Where the specification leaves a choice, the results are those of Avro 1.11 for Java, because
+//! Apache Avro. Where the specification leaves a choice, this module behaves like Avro 1.11 for Java, because
 //! Confluent's registry uses that library.
 
 mod compatibility;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The bounds of schemas, and the budget that bounds the work on them.
+//! The size limits for schemas, and the budget that bounds the work spent on them.
 
 use crate::error::Error;
 

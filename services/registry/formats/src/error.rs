@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Why a schema or a value is refused.
+//! The reasons for which a schema or a value is rejected.
 
 /// The bytes of a message. Messages quote their input, and a terminal shows about this much.
 const MAX_MESSAGE_BYTES: usize = 2000;

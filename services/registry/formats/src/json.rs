@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A JSON value that keeps the order of keys and the digits of numbers.
+//! A JSON value that preserves the order of keys and the exact digits of numbers.
 //!
-//! serde_json has both only as features, which would change every crate of the workspace.
+//! `serde_json` offers both only as Cargo features, and enabling those would affect every crate in the workspace.
 
 mod parser;
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! JSON Schema, drafts 4 to 2020-12. A schema without a known `$schema` is of draft 7, as in Confluent's registry.
+//! JSON Schema, drafts 4 to 2020-12. A schema without a known `$schema` is treated as draft 7, as in Confluent's
+//! registry.
 //!
-//! `compiler` turns the documents into a `graph`, on which `validation` checks values and `compatibility` compares versions.
+//! `compiler` turns the schema documents into a `graph`. `validation` checks values against that graph, and
+//! `compatibility` compares the graphs of two versions.
 
 mod compatibility;
 mod compiler;

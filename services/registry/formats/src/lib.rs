@@ -1,7 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The formats of the schema registry: Avro, JSON Schema, Protobuf and XSD. Start at [`Schema`].
+//! Parses, prints and compares the schemas of the schema registry, and decodes and encodes records with them. The
+//! formats are Avro, JSON Schema, Protobuf and XSD.
 //!
-//! All functions are pure, and all input is untrusted: a [`Budget`] bounds the time, memory and stack of each call.
+//! The registry's server and client use this crate, as does the REST proxy. Start reading at [`Schema`].
+//!
+//! All functions are pure. All input is untrusted, so a [`Budget`] bounds the time, memory and stack that each call may
+//! use.
 
 mod avro;
 mod budget;

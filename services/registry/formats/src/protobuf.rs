@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Protobuf: proto2 and proto3, as text or as a descriptor in base64.
+//! Protobuf schemas in proto2 or proto3, given as text or as a base64-encoded descriptor.
 //!
-//! Both become a syntax [`tree`], which is printed and normalized. The [`linker`] turns the trees of a schema and its
-//! imports into [`types`], which comparisons and records use.
+//! Both forms become a syntax [`tree`], which is used for printing and normalisation. The [`linker`] turns the trees of
+//! a schema and its imports into [`types`], which are used to compare schemas and to convert records.
 //!
-//! The crates protox and prost-reflect are not used, since no budget can bound them: they collect an error for each pair
-//! of a field and a reserved range, and copy options for each range. They also refuse files that Confluent stores.
+//! The crates protox and prost-reflect are not used because a budget cannot bound their work: they collect an error for
+//! each pair of a field and a reserved range, and copy options for each range. They also reject files that Confluent's
+//! registry stores.
 
 mod compatibility;
 mod decoder;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! XML Schema 1.0: stored as it was sent, and compared. Documents are not validated.
+//! XML Schema 1.0. A schema is stored as it was sent, and can be compared with other versions. XML documents are not
+//! validated against it.
 //!
-//! Of the rules for schemas, those about names are checked: each one is declared, and only once. A verdict assumes that
-//! both versions also keep the other rules, which the application's validator checks.
+//! Only the rules about names are checked: each name must be declared exactly once. A compatibility verdict assumes
+//! that both versions also follow the other rules for schemas, which the application's validator checks.
 
 mod compatibility;
 mod components;

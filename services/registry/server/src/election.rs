@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Elects the instance that writes, in a group with the protocol of Confluent's registry. The election only avoids
-//! conflicts: the producer epoch keeps the log safe if two instances take themselves for the leader.
+//! Elects the instance that writes, using the same group protocol as Confluent's registry.
+//!
+//! The election only serves to avoid conflicts. If two instances both believe that they are the leader, the producer
+//! epoch keeps the log safe.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Errors in the shape of Confluent's API. Clients read `error_code` of every response that is no success.
+//! Errors in the format of Confluent's API. Clients read `error_code` from every unsuccessful response.
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Gives the decisions of `odradek-registry` the parsers of `odradek-registry-formats`, within the budget of a request.
+//! Connects the decision logic of `odradek-registry` to the parsers of `odradek-registry-formats`, and keeps their work
+//! within the budget of a request.
 
 use std::collections::HashMap;
 use std::rc::Rc;

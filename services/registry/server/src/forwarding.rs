@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sends a write to the leader, with the caller's credentials.
+//! Forwards a write to the leader, with the caller's credentials.
 //!
-//! Each account that may read the group can join it, and claim any address. So a request goes only to an address that
-//! the log names too.
+//! Any account that may read the group can join it and claim any address. A request is therefore forwarded only if the
+//! elected leader has also announced the same address in the log.
 
 use std::sync::Arc;
 use std::time::Duration;

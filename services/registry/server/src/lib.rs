@@ -1,11 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The schema registry as a service: Confluent's HTTP API around the state machines of `odradek-registry`.
+//! The schema registry as a service: it serves Confluent's HTTP API, and does the network I/O for the state machines of
+//! `odradek-registry`.
 //!
-//! Each instance replays the topic of the schemas (`log`), and answers reads from memory (`api`). The members of a group
-//! elect a leader (`election`). Only the leader writes (`writer`); the others forward their writes (`forwarding`).
-//! Schemas are parsed and compared on threads of their own (`workers`). The brokers decide the `permissions`.
+//! The `odradek` command runs an instance by calling `start`, which is the place to start reading.
 //!
-//! Uses only Kafka's protocol. Must not depend on files, on a command line, or on Kubernetes.
+//! Each instance replays the topic that stores the schemas (`log`), and answers reads from memory (`api`). The
+//! instances join a group to elect a leader (`election`). Only the leader writes to the topic (`writer`), and the other
+//! instances forward their writes to it (`forwarding`). Schemas are parsed and compared on dedicated threads
+//! (`workers`). The brokers decide what each caller may do (`permissions`).
+//!
+//! This crate reaches the brokers only through Kafka's protocol. It must not depend on files, on a command line, or on
+//! Kubernetes.
 
 mod api;
 mod brokers;

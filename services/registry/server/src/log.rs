@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The topic of the schemas, as this instance knows it. One task replays it, and another one finds its end.
+//! This instance's view of the topic that stores the schemas. One task replays the topic, and another looks up its end
+//! offset.
 
 mod monitor;
 mod reader;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The metrics of the registry. Those of HTTP requests come from `odradek-service`.
+//! The registry's own metrics. The metrics for HTTP requests come from `odradek-service`.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the user of a registry decides.
+//! The options with which a registry instance is started.
 
 use odradek_client::ClientConfig;
 use odradek_model::TopicName;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a caller may do with subjects: what the brokers allow the same account with their topics (KIP-430).
+//! Decides what a caller may do with a subject, from the operations that the brokers allow the caller's account on the
+//! subject's topic (KIP-430).
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};

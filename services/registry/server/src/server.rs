@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Starts the service, and admits each request: origin, login, context, limits, and the shape of errors.
+//! Starts the service, and handles what all requests share: the origin check, the login, the context prefix in the
+//! path, the limits, and the format of errors.
 
 use std::sync::Arc;
 use std::time::Duration;

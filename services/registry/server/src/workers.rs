@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The threads that parse and compare schemas. Each has its own budget, and a job that exhausts one starts again on the
-//! next thread. So cheap jobs do not wait behind expensive ones, and only one job at a time has the largest budget.
+//! The threads that parse and compare schemas.
+//!
+//! Each thread allows a different budget, and a job that exhausts its budget restarts on the thread with the next
+//! larger one. Cheap jobs therefore do not wait behind expensive ones, and only one job at a time can use the largest
+//! budget.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, mpsc};

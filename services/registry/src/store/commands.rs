@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The decisions of all writes: a command and the whole log in, the records of one batch and a reply out. Nothing here
-//! parses a schema.
+//! Decides the outcome of every write. Given a command and the state of the whole log, it returns the records of one
+//! batch and a reply. Nothing here parses a schema.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The reads that parse no schema.
+//! Answers the read requests that do not need to parse a schema.
 
 use std::collections::{BTreeMap, BTreeSet};
 

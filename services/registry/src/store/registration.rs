@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The requests with a schema. Parsing and comparing may take long, so they use a snapshot and hold up no writer: see
-//! "Registration" in `docs/protocol/schema-registry.md`.
+//! Handles the requests that contain a schema.
+//!
+//! Parsing and comparing schemas can take a long time, so these requests work on a snapshot of the store and do not
+//! block the writer. See "Registration" in `docs/protocol/schema-registry.md`.
 
 use std::sync::Arc;
 

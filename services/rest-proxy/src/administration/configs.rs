@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The configs of topics, and those of brokers for reading.
+//! Reads and changes the configs of topics. The configs of brokers can only be read.
 
 use odradek_admin::settings::{self, Setting, SettingSource};
 use odradek_admin::{topic, topic_name};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What all resources of API v3 have: a kind, a URL, a resource name, and links.
+//! The fields that all resources of API v3 share: a kind, a URL, a resource name, and links.
 
 use std::fmt::Display;
 

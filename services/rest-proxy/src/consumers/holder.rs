@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Finds the replica that holds an instance, and takes the instance over if that replica does not respond.
 //!
-//! Each request first catches up with the topic. So no replica answers 40403 for an instance that another one has just
-//! created, and a holder that was paused does not serve positions from before a takeover.
+//! Each request first reads the topic of the instances to its end. This ensures that no replica answers with error
+//! 40403 for an instance that another replica has just created, and that a holder that was paused does not serve
+//! positions from before a takeover.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, Once, PoisonError};

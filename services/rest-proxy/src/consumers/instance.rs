@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! An instance on the replica that holds it. It executes one command at a time.
+//! A consumer instance on the replica that holds it. The instance executes one command at a time.
 //!
-//! A command can be cancelled at each `await`. So a change is stored first, and applied without a further `await`. If the
-//! topic then has a newer record than the instance, the next request loads the instance as in a takeover.
+//! A command can be cancelled at any `await`. Each change is therefore stored in the topic first, and then applied in
+//! memory without another `await`. If a cancellation leaves the topic with a newer record than the instance knows, the
+//! next request reloads the instance as in a takeover.
 
 mod commits;
 mod poll;

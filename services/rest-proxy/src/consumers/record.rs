@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The record of an instance in `_rest_consumers`: all that another replica needs to continue it. Key and value are
-//! JSON. They have no credentials and no addresses. Fields that a later version adds need defaults.
+//! The record that stores an instance in `_rest_consumers`. It contains everything that another replica needs to take
+//! the instance over.
+//!
+//! The key and the value are JSON, and contain neither credentials nor addresses. Any field that a later version adds
+//! needs a default.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The current record of each instance, as a function of the log. No I/O.
+//! Computes the current record of each instance from the log, without any I/O.
 //!
-//! Kafka has no conditional write, so the readers decide. Each record says up to which offset its writer had read the
-//! log, and counts only if that includes the record that it replaces. Of racing creations or takeovers the first one
-//! wins, and the late write of a paused holder changes nothing.
+//! Kafka offers no conditional write, so the readers decide which writes take effect. Each record states how far its
+//! writer had read the log, and takes effect only if the writer had seen the record that it replaces. When creations or
+//! takeovers race, the first one therefore wins, and a late write from a paused holder changes nothing.
 //!
-//! Compaction keeps the last record of a key even if it did not count. A new reader then agrees with the others from the
-//! next write on, and holders write more often than `min.compaction.lag.ms`.
+//! Compaction keeps the last record of a key even if that record did not take effect. A new reader may then disagree
+//! with the other readers, but only until the next write for that key. Holders rewrite their records at intervals
+//! shorter than `min.compaction.lag.ms`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The topics that a subscription or an assignment stands for at the moment.
+//! Resolves a subscription or an assignment to the topics that it currently covers.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

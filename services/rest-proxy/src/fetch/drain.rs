@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decompresses and converts fetched batches: off the HTTP threads, within the memory for records, in turns.
+//! Decompresses and converts fetched batches. The work runs outside the HTTP threads, stays within the memory reserved
+//! for records, and is split into time slices so that conversions take turns.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The partitions of a topic: their leaders, and their ends as far as responses have told them.
+//! The partitions of a topic, with their leaders and the end offsets that responses have reported so far.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

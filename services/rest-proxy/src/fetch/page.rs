@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The converted records of one fetch. Their bytes count for the account until the caller has received them.
+//! The converted records of one fetch. Their bytes are charged to the account until the caller has received them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

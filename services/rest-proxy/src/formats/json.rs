@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads JSON without a tree, so that keys and values keep their bytes.
+//! Reads JSON without building a tree, so that the keys and values of records keep their exact bytes.
 //!
-//! serde_json skips the values. The scanner of `odradek_admin` also accepts wrong escapes and `01`: one such value in a
-//! response would make all its records unreadable.
+//! Values are skipped with `serde_json`. The scanner in `odradek_admin` is too lenient for this, because it accepts
+//! invalid escapes and numbers such as `01`. One such value in a response would make all of its records unreadable.
 
 use serde::de::IgnoredAny;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The properties of the parsers, for `tests/fuzz`. serde_json's tree is the reference.
+//! The properties that `tests/fuzz` checks for the parsers. The tree that `serde_json` parses serves as the reference.
 
 use axum::http::{HeaderMap, HeaderValue};
 use odradek_model::TopicName;

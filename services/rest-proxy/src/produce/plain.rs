@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writing with our own API: the body is the value. CloudEvents 1.0 go from their HTTP binding to their Kafka binding.
+//! Writes a record through Odradek's own API, where the request body is the record's value. CloudEvents 1.0 are
+//! converted from their HTTP binding to their Kafka binding.
 
 use std::fmt::{self, Write as _};
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Parses, counts and encodes a whole request, and only then gives it to the producer.
+//! Parses a whole request, charges it to the memory budget and encodes it, before passing any of its records to the
+//! producer.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};

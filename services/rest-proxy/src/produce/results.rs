@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The results of records, and what a caller should do after a failure.
+//! The result of writing each record, and what a caller should do after a failure.
 
 use std::fmt::Write as _;
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A stream of API v3: concatenated records in, and a line for each out, in order, while the request goes on.
+//! Streaming writes in API v3. The request body is a sequence of concatenated records, and the response returns one
+//! line per record, in order, while the request is still being sent.
 //!
-//! A task reads and sends the records; the response awaits their results. If the stream cannot go on, its last line is
-//! the error of the next record, and no later record is written.
+//! A separate task reads the records and sends them to the producer, and the response awaits their results. If the
+//! stream cannot continue, its last line reports the error for the next record, and no later record is written.
 
 use std::convert::Infallible;
 use std::sync::Arc;

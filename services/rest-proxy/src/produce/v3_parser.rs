@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Parses the records of API v3, and finds their ends in a stream.
+//! Parses the records of API v3, and finds where each record ends in a stream.
 
 use odradek_records::RecordPart;
 use odradek_registry_client::{SchemaChoice, SchemaSource, Selector, SubjectName, subject_of};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `acknowledge`: passes each receipt to the share consumer or the replica that it names, and answers for each.
+//! The `acknowledge` operation. It passes each receipt to the share consumer or the replica that the receipt names, and
+//! returns a result for each receipt.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The text of a receipt. It is no secret and has no signature: it is looked up only in the queues of the caller's account.
+//! The text format of a receipt. A receipt is neither secret nor signed, which is safe because it is looked up only in
+//! the queues of the caller's own account.
 
 use std::fmt;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `receive`. Jobs are claimed only when their response is complete and counted. After an error or a disconnect before
-//! that, the next caller gets them within the same delivery attempt.
+//! The `receive` operation, which hands jobs to a caller.
+//!
+//! Jobs are claimed only once the response is complete and charged to the account's memory budget. If an error or a
+//! disconnect happens before that, the next caller gets the jobs within the same delivery attempt.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The share consumers of an account: one for each group and topic, while it has callers or locks.
+//! The share consumers of an account. There is one for each pair of group and topic, and it exists as long as callers
+//! use it or it holds locks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

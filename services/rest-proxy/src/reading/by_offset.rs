@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records of one partition from an offset on: in API v2 as Redpanda has it, and in our own API.
+//! Returns the records of one partition from a given offset, both in Redpanda's variant of API v2 and in Odradek's own
+//! API.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

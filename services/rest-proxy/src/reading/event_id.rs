@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The id of a server-sent event: all that another replica needs to continue the stream.
+//! The id of a server-sent event, which contains everything that another replica needs to continue the stream.
 //!
-//! The text is `TOPIC-OFFSET.OFFSET…`, followed by `-PARTITION` unless the offsets begin with partition 0. Offsets are in
-//! base 36, since load balancers limit a header to about 8 KB. An id grants nothing: the brokers authorize each fetch.
+//! The text is `TOPIC-OFFSET.OFFSET…`, followed by `-PARTITION` unless the offsets begin with partition 0. Offsets are
+//! written in base 36, because load balancers limit a header to about 8 KB. An id grants no access, since the brokers
+//! authorise each fetch.
 
 use std::collections::BTreeMap;
 use std::fmt;

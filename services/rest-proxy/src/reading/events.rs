@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Server-sent events (HTML, section 9.2). An event id is never ahead of the records before it, so a stream that
-//! continues from any id has no gap. The next records are fetched only when the socket has taken the last ones.
+//! Streams records as server-sent events (HTML, section 9.2).
+//!
+//! An event id never points beyond the records that were sent before it, so a stream can resume from any id without a
+//! gap. The next records are fetched only after the socket has accepted the previous ones.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

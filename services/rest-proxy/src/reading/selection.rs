@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which records our own API returns, and their JSON: the parameters `from` and `filter`.
+//! Selects the records that Odradek's own API returns, according to the parameters `from` and `filter`, and writes them
+//! as JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Links that are slow, or fail in one direction: what the cluster has to achieve while nothing else is broken, and the
-//! check of every run that a broker whose metadata stands still is fenced.
+//! Checks how the cluster copes with links that are slow or fail in one direction while nothing else is broken.
+//!
+//! This module also contains a check that applies to every run: a broker whose metadata stops advancing must be fenced.
 
 use std::collections::BTreeMap;
 

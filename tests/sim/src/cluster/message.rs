@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests and responses between brokers, and between clients and brokers: their contents, not their bytes. Must not
-//! depend on the network.
+//! The requests and responses that brokers exchange with each other and with clients, as values instead of encoded
+//! bytes. Must not depend on the network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,20 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The properties of every history of a cluster. The checkers see the reports of clients, the metadata that brokers
-//! publish, and the disks at the end. They must not depend on how brokers work.
+//! The properties that must hold in every history of a cluster.
 //!
-//! - `records`: records that were acknowledged or read keep their offsets, once and in order; only records that were
-//!   sent can be read; every replica that may be elected by the committed metadata has all committed records. Compacted
-//!   logs have at least the newest record of each key.
-//! - `removals`: no replica has a record without the tombstone or marker that cancels it, and these go in the end.
-//! - `metadata`: a controller epoch has one controller, a leader epoch one leader; replicas in the ISR are unfenced;
-//!   all brokers publish the same metadata, which never goes back.
-//! - `groups`: committed offsets do not fall.
-//! - `security`: acknowledged changes of ACLs, credentials and quotas last.
-//! - `transactions`: clients with `read_committed` see whole committed transactions, and no others.
-//! - `progress`: transactions neither fail nor stand still without a cause.
-//! - `successors`: a replaced transaction coordinator acknowledges nothing.
-//! - `proposals`: a partition has one ISR proposal in flight.
-//! - `fetches`: high watermark and ISR follow from fetches of the current leader epoch.
+//! The checkers see what the clients report, the metadata that brokers publish, and the disks at the end of the run.
+//! They must not depend on the internals of a broker.
+//!
+//! - `records`: records that were acknowledged or read keep their offsets, and appear once and in order. Only records
+//!   that were sent can be read. Every replica that the committed metadata allows to be elected holds all committed
+//!   records. Compacted logs hold at least the newest record of each key.
+//! - `removals`: no replica holds a record while lacking the tombstone or marker that cancels it, and tombstones and
+//!   markers are eventually removed.
+//! - `metadata`: there is one controller per controller epoch and one leader per leader epoch. Replicas in the ISR are
+//!   unfenced. All brokers publish the same metadata, and it never moves backwards.
+//! - `groups`: committed offsets never decrease.
+//! - `security`: acknowledged changes to ACLs, credentials and quotas are never lost.
+//! - `transactions`: clients with `read_committed` see committed transactions in full, and see no other transactions.
+//! - `progress`: transactions neither fail nor stall without a cause.
+//! - `successors`: a transaction coordinator that has been replaced acknowledges nothing.
+//! - `proposals`: a partition has at most one ISR proposal in flight.
+//! - `fetches`: the high watermark and the ISR are derived only from fetches in the current leader epoch.
 
 mod fetches;
 mod groups;

@@ -1,19 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The process of a broker: the real metadata node, lifecycle, partitions, fetchers and ISR proposals, connected as
-//! in the runtime and the server, but without tasks and sockets: [`Input`] and time in, [`Output`] out. Must not depend
-//! on the injected faults.
+//! The simulated process of a broker. It takes [`Input`] and the time, and produces [`Output`].
+//!
+//! It runs the real metadata node, lifecycle, partitions, fetchers and ISR proposals. They are connected as in the
+//! runtime and the server, but without tasks or sockets. This module must not depend on the injected faults.
 //!
 //! - `cleaning`: the log cleaner.
 //! - `control`: the metadata node, the broker's lifecycle, and requests to the controller.
 //! - `replicas`: metadata images and the partitions of this broker.
-//! - `fetching`: the fetchers of its followers.
-//! - `coordinators`: the coordinators of the journals that it leads; `groups` and `transactions` for each kind.
+//! - `fetching`: the fetchers of this broker's followers.
+//! - `coordinators`: the coordinators whose logs this broker leads. `groups` and `transactions` add the code for each
+//!   kind.
 //! - `deleting`: DeleteRecords.
 //! - `log_jobs`: the jobs that change logs.
-//! - `markers`: the ends of transactions.
+//! - `markers`: the markers that end transactions.
 //! - `read_barrier`: the read barrier of the coordinators.
-//! - `repairing`: the scrubber, and the repairs of damaged logs.
-//! - `serving`: requests of other brokers and of clients.
+//! - `repairing`: the scrubber, and the repair of damaged logs.
+//! - `serving`: requests from other brokers and from clients.
 
 mod cleaning;
 mod control;

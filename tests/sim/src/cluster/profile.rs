@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The settings of a run: how many brokers, which faults, which planted mistake.
+//! The settings of a run: the number of brokers, the faults to inject, and the bug to plant, if any.
 
 use odradek_coordinator_runtime::PlantedBug as CoordinatorBug;
 use odradek_groups::PlantedBug as GroupBug;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records of producers. Each has a number that is unique in a run and contains its producer, its key, and whether
-//! it is a tombstone. So the checkers can compare the contents of a record with what was sent.
+//! The records that producers send.
+//!
+//! Each record carries a number that is unique within the run, and that encodes its producer, its key, and whether it
+//! is a tombstone. This lets the checkers compare a record's contents with what was sent.
 
 use odradek_model::{ProducerIdAndEpoch, Timestamp};
 use odradek_records::{BatchBuilder, Record, RecordHeader};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The machines and clients of a run, and what follows from each output of a process or a client. `faults` decides
+//! Holds the machines and clients of a run, and acts on each output of a broker process or a client. `faults` decides
 //! what breaks.
 
 mod calls;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Kafka Streams applications. The sizes of their topics are written out, so that they do not depend on the coordinator's rules.
+//! The Kafka Streams applications that members run. The expected partition counts of their topics are spelled out here,
+//! so that they do not depend on the coordinator's rules.
 
 use odradek_coordinator_runtime::ClusterMetadata;
 use odradek_groups::{CopartitionGroup, InternalTopic, StatusCode, Subtopology, Task, TaskRole, Topology};

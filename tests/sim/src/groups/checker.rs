@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The properties of a group as its members see it. Must not depend on the coordinator's state.
+//! Checks the properties of a group as its members see it. Must not depend on the coordinator's state.
 //!
-//! A member is *live* while neither its session timeout nor its rebalance timeout can have expired.
+//! A member is *live* as long as neither its session timeout nor its rebalance timeout can have expired.
 //!
-//! - No two live members own a partition, and none gets a topic that it may not describe.
-//! - A live member is not fenced, and its epoch does not fall. It gets a new epoch only after it has revoked its partitions.
-//! - A response has the assignment exactly if that has changed or the heartbeat had all fields.
-//! - Committed offsets do not fall. The owner of a partition can commit; a former owner cannot.
-//! - After the faults each subscribed partition has one owner, with the balance that the assignor promises.
+//! - No two live members own the same partition, and no member is assigned a topic that it may not describe.
+//! - A live member is never fenced, and its epoch never decreases. It gets a new epoch only after it has revoked its
+//!   partitions.
+//! - A response contains the assignment if and only if the assignment has changed or the heartbeat contained all
+//!   fields.
+//! - Committed offsets never decrease. The owner of a partition can commit, and a former owner cannot.
+//! - After the faults, each subscribed partition has one owner, and the assignment is as balanced as the assignor
+//!   promises.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! An application that runs one consumer or stream thread after another, with its faults. It has one request in flight, reports
-//! what it sends, receives and owns, and checks nothing.
+//! A simulated application that runs a succession of consumers or stream threads, and suffers their faults.
+//!
+//! It keeps one request in flight, and reports what it sends, receives and owns. It checks nothing itself.
 
 mod classic;
 mod consumer;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One run: members and their coordinator have a time of faults, and then the group has to become and stay stable.
+//! One run: the members and their coordinator go through a period with faults, after which the group must become stable
+//! and stay stable.
 
 mod streams;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A state of the model. Small and flat, since tens of millions are visited.
+//! A state of the model. The representation is small and flat, because a search visits tens of millions of states.
 
 use super::{Bounds, MAX_BROKERS, MAX_EPOCH, MAX_LOG};
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! States that differ only in the names of brokers are searched once. No step looks at a name, so their successors
-//! differ only in names too.
+//! Ensures that states which differ only in the names of brokers are searched once. This is sound because no step
+//! depends on a name, so the successors of such states also differ only in names.
 //!
-//! Brokers are sorted by a signature that does not depend on names. Brokers with equal signatures keep their order;
-//! then two states that differ only in names may both be searched, which costs time and misses nothing.
+//! Brokers are sorted by a signature that does not depend on names. Brokers with equal signatures keep their order, so
+//! two states that differ only in names may still both be searched. That costs time, but misses no state.
 
 use super::state::{Lease, Log, Names, Needs, Role, State, Voters};
 use super::{Bounds, MAX_BROKERS};

@@ -1,14 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The properties of queues, judged job by job from the messages that brokers receive and send.
+//! Checks the properties of queues for each job, based on the messages that brokers receive and send.
 //!
-//! - Nothing is lost: in the end each job from the group's start on is accepted or dead, unless the log has lost it.
-//! - Nothing comes back after its acknowledgement was confirmed, except from a deposed leader or after a reset.
-//! - A leader gives a job one owner at a time, and confirms only the owner's acknowledgement.
-//! - Nothing comes before its timestamp or the end of its back-off, and no aborted job comes with `read_committed`.
-//! - Delivery counts rise, stay within the limit, and count only real deliveries and the locks of earlier leaders.
-//! - Exactly the rejected and exhausted jobs become dead letters, also across resets.
-//! - `epochs`: only an administrator replaces the state of an assigned partition, and the replacement is complete when it is
-//!   confirmed.
+//! - No job is lost: by the end, each job from the group's start offset onwards is accepted or dead, unless the log has
+//!   lost it.
+//! - No job is redelivered after its acknowledgement was confirmed, except by a deposed leader or after a reset.
+//! - A leader gives a job to one owner at a time, and confirms only the owner's acknowledgement.
+//! - No job is delivered before its timestamp or before its back-off ends, and no aborted job is delivered with
+//!   `read_committed`.
+//! - Delivery counts increase, stay within the limit, and count only real deliveries and locks taken by earlier
+//!   leaders.
+//! - A job becomes a dead letter if and only if it was rejected or has used up its attempts, even across resets.
+//! - `epochs`: only an administrator replaces the state of an assigned partition, and the replacement is complete by
+//!   the time it is confirmed.
 
 mod epochs;
 

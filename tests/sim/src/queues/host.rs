@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A coordinator in the real runtime, with a journal in memory.
+//! Runs a coordinator in the real coordinator runtime, with its log in memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

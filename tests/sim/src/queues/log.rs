@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The committed records of a partition, as the leader of one epoch has them.
+//! The committed records of a partition, as the leader of one epoch holds them.
 
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_share::LogView;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One run: a time of faults, after which all jobs have to be finished and the brokers have to hold nothing.
+//! One run: a period with faults, after which all jobs must be finished and the brokers must hold nothing.
 
 mod calls;
 mod faults;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A time in which the links are slow and nothing else is broken. A batch or a snapshot that takes longer than all
-//! timeouts has to reach every broker, and the controller and the voters have to stay the same.
+//! A period in which the links are slow and nothing else is broken.
+//!
+//! A batch or a snapshot whose transfer takes longer than all timeouts must still reach every broker, and the
+//! controller and the voters must stay the same.
 
 use super::world::World;
 use crate::Happening;

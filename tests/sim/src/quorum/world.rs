@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The brokers of a run: their disks, their members of the quorum, and what follows from each effect of a member.
+//! Holds the brokers of a run, with their disks and their quorum members, and carries out each effect that a member
+//! produces.
 
 use odradek_disk::Outage;
 use odradek_model::{BrokerId, BrokerIncarnation, Offset, Voter};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the registry needs of a cluster: one transactional id, and one compacted partition that checks producers.
+//! Models the parts of a cluster that the registry needs: one transactional id, and one compacted partition that
+//! validates producers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

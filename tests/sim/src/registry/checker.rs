@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Follows the uncompacted log with its own reading of the records. The properties:
+//! Follows the uncompacted log, interprets the records independently of the registry, and checks these properties:
 //!
-//! - An id never has a second schema. Only an import may use an id whose versions are all permanently deleted.
-//! - A version is never overwritten, and an acknowledged one is in the log.
-//! - A new version is compatible with the one before it, and each reference has its target.
-//! - A store at the end of the log has exactly these versions and the highest ids, whatever compaction has removed.
+//! - An id never refers to a second schema. Only an import may reuse an id whose versions are all permanently deleted.
+//! - A version is never overwritten, and every acknowledged version is in the log.
+//! - A new version is compatible with the previous one, and the target of each reference exists.
+//! - A store that has read the log to its end holds exactly these versions and the highest ids, whatever compaction has
+//!   removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One run: a time of faults, after which writes have to succeed, all commands be answered, and all instances be equal.
+//! One run: a period with faults, after which writes must succeed, all commands must be answered, and all instances
+//! must hold the same state.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! How brokers read, write and watch the controller Lease: requests are lost, throttled and take effect late, as
-//! with the driver of the Lease on Kubernetes. Also what people and other software do to the Lease.
+//! Simulates how brokers read, write and watch the controller Lease.
+//!
+//! Requests are lost, are throttled and take effect late, as they can with the Lease driver on Kubernetes. This module
+//! also simulates what people and other software do to the Lease.
 
 use std::collections::BTreeSet;
 

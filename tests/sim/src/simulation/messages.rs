@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What brokers send each other: messages are lost, late, repeated and out of order, and links are slow, or cut in one
-//! or in both directions.
+//! Delivers the messages that brokers send each other. Messages are lost, delayed, duplicated and reordered, and links
+//! are slow, or cut in one or both directions.
 
 use odradek_model::{BrokerId, ProbeOutcome};
 use odradek_quorum::quorum::{Message, MessageBody, QuorumInput};

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Whether a reader's schema reads all data of a writer's schema (Avro's specification, "Schema Resolution").
+//! Checks whether a reader's schema can read all data written with a writer's schema (Avro's specification,
+//! "Schema Resolution").
 //!
-//! Messages and their paths equal those of Confluent's registry. So a pair of types is reported with the path at which
-//! it was first compared, and the path starts again within a branch of a union.
+//! The messages and their paths match what Confluent's registry reports. For that reason, a pair of types is reported
+//! with the path at which it was first compared, and the path restarts inside a branch of a union.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Turns Avro's binary encoding into JSON. Errors quote no part of the value, which a mask may have to hide.
+//! Turns Avro's binary encoding into JSON. Errors never quote any part of the value, because a mask may have to hide
+//! it.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Turns JSON into Avro's binary encoding. It reads each [`Notation`]. A missing field gets its default.
+//! Turns JSON into Avro's binary encoding. The input may use any [`Notation`], and a missing field gets its default
+//! value.
 
 use super::types::{Kind, Record, Type, TypeId};
 use crate::budget::Budget;

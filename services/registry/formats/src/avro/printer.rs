@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes Avro schemas with the text of Java's `Schema.toString`. Unlike the specification's "Parsing Canonical Form",
-//! it keeps documentation, defaults and properties.
+//! Prints Avro schemas with the same text as Java's `Schema.toString`. Unlike the specification's
+//! "Parsing Canonical Form", this text keeps documentation, defaults and properties.
 
 use std::collections::BTreeSet;
 

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Whether a reader's schema accepts what a writer's schema does, with the verdicts of Confluent's registry (policy STRICT).
+//! Checks whether a reader's schema accepts the values that a writer's schema accepts. The verdicts match Confluent's
+//! registry with the policy STRICT.
 //!
-//! These verdicts are no proof: they ignore changes inside `if`, `contains`, `propertyNames` and `patternProperties`, and
-//! `required` for properties without a schema.
+//! These verdicts do not prove compatibility. They ignore changes inside `if`, `contains`, `propertyNames` and
+//! `patternProperties`, and they ignore `required` for properties without a schema.
 //!
-//! A pair of nodes counts as compatible until its check fails. Then the pairs that relied on it are checked again. So
-//! recursive schemas need neither a stack nor a special case.
+//! A pair of nodes is assumed to be compatible until its check fails. The pairs that relied on that assumption are then
+//! checked again. As a result, recursive schemas need neither a stack nor a special case.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Display;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A schema as nodes that refer to each other by their indexes.
+//! Represents a schema as nodes that refer to each other by index.
 //!
-//! A node has one kind of rule. A schema with several, such as `type` and `enum`, is an `allOf` of parts, and a list of types
-//! is an `anyOf`. Confluent's verdicts depend on this view.
+//! Each node holds one kind of rule. A schema that combines several kinds, such as `type` and `enum`, becomes an
+//! `allOf` of its parts, and a list of types becomes an `anyOf`. Confluent's verdicts depend on this representation.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

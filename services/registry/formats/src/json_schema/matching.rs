@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Gives each branch of one combined schema a partner of its own in another one: bipartite matching by augmenting paths.
+//! Pairs each branch of one combined schema with a distinct branch of another. The algorithm is bipartite matching with
+//! augmenting paths.
 
 use std::collections::{HashMap, VecDeque};
 

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Regular expressions of ECMA-262, matched in linear time.
+//! Matches the regular expressions of ECMA-262 in linear time.
 //!
-//! A pattern is compiled when a text has to be matched. So a schema with look-around or back-references, which have no such
-//! algorithm, can be registered, and only that match fails.
+//! No linear-time algorithm exists for look-around or back-references. A pattern is compiled only when a text must be
+//! matched against it, so a schema that uses these features can still be registered, and only that match fails.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

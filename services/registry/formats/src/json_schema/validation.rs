@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks a value against a schema. `format` and the `content` keywords are annotations, as the specification has them by default.
+//! Checks a value against a schema. `format` and the `content` keywords are treated as annotations and not checked,
+//! which is the specification's default.
 
 use std::collections::HashSet;
 use std::fmt;

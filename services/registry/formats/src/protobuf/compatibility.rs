@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which changes of a file are incompatible. Verdicts, error types and descriptions are those of Confluent's registry 8.
+//! Finds the incompatible changes between two versions of a file. The verdicts, error types and descriptions match
+//! version 8 of Confluent's registry.
 
 use std::collections::{HashMap, HashSet};
 

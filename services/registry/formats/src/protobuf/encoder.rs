@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Encodes ProtoJSON as a message. A field may have its name of the `.proto` file or its JSON name.
+//! Encodes ProtoJSON as a message. A field may be given by its name in the `.proto` file or by its JSON name.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

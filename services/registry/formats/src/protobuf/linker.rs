@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds the [`Types`] of parsed files.
 //!
-//! Refuses what makes records ambiguous: unknown types, and names or numbers that are used twice. Confluent's registry
-//! stores files that break protoc's other rules, and their subjects must keep working after a migration.
+//! The linker rejects only what would make records ambiguous: unknown types, and names or numbers that are used twice.
+//! It does not enforce protoc's other rules, because Confluent's registry stores files that break them, and the
+//! subjects with such files must keep working after a migration.
 
 use super::tree::{Constant, Declared, Enum, Field, File, Label, Message, camel_case, flag, qualify, setting};
 use super::types::{EnumType, FieldType, Kind, MessageType, Types};

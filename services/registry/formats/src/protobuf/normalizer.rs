@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Gives a file one spelling: full names of types, one form of each option, one range in each statement, and `map<>`.
+//! Rewrites a file in a canonical form: fully qualified type names, a single notation for each option, one range per
+//! statement, and `map<>` for maps.
 
 use std::collections::HashMap;
 use std::mem::take;

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The changes of a schema that keep all documents valid. Every other change is reported as undecided.
+//! Recognises the changes to a schema under which all valid documents stay valid. Every other change is reported as
+//! undecided.
 //!
-//! Compatible are: annotations; a new global declaration; a new optional element or attribute; a lower `minOccurs`; a
-//! higher `maxOccurs`; a further enumeration value; a wider or removed limit. [`super::overlap`] has the exceptions.
+//! The compatible changes are changed annotations, a new global declaration, a new optional element or attribute, a
+//! lower `minOccurs`, a higher `maxOccurs`, an additional enumeration value, and a wider or removed limit.
+//! [`super::overlap`] finds the exceptions.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

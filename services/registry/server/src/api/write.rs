@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Brings a write to the leader, which may be this instance, and waits through an election.
+//! Sends a write to the leader, which may be this instance. During an election, the write waits for the new leader.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the end of the log, and checks that the topic can still keep schemas.
+//! Looks up the end offset of the log, and checks that the topic is still fit to store schemas.
 
 use std::sync::Arc;
 use std::time::Duration;

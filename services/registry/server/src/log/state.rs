@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the tasks of the log publish, and how a request waits for all acknowledged writes.
+//! The state that the log's tasks publish, and the way in which a request waits until all acknowledged writes have been
+//! replayed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Commits of an instance. Only a request causes one, since only a request shows that the caller still runs.
+//! Commits the offsets of an instance. Only a request triggers a commit, because only a request proves that the caller
+//! is still running.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A poll. Positions move only when the response is complete, so a poll whose caller has left delivers nothing.
+//! Polls an instance for records. Its positions advance only once the response is complete, so a poll whose caller has
+//! disconnected consumes no records.
 
 use std::time::Duration;
 

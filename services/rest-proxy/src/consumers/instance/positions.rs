@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Where an instance continues its partitions: seeks, commits and `auto.offset.reset`.
+//! Determines the offset at which an instance continues each partition, from its seeks, the commits and
+//! `auto.offset.reset`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Damage to one log of a broker that is down. Log recovery has to find it, except for a flipped bit below the recovery
-//! point, which is left to the scrubber. Damage in the middle of a log is done only while another replica can repair it.
+//! Damages one log of a broker that is down.
+//!
+//! Log recovery must find the damage, except for a flipped bit below the recovery point, which is left to the scrubber.
+//! The middle of a log is damaged only while another replica can repair it.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Takes a snapshot of a broker's volume, and later replaces the volume by it. The other brokers go on meanwhile, or all of them
-//! are killed or stopped first, and start again in any order.
+//! Takes a snapshot of a broker's volume, and later restores the volume from it.
+//!
+//! Either the other brokers keep running during the restore, or they are all killed or stopped first and then restart
+//! in any order.
 
 use std::path::Path;
 

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a leader concludes from its followers' fetches. Only fetches of its own leader epoch count (KIP-320), and
-//! a follower joins the ISR with the broker epoch of its fetch (KIP-903).
+//! Checks the conclusions that a leader draws from its followers' fetches.
 //!
-//! A wrong conclusion loses records only if further faults follow at the right moment, in one of thousands of
-//! histories. So it is reported where it is drawn.
+//! Only fetches in the leader's own epoch count (KIP-320), and a follower joins the ISR with the broker epoch that its
+//! fetch carried (KIP-903).
+//!
+//! A wrong conclusion loses records only if further faults follow at just the right moment, which happens in one of
+//! thousands of histories. The checker therefore reports the wrong conclusion itself, without waiting for a loss.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Committed offsets of groups. Each group has one client, which sends one request at a time. A fetched offset must
-//! have been sent, and is never below one that was committed or fetched before. The exception is a commit that a
-//! coordinator reads after its client has given it up: as in Kafka, it has no number that shows its age, and may
-//! replace a later one.
+//! Checks the committed offsets of groups.
+//!
+//! Each group has one client, which sends one request at a time. A fetched offset must be one that the client sent, and
+//! must not be lower than an offset that was committed or fetched earlier. The exception is a commit that the
+//! coordinator reads after the client has abandoned it. As in Kafka, a commit carries no number that reveals its age,
+//! so it may overwrite a later commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 

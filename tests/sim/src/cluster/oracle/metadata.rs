@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The metadata that brokers publish: the same everywhere, with one controller and one leader per epoch, and never
-//! going back.
+//! Checks the metadata that brokers publish. It must be the same on all brokers, name one controller and one leader per
+//! epoch, and never move backwards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! In a run without faults, a transaction fails only if it has exceeded its timeout. It stands still only if a partition
-//! that it needs is stalled. Each producer of such a run has a transactional id of its own.
+//! Checks that transactions make progress in a run without faults.
+//!
+//! A transaction may fail only if it has exceeded its timeout, and may stop making progress only while a partition that
+//! it needs is stalled. Each producer in such a run uses its own transactional id.
 
 use std::collections::BTreeMap;
 

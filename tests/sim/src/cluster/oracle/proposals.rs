@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! ISR proposals. Until one was certainly refused, the leader proposes no other for the same leader epoch and
-//! partition epoch.
+//! Checks ISR proposals. Until a leader knows for certain that its proposal was rejected, it must not propose a
+//! different ISR for the same leader epoch and partition epoch.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The records that clients sent, got acknowledged and read, and those on the disks at the end.
+//! Checks the records that clients sent, had acknowledged and read, and the records that are on the disks at the end of
+//! the run.
 
 mod compaction;
 

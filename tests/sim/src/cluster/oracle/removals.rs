@@ -1,12 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tombstones and transaction markers in compacted partitions, journals included. Each pass shows its log first, so the
-//! checker knows each record that any replica has removed. Below its high watermark, each replica has
+//! Checks tombstones and transaction markers in compacted partitions, including the coordinators' logs.
+//!
+//! The checker sees the log before each compaction pass, so it knows every record that any replica has removed. Below
+//! its high watermark, each replica must hold
 //!
 //! - the newest value of each key,
-//! - the tombstone of each deleted key of which it has a value, and
-//! - the marker of each transaction of which it has a batch.
+//! - the tombstone of each deleted key for which it still holds a value, and
+//! - the marker of each transaction from which it still holds a batch.
 //!
-//! In the end all replicas give consumers the same, and none keeps a tombstone or marker that its last pass found expired.
+//! At the end of the run, all replicas must give consumers the same result, and no replica may keep a tombstone or
+//! marker that its last pass found to be expired.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! ACLs, credentials and quotas: acknowledged changes last.
+//! Checks that acknowledged changes to ACLs, credentials and quotas are never lost.
 
 use std::collections::BTreeSet;
 

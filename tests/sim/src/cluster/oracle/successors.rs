@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Once a transaction coordinator has acknowledged a change, no predecessor decides a request that arrives later: it
-//! neither confirms nor changes a transaction, nor fences a producer. Such a response is wrong even if the history goes on
-//! in such a way that no consumer notices it.
+//! Checks that a transaction coordinator stops deciding requests once its successor has acknowledged a change.
+//!
+//! For a request that arrives after that point, the old coordinator must not confirm or change a transaction, or fence
+//! a producer. Such a response is wrong even if no consumer notices it in the rest of the history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

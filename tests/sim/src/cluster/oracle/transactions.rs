@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What clients with `read_committed` see: the records of all transactions whose commit was acknowledged, those of none that
-//! was not committed, and each transaction with all its records or without any. What they have read once does not change.
-//! The offset of a group is that of the last committed transaction with one.
+//! Checks what clients with `read_committed` see.
+//!
+//! They must see the records of every transaction whose commit was acknowledged, and no record of a transaction that
+//! was not committed. Each transaction is visible either completely or not at all, and what a client has read never
+//! changes. A group's offset must come from the last committed transaction that included an offset for the group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Connects the coordinators with the journals that this broker leads. `groups` and `transactions` have what only one kind
-//! needs.
+//! Connects the coordinators to their logs, for the partitions that this broker leads. Code that only one kind of
+//! coordinator needs is in `groups` and `transactions`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! DeleteRecords, with the calls of the server (`api/delete_records.rs`).
+//! Handles DeleteRecords by making the same calls as the server (`api/delete_records.rs`).
 
 use odradek_model::{Offset, TopicIdPartition};
 use odradek_partition::{DeleteOutcome, WaitToken};

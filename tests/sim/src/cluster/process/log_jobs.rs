@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The jobs that change logs. As in the server (`Replica` in `broker/replicas`), a job has the log until it ends, and some
-//! take a while: batches queue meanwhile, and whatever else needs the log waits for the end.
+//! Runs the jobs that change logs.
+//!
+//! As in the server (`Replica` in `broker/replicas`), a job owns the log until it ends. Some jobs are slow. While one
+//! runs, new batches are queued, and any other work that needs the log waits for the job to end.
 
 use odradek_disk::{DiskOperation, Fault};
 use odradek_model::TopicIdPartition;

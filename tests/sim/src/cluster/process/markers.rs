@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Carries the markers that end transactions: from the coordinators of this broker to leaders, and into the partitions that
-//! it leads. [`MarkerSender`] and [`SharedResponses`] decide about them, as in the server.
+//! Delivers the markers that end transactions. It sends them from this broker's coordinators to the partition leaders,
+//! and writes them to the partitions that this broker leads.
+//!
+//! As in the server, [`MarkerSender`] and [`SharedResponses`] make the decisions.
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The read barrier of the coordinators: offset fetches, and what transaction coordinators answer from
-//! memory, wait until other replicas have confirmed that the journal has no newer leader, as in the server
-//! (`broker/coordinators/src/offset_read.rs`, `replication/read_barrier.rs`).
+//! The read barrier of the coordinators, which delays a read until other replicas have confirmed that the coordinator's
+//! log has no newer leader.
+//!
+//! The barrier applies to offset fetches, and to the responses that transaction coordinators give from memory. The
+//! server does the same (`broker/coordinators/src/offset_read.rs`, `replication/read_barrier.rs`).
 
 use std::collections::BTreeMap;
 

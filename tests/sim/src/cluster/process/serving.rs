@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests of other brokers and of clients. Fetches and produces wait as in the server (`api/fetch.rs`,
-//! `api/produce.rs`), as Kafka's `DelayedFetch` and `DelayedProduce`.
+//! Serves requests from other brokers and from clients. Fetch and produce requests wait as they do in the server
+//! (`api/fetch.rs`, `api/produce.rs`), like Kafka's `DelayedFetch` and `DelayedProduce`.
 
 use std::sync::Arc;
 

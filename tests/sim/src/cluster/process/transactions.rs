@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Carries requests to the transaction coordinators of this broker, and the verifications of its partitions to coordinators.
-//! [`VerificationSender`] and [`SharedResponses`] decide about those, as in the server.
+//! Delivers requests to this broker's transaction coordinators, and sends the verification requests of this broker's
+//! partitions to the coordinators.
+//!
+//! As in the server, [`VerificationSender`] and [`SharedResponses`] make the decisions about verifications.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A consumer. It reads all partitions from their start, and sometimes again. Sometimes it lists their end offsets. With
-//! `read_committed` it reads only the topic with transactions.
+//! A consumer that reads all partitions from the start. Sometimes it rereads them, or lists their end offsets. With
+//! `read_committed` it reads only the topic that contains transactions.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A client that deletes records: up to the end of a partition, or up to an offset shortly before, often within a batch.
+//! A client that deletes records, either up to the end of a partition or up to an offset shortly before the end, which
+//! often lies inside a batch.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! How a producer with transactions behaves, by the profile of the run. Chances are per mille.
+//! The behaviour of a transactional producer, which depends on the profile of the run. Probabilities are given per
+//! mille.
 
 use crate::cluster::profile::{Emphasis, Profile};
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A client that fetches the offset of a group which a transactional id commits.
+//! A client that fetches the offset which a transactional producer commits for a group.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The batches of a producer for one partition that are not acknowledged. They are sent as by Java's producer, which does not
-//! wait for the old leader before it sends new batches to the new one. An acknowledgement counts for all earlier batches too,
-//! as in librdkafka.
+//! A producer's unacknowledged batches for one partition.
+//!
+//! Like Java's producer, the pipeline sends new batches to a new leader without waiting for the old leader to respond.
+//! As in librdkafka, an acknowledgement also covers all earlier batches.
 
 use std::collections::VecDeque;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A producer. It sends batches to all partitions, and retries them until they are acknowledged. An idempotent one has up
-//! to five in flight for each partition, and often takes a new producer id, of which the partition has no state.
+//! A producer that sends batches to all partitions, and retries them until they are acknowledged.
+//!
+//! An idempotent producer keeps up to five batches in flight per partition, and often switches to a new producer id for
+//! which the partition holds no state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

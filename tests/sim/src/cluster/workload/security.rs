@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes of ACLs, credentials and quotas. Each has a number, by which the checker finds it in the metadata.
+//! Generates changes to ACLs, credentials and quotas. Each change carries a number, by which the checker finds it in
+//! the metadata.
 
 use odradek_metadata::{
     AlterClientQuotas, AlterScramCredentials, ControllerCommand, CreateAcls, Image, ScramCredentialChange,

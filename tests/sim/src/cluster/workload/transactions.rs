@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A producer with a transactional id. It writes short transactions to several partitions, some with the offset of a group,
-//! and commits or aborts them.
-//! Sometimes it pauses for longer than its timeout, or is replaced by a new instance. Other clients have the same
-//! transactional id, and fence it.
+//! A producer with a transactional id. It writes short transactions to several partitions, some of which include a
+//! group's offset, and commits or aborts them.
+//!
+//! Sometimes it pauses for longer than its transaction timeout, or is replaced by a new instance. Other clients use the
+//! same transactional id, and fence it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

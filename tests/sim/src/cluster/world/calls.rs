@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests of brokers and clients to brokers. Each ends with a response, with a broken connection, or at its
-//! deadline.
+//! Delivers the requests that brokers and clients send to brokers. Each request ends with a response, with a broken
+//! connection, or at its deadline.
 
 use odradek_groups::GroupRequest;
 use odradek_partition::LeaderFetchResponse;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shows the checkers the logs that brokers compact, as they are on the disk. Journals of coordinators are left to
-//! `removals`, and to the checkers of what their clients see.
+//! Passes the logs that brokers compact to the checkers, as they are on disk. The coordinators' logs are left to
+//! `removals`, and to the checkers of what the coordinators' clients see.
 
 use odradek_model::{MANAGED_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicIdPartition};
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The connections of producers. A broker reads their batches in the order of sending, and after a lost one it reads no
-//! other. If one request fails, the client closes the connection, and all its requests fail.
+//! Models the connections of producers.
+//!
+//! A broker reads a connection's batches in the order in which they were sent, and reads no further batch once one is
+//! lost. If one request fails, the client closes the connection, and all other requests on it fail too.
 
 use std::collections::BTreeMap;
 

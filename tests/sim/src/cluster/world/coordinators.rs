@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Transaction coordinators that were replaced and do not know it yet: clients are led to them, late copies of requests
-//! reach them, and their responses are checked.
+//! Exercises transaction coordinators that have been replaced but do not know it yet. It directs clients to them,
+//! delivers late copies of requests to them, and checks their responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

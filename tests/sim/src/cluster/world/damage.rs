@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The damaged logs that the checkers know of. Each start that opens such a log must find the damage, until it was
-//! reported to the controller.
+//! Tracks the damaged logs for the checkers. Until the damage has been reported to the controller, the broker must
+//! detect it on every start that opens the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 

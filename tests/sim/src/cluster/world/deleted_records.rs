@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Once DeleteRecords is acknowledged, its records never return: no replica that may be elected has them, and no restart
-//! lowers the log start of a replica that was in sync. Partitions that may lose records, beyond the budget, may also lose
-//! their log start.
+//! Checks that records never return once DeleteRecords has been acknowledged for them.
+//!
+//! No replica that may be elected holds the deleted records, and no restart lowers the log start offset of a replica
+//! that was in sync. If faults beyond the budget allow a partition to lose records, it may also lose its log start
+//! offset.
 
 use std::collections::BTreeMap;
 

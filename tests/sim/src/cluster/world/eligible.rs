@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Compares, at every moment, the logs of all replicas that may be elected with the records that clients know to be
-//! committed. After a loss of power no replica may be complete: then the most advanced one has to be elected.
+//! Checks continuously that every replica that may be elected holds all records that clients know to be committed.
+//!
+//! After a loss of power, it is possible that no replica is complete. In that case the most advanced replica must be
+//! elected.
 
 use std::sync::Arc;
 

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks the candidates for an election after a loss of power, which `eligible` takes from the controller. A replica stops
-//! being one only if a registered process can have committed records without it (replication.md, "Loss of power").
+//! Checks the last known ISR, which lists the candidates for an election after a loss of power. `eligible` takes that
+//! list from the controller.
+//!
+//! A replica may be dropped from the list only if a registered process could have committed records without that
+//! replica (replication.md, "Loss of power").
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

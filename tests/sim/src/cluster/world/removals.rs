@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shows the checker of tombstones and markers the logs of all compacted partitions: at each pass, and in the end.
+//! Passes the logs of all compacted partitions to the checker of tombstones and markers, at each compaction pass and at
+//! the end of the run.
 
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The runs of [`Emphasis::Faultless`]. In some of them one partition after another is stalled: its followers get nothing,
-//! so it commits nothing, while all other partitions of the same brokers work.
+//! Stalls partitions, one after another, in some of the runs with [`Emphasis::Faultless`].
+//!
+//! The followers of a stalled partition receive no records, so it commits nothing, while all other partitions on the
+//! same brokers keep working.
 
 use odradek_model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicIdPartition};
 

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The properties of a streams group. Those of epochs, fencing and offsets are the same as in a consumer group.
+//! Checks the properties of a streams group. The properties of epochs, fencing and offsets are the same as in a
+//! consumer group.
 //!
-//! - No task is active on two live members, and no two live threads of a process have a task in any roles.
-//! - A member gets no task while the group is not ready.
-//! - After the faults each member knows why the group is not ready, or each task has its owner and its standbys. The active
-//!   tasks are balanced, and each member knows the partitions of all endpoints.
+//! - No task is active on two live members, and no two live threads of one process hold the same task, in any
+//!   combination of roles.
+//! - A member is assigned no task while the group is not ready.
+//! - After the faults, either each member knows why the group is not ready, or each task has its owner and its
+//!   standbys. The active tasks are balanced, and each member knows the partitions of all endpoints.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The client's side of StreamsGroupHeartbeat (`StreamsGroupHeartbeatRequestManager` in Java).
 //!
-//! Unlike Java's client, it outlasts missing and incorrectly partitioned topics, so that it sees the group become ready again.
+//! Unlike Java's client, it keeps running when topics are missing or incorrectly partitioned, so that it sees the group
+//! become ready again.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! When the state of a share partition may be replaced, and where each of its state epochs starts.
+//! Checks when the state of a share partition may be replaced, and tracks the offset at which each of its state epochs
+//! starts.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The share coordinator, and calls to it with the steps and retries of the server's `share_state`.
+//! The share coordinator and the calls to it, which follow the same steps and retries as the server's `share_state`.
 
 use odradek_coordinator_runtime::Output;
 use odradek_model::Offset;

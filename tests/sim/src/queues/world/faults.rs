@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What happens to logs, topics, leaders and clocks.
+//! The faults and changes that affect logs, topics, leaders and clocks.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Compacted partitions. Each replica has the newest committed record of every key. Only a tombstone may be missing,
-//! and only if a pass of some replica can have removed it: one that began `delete.retention.ms` after the first pass
-//! that found it. A key whose tombstone is removed stays deleted. Replicas may differ in the older records that they
-//! still have.
+//! Checks compacted partitions: each replica must hold the newest committed record of every key.
+//!
+//! Only a tombstone may be missing, and only if a compaction pass on some replica was allowed to remove it. Such a pass
+//! must have begun at least `delete.retention.ms` after the first pass that found the tombstone. A key whose tombstone
+//! was removed must stay deleted. Replicas may differ in which older records they still hold.
 
 use std::collections::BTreeMap;
 
