@@ -127,11 +127,10 @@ mod tests {
         is_covered_with(own, records, ReadReplicaResponse::default())
     }
 
-    fn is_covered_with(own: &[u8], records: Vec<u8>, response: ReadReplicaResponse) -> bool {
+    fn is_covered_with(own: &[u8], records: Vec<u8>, mut response: ReadReplicaResponse) -> bool {
         let own = BatchHeader::parse(own).expect("valid");
         let key = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
-        let (leader_epoch, records) = (own.partition_leader_epoch, records.into());
-        let response = ReadReplicaResponse { leader_epoch, records, ..response };
+        (response.leader_epoch, response.records) = (own.partition_leader_epoch, records.into());
         MovedReplica { name: String::new(), key, last_batch: Some(own) }.is_covered_by(&response)
     }
 
