@@ -190,7 +190,10 @@ impl Partition {
         self.writing_bytes = self.queue.iter().map(QueuedBatch::size_bytes).sum();
         let mut batches = std::mem::take(&mut self.queue);
         let mut overtaking = Vec::new();
-        if !self.refusals.is_empty() || batches.iter().any(|queued| queued.batch.header().is_transactional()) {
+        let mut has_transactions = batches.iter().any(|queued| queued.batch.header().is_transactional());
+        // The retry of a transaction's first batch would hide this bug.
+        has_transactions &= !self.planted.has(PlantedBug::RefusedVerificationForgotten);
+        if has_transactions || !self.refusals.is_empty() {
             let mut admitted = BTreeSet::new();
             batches.retain(|queued| match self.refusals.admit(&queued.batch, &log, &mut admitted, self.now) {
                 Ok(()) => true,

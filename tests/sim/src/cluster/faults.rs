@@ -342,6 +342,13 @@ impl World {
         self.kill_for_a_while(id, outage);
     }
 
+    /// Cuts the power of a machine as the next event, unless another fault is in progress or a partition depends on the machine.
+    pub(super) fn lose_power_within_budget(&mut self, id: usize) {
+        if self.sim.now >= self.quiet_until {
+            self.sim.schedule(0, Event::Fault(Fault::LosePower(id, 1)));
+        }
+    }
+
     /// All machines lose power at once, and boot one after another.
     fn lose_all_power(&mut self) {
         self.sim.tally.note(Happening::TotalPowerLoss);

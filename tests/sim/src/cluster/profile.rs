@@ -149,6 +149,8 @@ pub struct Profile {
     pub retention: bool,
     /// Whether a client deletes records.
     pub deletes_records: bool,
+    /// Whether an in-sync replica loses power at the moment at which such a deletion is acknowledged.
+    pub loses_power_after_deletions: bool,
     /// How many of the topics are compacted, the last ones first.
     pub compacted: usize,
     /// `delete.retention.ms`.
@@ -249,6 +251,7 @@ impl Profile {
             flushes: random.per_mille(250),
             retention: random.per_mille(300),
             deletes_records: Random::new(seed ^ 0xde1e).per_mille(350),
+            loses_power_after_deletions: false,
             compacted: random.pick(&[0, 1, 1, 2]),
             delete_retention_ms: random.pick(&[1_500, 6_000, 86_400_000]),
             compacts_transactions: false,

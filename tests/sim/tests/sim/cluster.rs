@@ -55,6 +55,16 @@ fn compaction_loses_no_key_if_flushes_are_slow_and_the_power_fails() {
     crate::histories::check_all(("ODRADEK_FLUSH_SEEDS", 500), with_slow_flushes, run, &[]);
 }
 
+fn with_power_losses_after_deletions(seed: u64) -> Profile {
+    Profile { deletes_records: true, loses_power_after_deletions: true, ..Profile::with(seed, Emphasis::Calm) }
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn deleted_records_stay_deleted_if_the_power_fails_right_afterwards() {
+    crate::histories::check_all(("ODRADEK_DELETION_SEEDS", 100), with_power_losses_after_deletions, run, &[]);
+}
+
 #[test]
 fn the_same_seed_gives_the_same_history() {
     for seed in 0..Emphasis::ALL.len() as u64 {
@@ -107,8 +117,7 @@ fn every_mistake_of_partitions_is_found() {
 fn every_mistake_about_deleted_records_is_found() {
     let profile_of = |seed, bug, is_planted: bool| Profile {
         planted: is_planted.then_some(Planted::Partition(bug)),
-        deletes_records: true,
-        ..Profile::with(seed, Emphasis::Restarts)
+        ..with_power_losses_after_deletions(seed)
     };
     crate::histories::find_mistakes([PartitionBug::LogStartNotStored], profile_of, run);
 }

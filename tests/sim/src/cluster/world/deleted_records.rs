@@ -37,10 +37,15 @@ impl World {
                 *acknowledged = offset.max(*acknowledged);
                 let in_sync = self.newest_image.partition(key).into_iter().flat_map(|partition| &partition.isr);
                 let in_sync: Vec<_> = in_sync.copied().filter(|broker| self.is_as_registered(*broker)).collect();
-                for id in in_sync.into_iter().map(|broker| broker.0 as usize) {
+                for id in in_sync.iter().map(|broker| broker.0 as usize) {
                     self.deleted_records.in_sync.insert((key, id), (self.machines[id].voter, offset));
                 }
                 self.check_partition(key);
+                if self.profile.loses_power_after_deletions && !in_sync.is_empty() {
+                    // A log start that is written but not fsynced survives a kill, so only a loss of power exposes it.
+                    let id = self.sim.random.pick(&in_sync).0 as usize;
+                    self.lose_power_within_budget(id);
+                }
             }
             _ => {}
         }
