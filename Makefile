@@ -195,7 +195,7 @@ SCENARIOS_WITH_GOALS = default_clients_hardly_notice_killed_brokers a_repeatedly
 
 .PHONY: check-speed
 check-speed: setup-e2e images ## The goals for speed and memory that `make test` and `make e2e` do not enforce; needs an idle machine.
-	$(BUILD) cargo_test_optimised --test runtime --test server -- --ignored --nocapture --test-threads=1
+	$(BUILD) cargo_test_optimised --test assembly --test server -- --ignored --nocapture --test-threads=1
 	$(BUILD) use_programs dist && for scenario in $(SCENARIOS_WITH_GOALS); do \
 		ODRADEK_CHECK_GOALS=1 cargo_test --test scenarios -- $$scenario; \
 	done

@@ -2,7 +2,7 @@
 //! `odradek-broker`, the binary in broker pods. It reads the configuration file and runs the broker until a signal
 //! tells it to stop.
 //!
-//! The broker itself is assembled in `odradek-runtime`, so continue reading there.
+//! The broker itself is assembled in `odradek-assembly`, so continue reading there.
 mod allocator;
 
 use std::io::Write as _;
@@ -11,8 +11,8 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use odradek_runtime::config::Config;
-use odradek_runtime::{HostResources, StartError, VoterExclusionPlan, logging, signals, threads};
+use odradek_assembly::config::Config;
+use odradek_assembly::{HostResources, StartError, VoterExclusionPlan, logging, signals, threads};
 
 /// The only place that reads the version, so that another version is only another link.
 const VERSION: &str = match option_env!("ODRADEK_VERSION") {
@@ -132,7 +132,7 @@ fn run(path: &std::path::Path, check: bool) -> anyhow::Result<()> {
         let requested = async {
             _ = stop.requested().await;
         };
-        let broker = match Box::pin(odradek_runtime::start_until(config, resources, requested)).await {
+        let broker = match Box::pin(odradek_assembly::start_until(config, resources, requested)).await {
             Err(StartError::Stopped) => return Ok(()),
             started => started?,
         };
@@ -147,7 +147,7 @@ fn run(path: &std::path::Path, check: bool) -> anyhow::Result<()> {
 
 #[expect(clippy::disallowed_methods, reason = "the file is not in the data folder")]
 fn identity(folder: &std::path::Path, output: Option<&std::path::Path>) -> anyhow::Result<()> {
-    let identity = odradek_runtime::data_folder_identity(folder)?;
+    let identity = odradek_assembly::data_folder_identity(folder)?;
     match output {
         Some(file) => std::fs::write(file, identity).with_context(|| format!("cannot write {}", file.display())),
         None => Ok(writeln!(std::io::stdout(), "{identity}")?),
@@ -171,9 +171,9 @@ fn recover(path: &std::path::Path, without: &[String], dry_run: bool) -> anyhow:
 fn set_aside(verb: SetAsideVerb) -> anyhow::Result<()> {
     let out = &mut std::io::stdout();
     match verb {
-        SetAsideVerb::List { directory } => odradek_runtime::print_set_aside(&directory, out)?,
+        SetAsideVerb::List { directory } => odradek_assembly::print_set_aside(&directory, out)?,
         SetAsideVerb::Delete { directory, names, all } => {
-            odradek_runtime::delete_set_aside(&directory, (!all).then_some(&names), out)?;
+            odradek_assembly::delete_set_aside(&directory, (!all).then_some(&names), out)?;
         }
     }
     Ok(())

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use odradek_admin::records::{Filter, Lookup, Ranges};
+use odradek_assembly::signals::StopSignals;
 use odradek_client::{
     Client, ConsumedRecord, Consumer, HEARTBEAT_INTERVAL, Isolation, Membership, Position, Subject, must_rejoin,
 };
 use odradek_model::{Offset, TopicName, TopicPartition};
-use odradek_runtime::signals::StopSignals;
 use odradek_wire::ErrorCode;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 

@@ -30,10 +30,10 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
+use odradek_assembly::config::{KERNEL_BOOT_ID, LogConfig};
+use odradek_assembly::{logging, signals};
 use odradek_client::ClientConfig;
 use odradek_console::CHANGE_LOG_TARGET;
-use odradek_runtime::config::{KERNEL_BOOT_ID, LogConfig};
-use odradek_runtime::{logging, signals};
 
 use cluster::Cluster;
 use console::{Console, ConsoleOptions};

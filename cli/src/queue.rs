@@ -11,10 +11,10 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use odradek_assembly::signals::StopSignals;
 use odradek_client::http::HttpClient;
 use odradek_client::{ShareConsumer, ShareOptions};
 use odradek_model::TopicName;
-use odradek_runtime::signals::StopSignals;
 
 use crate::connection::{ClusterOptions, Files, system_tls};
 use crate::output::{self, UsageError};

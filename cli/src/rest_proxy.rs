@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use jiff::SignedDuration;
+use odradek_assembly::threads::raise_open_files;
 use odradek_model::TopicName;
 use odradek_rest_proxy::{DEFAULT_INSTANCE_TOPIC, Dialect, Options};
-use odradek_runtime::threads::raise_open_files;
 use odradek_service::{Network, PublicUrl};
 
 use crate::connection::ClusterOptions;

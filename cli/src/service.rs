@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Args;
+use odradek_assembly::config::LogConfig;
+use odradek_assembly::logging;
+use odradek_assembly::signals::StopSignals;
 use odradek_client::ClientConfig;
-use odradek_runtime::config::LogConfig;
-use odradek_runtime::logging;
-use odradek_runtime::signals::StopSignals;
 use odradek_service::{Endpoints, PublicUrl, Server, ServerCertificate, StartError};
 use tokio::sync::watch;
 

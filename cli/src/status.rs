@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
-use odradek_runtime::signals::StopSignals;
+use odradek_assembly::signals::StopSignals;
 
 use crate::kubectl::{KubectlOptions, Object};
 use crate::output::{self, Output};

@@ -42,10 +42,10 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     match arguments.command {
         VolumeCommand::Check(arguments) => return check::run(&arguments),
         VolumeCommand::ListSetAside { directory } => {
-            odradek_runtime::print_set_aside(&directory, &mut std::io::stdout())?;
+            odradek_assembly::print_set_aside(&directory, &mut std::io::stdout())?;
         }
         VolumeCommand::DeleteSetAside { directory, names, all } => {
-            odradek_runtime::delete_set_aside(&directory, (!all).then_some(&names), &mut std::io::stdout())?;
+            odradek_assembly::delete_set_aside(&directory, (!all).then_some(&names), &mut std::io::stdout())?;
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -20,7 +20,7 @@ pub struct Logging {
 /// The level of a part of the broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Logger {
-    /// The field target of its log lines, or the beginning of it, such as odradek_replicas.
+    /// The field target of its log lines, or the beginning of it, such as odradek_replication_tasks.
     #[schemars(length(min = 1, max = 128), regex(pattern = r"^[a-z][a-z0-9_]*(::[a-z0-9_]+)*$"))]
     pub name: String,
 

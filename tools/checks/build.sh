@@ -48,7 +48,7 @@ build_dist() {
 
 # cargo_test_optimised ARGUMENT...: for the long simulations, and for measurements within the broker.
 cargo_test_optimised() {
-  run_tests --release -p odradek-sim -p odradek-log -p odradek-server -p odradek-runtime "$@"
+  run_tests --release -p odradek-sim -p odradek-log -p odradek-server -p odradek-assembly "$@"
 }
 
 # use_programs debug|dist: tell tests where the programs are, unless the caller has chosen others.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::RequestToken;
+use odradek_coordinator::RequestToken;
 use odradek_model::{MonotonicTime, Timestamp};
 
 use crate::messages::protocols_bytes;

@@ -34,7 +34,7 @@ use std::sync::Arc;
 pub use describing::{GroupDescription, GroupSummary, MemberDescription};
 use expiry::Cleanups;
 use journalling::InFlightAppend;
-use odradek_coordinator_runtime::{
+use odradek_coordinator::{
     AppendError, AppendToken, BytesInFlight, ClusterMetadata, CoordinatorMachine, Effect, JournalValue, RequestToken,
     RewriteLimit, StateMemory, Timers,
 };

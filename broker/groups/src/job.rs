@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_coordinator::ClusterMetadata;
 use odradek_share_state::StateError;
 
 use crate::consumer::{self, Consumer, ConsumerJob, Search};

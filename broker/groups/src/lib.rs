@@ -4,8 +4,8 @@
 //!
 //! One [`GroupCoordinator`] holds the groups that belong to one partition of `__consumer_offsets`. That partition is
 //! the coordinator's log, which the code calls its *journal*. The type implements
-//! [`CoordinatorMachine`](odradek_coordinator_runtime::CoordinatorMachine), so the runtime that all coordinators share
-//! can drive it. In a broker, the caller is `broker/coordinators`. In addition to the duties that the runtime lists,
+//! [`CoordinatorMachine`](odradek_coordinator::CoordinatorMachine), so the runtime that all coordinators share
+//! can drive it. In a broker, the caller is `broker/coordinator-tasks`. In addition to the duties that the runtime lists,
 //! the caller must report deleted topics with [`GroupCoordinator::topics_deleted`] and run each [`Job`].
 //!
 //! Start reading at `messages.rs` for the requests and responses, and then `coordinator.rs`. The module `modern`

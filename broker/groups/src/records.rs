@@ -11,7 +11,7 @@ mod offset_commit;
 use std::sync::Arc;
 
 pub(crate) use group_metadata::{GroupValue, MemberValue, decode_group_value, encode_group_value, group_key};
-use odradek_coordinator_runtime::{MalformedRecord, RecordReader};
+use odradek_coordinator::{MalformedRecord, RecordReader};
 pub(crate) use offset_commit::{CommittedOffset, decode_offset_value, encode_offset_value, offset_key};
 use thiserror::Error;
 

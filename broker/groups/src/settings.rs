@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The coordinator's settings with Kafka's defaults (`GroupCoordinatorConfig`).
 
-use odradek_coordinator_runtime::MemoryBudget;
+use odradek_coordinator::MemoryBudget;
 
 use crate::assignors::Assignor;
 use crate::heartbeat_interval::MemberCount;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::RecordReader;
+use odradek_coordinator::RecordReader;
 
 /// More topics than the metadata of a cluster can have.
 const MAX_TOPICS: usize = 150_000;

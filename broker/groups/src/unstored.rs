@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::RequestToken;
+use odradek_coordinator::RequestToken;
 
 use crate::Protocol;
 

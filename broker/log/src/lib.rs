@@ -3,7 +3,7 @@
 //!
 //! This crate appends and reads record batches, recovers a log after a restart, and implements retention and
 //! compaction. It does blocking file I/O through `odradek-disk`, on the caller's thread. Its main callers are
-//! `odradek-partition` and `odradek-replicas`. Start reading at `log.rs` for writes, `reader.rs` for reads and
+//! `odradek-partition` and `odradek-replication-tasks`. Start reading at `log.rs` for writes, `reader.rs` for reads and
 //! `recovery.rs` for opening a log.
 //!
 //! # Files

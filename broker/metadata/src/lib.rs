@@ -2,7 +2,7 @@
 //! The cluster metadata: its records, the image built from them, the controller's decisions, and the metadata log.
 //!
 //! The controller is a pure state machine, and the metadata log reaches its files only through `odradek-disk`. The
-//! metadata node in `broker/runtime` drives both, and the rest of the broker reads the resulting image. To understand
+//! metadata node in `broker/assembly` drives both, and the rest of the broker reads the resulting image. To understand
 //! the controller, start with `controller/active.rs`, then read `controller/partition_change.rs`.
 //!
 //! - [`records`] defines the records of the metadata log, with one file per kind.

@@ -3,7 +3,7 @@
 //! limit what clients can make the broker allocate.
 //!
 //! This crate does the socket I/O. It reads requests, passes them to a [`Service`], and writes the responses in the
-//! order of the requests. `odradek-server` implements the service, and `odradek-runtime` opens the listeners.
+//! order of the requests. `odradek-server` implements the service, and `odradek-assembly` opens the listeners.
 //!
 //! Start reading at `Service` in this file, then follow a request through `listener.rs`, `connection.rs`, `frame.rs`
 //! and `outgoing.rs`.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_process::failure::catch_panic;
+use odradek_platform::failure::catch_panic;
 use odradek_wire::client::tls::channel_binding;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;

@@ -4,7 +4,7 @@
 //!
 //! [`Partition`] is a state machine. The caller passes in the current time, and gets back [`PartitionEffect`]s that it
 //! has to carry out: waking requests, flushing the log, writing checkpoints and sending ISR changes to the controller.
-//! In a broker, that caller is `odradek-replicas`. Start reading at `partition.rs`.
+//! In a broker, that caller is `odradek-replication-tasks`. Start reading at `partition.rs`.
 //!
 //! The caller holds a lock on the partition during each call. So that the lock is not held during I/O, writes to the
 //! log are handed to the caller as *jobs*, which run one at a time without the lock, and reads use a [`PartitionView`].

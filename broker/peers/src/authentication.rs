@@ -14,7 +14,7 @@ use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId};
 use odradek_net::peer_auth::AuthenticatedPeer;
-use odradek_process::clock::Random;
+use odradek_platform::clock::Random;
 use odradek_wire::private::AuthenticatePeerRequest;
 use odradek_wire::{ErrorCode, Message as _, Text};
 use sha2::Sha256;

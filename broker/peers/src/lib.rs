@@ -34,8 +34,8 @@ use std::time::Duration;
 
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, ProbeOutcome};
 use odradek_net::log_rate_limiter::LogRateLimiter;
-use odradek_process::clock::Random;
-use odradek_process::failure::FatalFailure;
+use odradek_platform::clock::Random;
+use odradek_platform::failure::FatalFailure;
 use odradek_quorum::quorum::Message;
 use odradek_wire::client::ClientError;
 use odradek_wire::client::tls::TlsClient;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use odradek_metadata::{AlterPartition, AlterPartitionReply};
 use odradek_model::{BrokerId, ControllerEpoch};
-use odradek_replicas::replication::{
+use odradek_replication::{FetcherId, Lane};
+use odradek_replication_tasks::replication::{
     ControllerChannel, ControllerChannelError, ReplicaClient, ReplicaClientError, ResponseFuture,
 };
-use odradek_replication::{FetcherId, Lane};
 use odradek_wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
 use odradek_wire::private::{
     ConfirmLeadershipRequest, ConfirmLeadershipResponse, ReadReplicaRequest, ReadReplicaResponse,

@@ -2,7 +2,7 @@
 //! Coordinates the brokers of a cluster through the controller Lease, the metadata quorum, and the identity of each
 //! data directory.
 //!
-//! The metadata node in `broker/runtime` uses this crate to elect the controller and to replicate the metadata log.
+//! The metadata node in `broker/assembly` uses this crate to elect the controller and to replicate the metadata log.
 //! Start reading at `quorum.rs`, which explains how to drive the state machine.
 //!
 //! - [`ControllerLease`] is the interface to the controller Lease, which is only ever changed by compare-and-set.

@@ -2,7 +2,7 @@
 //! The decisions that one broker makes about replication across all its partitions, above all which partition to fetch
 //! from which leader, when, and in which request.
 //!
-//! The types in this crate are state machines that do no I/O and take the time as a parameter. `odradek-replicas`
+//! The types in this crate are state machines that do no I/O and take the time as a parameter. `odradek-replication-tasks`
 //! drives them in a broker, and the simulation drives them in tests. The state machine of a single replica is in
 //! another crate: [`odradek_partition::Partition`]. Start reading at `fetcher.rs`.
 //!

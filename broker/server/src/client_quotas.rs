@@ -10,7 +10,7 @@ use std::time::Duration;
 use odradek_metadata::BrokerSettings;
 use odradek_net::ConnectionContext;
 use odradek_peers::PRIVATE_LISTENER;
-use odradek_process::clock::Clock;
+use odradek_platform::clock::Clock;
 use odradek_security::quota::{
     Admission, ClientQuotaManager, QuotaIndex, QuotaKey, QuotaSubject, QuotaWindow, SampledRate, TokenBucket,
 };

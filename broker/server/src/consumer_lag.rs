@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use odradek_model::BrokerId;
 use odradek_peers::PeerLane;
-use odradek_process::threads::on_blocking_thread;
+use odradek_platform::threads::on_blocking_thread;
 use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse};
 use tokio::task::JoinSet;
 

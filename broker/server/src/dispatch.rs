@@ -24,7 +24,7 @@ use odradek_net::{
     CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, ResponsePart, Service, StartedRequest,
 };
 use odradek_peers::PRIVATE_LISTENER;
-use odradek_process::threads::on_blocking_thread;
+use odradek_platform::threads::on_blocking_thread;
 use odradek_wire::private::PrivateHeader;
 use odradek_wire::{
     ApiKey, DecodeError, Decoder, Encoder, Message, Request, RequestEffect, RequestHeader, ResponseHeader,

@@ -26,7 +26,7 @@ use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use odradek_model::{MonotonicTime, TopicName};
-use odradek_replicas::ChangeList;
+use odradek_replication_tasks::ChangeList;
 use odradek_wire::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use odradek_wire::{ErrorCode, Text};
 use tokio::sync::Notify;

@@ -6,8 +6,8 @@
 //! from memory.
 use std::cmp::Reverse;
 
-use odradek_replicas::folder::SetAsideDirectory;
-use odradek_replicas::{DamagedReplica, RepairState};
+use odradek_replication_tasks::folder::SetAsideDirectory;
+use odradek_replication_tasks::{DamagedReplica, RepairState};
 use odradek_wire::messages::{LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir};
 
 use crate::broker::Broker;

@@ -20,7 +20,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use odradek_model::BrokerId;
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionPermit, ConnectionQuota};
 use odradek_net::eviction::Eviction;
-use odradek_process::health::Health;
+use odradek_platform::health::Health;
 use odradek_status_api::FailedStopCheck;
 use serde::Serialize;
 use tokio::net::{TcpListener, TcpStream};

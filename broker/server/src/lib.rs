@@ -3,7 +3,7 @@
 //! the API key.
 //!
 //! This crate is not a pure state machine: it runs tasks, calls other brokers and serves the HTTP port.
-//! `odradek-runtime` builds the `Broker` and starts its tasks, and `odradek-net` passes each request to the
+//! `odradek-assembly` builds the `Broker` and starts its tasks, and `odradek-net` passes each request to the
 //! `Dispatcher`. Start reading in `dispatch.rs`, then read one handler in `api/`.
 //!
 //! - [`broker`] holds the state that requests work on.
@@ -15,7 +15,7 @@
 //!   writes the series for a scrape.
 //!
 //! This crate must not depend on how a broker is assembled (the configuration file, threads and signals, which belong
-//! to `odradek-runtime`), nor on real files.
+//! to `odradek-assembly`), nor on real files.
 mod api;
 mod authorization;
 pub mod broker;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use odradek_net::CloseReason;
 use odradek_net::listener::ConnectionObserver;
-use odradek_replicas::metrics::{Histogram, ReplicaMetrics};
+use odradek_replication_tasks::metrics::{Histogram, ReplicaMetrics};
 use odradek_wire::ApiKey;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;

@@ -17,7 +17,7 @@ use std::time::Duration;
 use odradek_net::Flow;
 use odradek_net::budget::Budget;
 use odradek_net::turns::Turns;
-use odradek_process::threads::{ThreadPool, finished};
+use odradek_platform::threads::{ThreadPool, finished};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 

@@ -12,7 +12,7 @@ mod tasks;
 use std::sync::Arc;
 
 use odradek_model::{Offset, Timestamp};
-use odradek_process::threads::finished;
+use odradek_platform::threads::finished;
 use odradek_records::UnreadCounter;
 use odradek_share::OldestDue;
 use odradek_share_state::{ShareKey, StateEpoch};

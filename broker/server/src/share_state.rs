@@ -10,7 +10,7 @@ pub(crate) mod encoding;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_coordinators::leader_of;
+use odradek_coordinator_tasks::leader_of;
 use odradek_metadata::Feature;
 use odradek_model::{
     BrokerId, CoordinatorKind, LeaderEpoch, OFFSETS_TOPIC, Offset, SHARE_STATE_TOPIC, TopicId, TopicIdPartition,

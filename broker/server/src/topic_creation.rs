@@ -8,7 +8,7 @@ use odradek_metadata::{CreateTopics, NewTopic};
 use odradek_model::{CoordinatorKind, MANAGED_TOPICS};
 use odradek_net::ConnectionContext;
 use odradek_peers::PRIVATE_LISTENER;
-use odradek_process::failure::catch_panic;
+use odradek_platform::failure::catch_panic;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use tokio_util::sync::CancellationToken;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{
+use odradek_coordinator::{
     AppendError, AppendToken, BytesInFlight, ClusterMetadata, CoordinatorMachine, Effect, Growth, JournalRecord,
     MalformedRecord, RequestToken, StateMemory, Timers,
 };

@@ -2,7 +2,7 @@
 //! The coordinator's entry for one share partition. It decides whether an operation is fenced, what the operation
 //! changes, and which record to write next.
 
-use odradek_coordinator_runtime::JournalRecord;
+use odradek_coordinator::JournalRecord;
 use odradek_model::{LeaderEpoch, Timestamp};
 
 use crate::messages::{

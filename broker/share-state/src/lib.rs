@@ -3,7 +3,7 @@
 //! without I/O.
 //!
 //! One `ShareCoordinator` serves one partition of that topic. The partition is the coordinator's log, which the code
-//! calls its *journal*. In a broker, `broker/coordinators` drives the state machine. Start reading at `messages.rs` for
+//! calls its *journal*. In a broker, `broker/coordinator-tasks` drives the state machine. Start reading at `messages.rs` for
 //! the operations, and then `coordinator.rs`. `docs/protocol/share-state.md` explains the rules and the reasons for
 //! them.
 //!

@@ -6,7 +6,7 @@
 //! ignore.
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{MalformedRecord, RecordReader, RecordWriter};
+use odradek_coordinator::{MalformedRecord, RecordReader, RecordWriter};
 use odradek_model::{Timestamp, TopicId, TopicIdPartition};
 use uuid::Uuid;
 

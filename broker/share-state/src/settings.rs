@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The settings of a share coordinator.
 
-use odradek_coordinator_runtime::MemoryBudget;
+use odradek_coordinator::MemoryBudget;
 
 use crate::planted::PlantedBug;
 

@@ -6,7 +6,7 @@ mod property;
 
 use std::panic::catch_unwind;
 
-use odradek_coordinator_runtime::{AppendError, CoordinatorMachine};
+use odradek_coordinator::{AppendError, CoordinatorMachine};
 
 use self::journal::{Journal, key};
 use crate::records::{RecordType, Value, encode_key};

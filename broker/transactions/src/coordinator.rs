@@ -26,7 +26,7 @@ use std::sync::Arc;
 pub use describing::{IdPattern, InvalidIdPattern, TransactionDescription, TransactionFilter, TransactionSummary};
 use journalling::{Completion, InFlightAppend};
 use limits::Limits;
-use odradek_coordinator_runtime::{
+use odradek_coordinator::{
     AppendError, AppendToken, CoordinatorMachine, JournalValue, RequestToken, StateMemory, Timers,
 };
 use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, TRANSACTIONS_TOPIC, Timestamp};

@@ -2,7 +2,7 @@
 //! The errors of transaction requests, and how a failed append to the coordinator's log maps to them. The server's
 //! `error_table` translates them to Kafka's error codes.
 
-use odradek_coordinator_runtime::AppendError;
+use odradek_coordinator::AppendError;
 use thiserror::Error;
 
 /// Why a request was refused.

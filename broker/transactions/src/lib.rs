@@ -3,7 +3,7 @@
 //!
 //! One [`TransactionCoordinator`] holds the transactional ids that belong to one partition of `__transaction_state`.
 //! That partition is the coordinator's log, which the code calls its *journal*. The type implements
-//! [`CoordinatorMachine`](odradek_coordinator_runtime::CoordinatorMachine), so the runtime that all coordinators share
+//! [`CoordinatorMachine`](odradek_coordinator::CoordinatorMachine), so the runtime that all coordinators share
 //! can drive it. Start reading at `messages.rs`, and then `coordinator.rs`.
 //!
 //! A transaction ends in three steps. First the coordinator appends `PREPARE_COMMIT` or `PREPARE_ABORT`, which decides

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::Effect;
+use odradek_coordinator::Effect;
 use odradek_model::{ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion};
 
 use crate::TransactionError;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{MalformedRecord, RecordReader, RecordWriter};
+use odradek_coordinator::{MalformedRecord, RecordReader, RecordWriter};
 use odradek_model::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerIdAndEpoch, TransactionVersion};
 use thiserror::Error;
 

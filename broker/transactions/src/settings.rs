@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The coordinator's settings (`TransactionStateManagerConfig`).
 
-use odradek_coordinator_runtime::MemoryBudget;
+use odradek_coordinator::MemoryBudget;
 use odradek_model::ProducerEpoch;
 
 use crate::planted::PlantedBug;

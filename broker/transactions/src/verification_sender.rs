@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::journal_partition;
+use odradek_coordinator::journal_partition;
 use odradek_model::{BrokerId, TransactionVersion};
 use odradek_partition::{TransactionCheck, TransactionRefusal};
 

@@ -1091,7 +1091,7 @@ spec:
                         name:
                           description: >-
                             The field target of its log lines, or the beginning of it, such as
-                            odradek_replicas.
+                            odradek_replication_tasks.
                           maxLength: 128
                           minLength: 1
                           pattern: ^[a-z][a-z0-9_]*(::[a-z0-9_]+)*$

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::ValueEnum;
+use odradek_assembly::signals::StopSignals;
 use odradek_client::{AcknowledgeError, Client, Demand, Jobs, Receipt, ShareConsumer, ShareOptions};
 use odradek_model::TopicName;
-use odradek_runtime::signals::StopSignals;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::AcknowledgeType;
 use tokio::time::{Instant, timeout};

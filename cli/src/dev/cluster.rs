@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use odradek_runtime::{BoundSockets, HostResources, RunningBroker, VirtualProcess};
+use odradek_assembly::{BoundSockets, HostResources, RunningBroker, VirtualProcess};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -289,7 +289,7 @@ impl ManagedBroker {
     }
 
     /// This broker's view of the cluster, if it is running.
-    fn summary(&self) -> Option<odradek_runtime::ClusterSummary> {
+    fn summary(&self) -> Option<odradek_assembly::ClusterSummary> {
         let running = *self.state.borrow() == State::Running;
         self.instance().as_ref().filter(|_| running)?.broker.as_ref().map(RunningBroker::summary)
     }
@@ -323,7 +323,7 @@ impl ManagedBroker {
             clients: Some(process.clients()),
             other_brokers: self.other_brokers,
         };
-        let start = process.spawn(odradek_runtime::start(self.plan.config.clone(), resources));
+        let start = process.spawn(odradek_assembly::start(self.plan.config.clone(), resources));
         let mut instance = self.instance();
         self.state.send_replace(State::Starting);
         // Weak references, since the instance owns the handle of this task.

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use odradek_assembly::config;
 use odradek_model::{BROKER_SETTINGS, ClusterId, TopicSettings};
-use odradek_runtime::config;
 
 use super::ports::{ListenAddress, MAX_HOST_BYTES};
 

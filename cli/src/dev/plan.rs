@@ -7,10 +7,10 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use odradek_runtime::config::{
+use odradek_assembly::config::{
     BrokerAddress, BrokerSettings, Config, Coordination, ListenerConfig, LogConfig, host_and_port, settings,
 };
-use odradek_runtime::{BoundSockets, PRIVATE_LISTENER, SharedCluster};
+use odradek_assembly::{BoundSockets, PRIVATE_LISTENER, SharedCluster};
 
 use super::environment::Node;
 use super::files::{self, LocalCluster};

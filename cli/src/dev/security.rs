@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use odradek_runtime::config::{ClientAuth, PrincipalMapping, SaslConfig, SaslMechanism, ScramMechanism, TlsConfig};
+use odradek_assembly::config::{ClientAuth, PrincipalMapping, SaslConfig, SaslMechanism, ScramMechanism, TlsConfig};
 
 use super::certificates::{self, CertificateFiles};
 use super::login::{LoginOptions, PASSWORD_VARIABLE};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use odradek_admin::redrive::{Progress, Redrive, RedriveRequest};
+use odradek_assembly::signals::StopSignals;
 use odradek_client::Client;
-use odradek_runtime::signals::StopSignals;
 use tokio::time::Instant;
 
 use crate::output::{self, Output, joined};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use odradek_runtime::volume_check::{Consequence, Finding, VolumeCheck};
+use odradek_assembly::volume_check::{Consequence, Finding, VolumeCheck};
 use serde::Serialize;
 
 use crate::output::{self, Output, count, size};

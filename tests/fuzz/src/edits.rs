@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use arbitrary::{Result, Unstructured};
-use odradek_coordinator_runtime::JournalRecord;
+use odradek_coordinator::JournalRecord;
 use odradek_disk::{Disk as _, OpenMode, SimulatedDisk, read_small_file};
 
 /// More edits of one value rarely leave anything that a parser accepts.

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
 
 use arbitrary::{Result, Unstructured};
-use odradek_coordinator_runtime::{ClusterMetadata, CoordinatorMachine as _, Effect, JournalRecord, RequestToken};
+use odradek_coordinator::{ClusterMetadata, CoordinatorMachine as _, Effect, JournalRecord, RequestToken};
 use odradek_groups::{
     ChangeShareOffsets, ConsumerHeartbeat, CopartitionGroup, DeleteGroup, Endpoint, GroupCoordinator, GroupEffect,
     GroupRequest, GroupSettings, InternalTopic, JoinGroup, OffsetsChange, Partitions, Protocol, Requester,

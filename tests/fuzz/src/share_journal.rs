@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::LazyLock;
 
 use arbitrary::{Result, Unstructured};
-use odradek_coordinator_runtime::{CoordinatorMachine as _, Effect, JournalRecord, RequestToken};
+use odradek_coordinator::{CoordinatorMachine as _, Effect, JournalRecord, RequestToken};
 use odradek_model::{MonotonicTime, TopicId, TopicIdPartition};
 use odradek_share_state::{
     EpochOffset, Operation, Outcome, RangeState, ShareCoordinator, ShareKey, ShareStateSettings, StateChange,

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_coordinator_runtime::{CoordinatorMachine, JournalRecord};
+use odradek_coordinator::{CoordinatorMachine, JournalRecord};
 
 use crate::Random;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::SourceFile;
 
 /// Features that only the workspace has: package, feature, and reason.
-const EXCEPTIONS: &[(&str, &str, &str)] = &[("odradek-runtime", "kubernetes", "`odradek` has no Kubernetes client")];
+const EXCEPTIONS: &[(&str, &str, &str)] = &[("odradek-assembly", "kubernetes", "`odradek` has no Kubernetes client")];
 
 /// The script with all selections of packages.
 const SELECTIONS: &str = "tools/checks/build.sh";
@@ -124,7 +124,7 @@ mod tests {
 
     fn tree(runtime: &str, [of_macro, of_target, of_script]: [&str; 3]) -> String {
         format!(
-            "odradek-runtime v1 (/a b);{runtime}\n\
+            "odradek-assembly v1 (/a b);{runtime}\n\
              |-- derive v1 (proc-macro);\n\
              |   `-- syn v2;{of_macro}\n\
              `-- memchr v2;{of_target}\n\

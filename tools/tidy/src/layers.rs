@@ -30,9 +30,9 @@ const FOR_TESTS: [&str; 2] = ["tests", "e2e"];
 /// Further dev-dependencies: the folder of the crate, the folder of the dependency, and the reason.
 const TEST_EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("operator", "cli/convert", "the API server of these tests must accept converted resources"),
-    ("operator", "broker/runtime", "the histories of the operator run real brokers"),
+    ("operator", "broker/assembly", "the histories of the operator run real brokers"),
     ("operator/plan", "broker/metadata", "the operator's table of feature levels must match the broker"),
-    ("operator/plan", "broker/runtime", "a real broker must accept the operator's configurations and requests"),
+    ("operator/plan", "broker/assembly", "a real broker must accept the operator's configurations and requests"),
 ];
 
 const HARNESS: &str = "tests/harness";
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn dependencies_must_point_down() {
         for (from, section, to, expected) in [
-            ("cli", "dependencies", "broker/runtime", 0),
+            ("cli", "dependencies", "broker/assembly", 0),
             ("broker/log", "dependencies", "broker/disk", 0),
             ("operator/plan", "dependencies", "broker/status-api", 0),
             ("kafka/wire", "dev-dependencies", "tests/harness", 0),

@@ -20,7 +20,7 @@ const EXCEPTIONS: &[Exception] = &[
          replica_state, silence",
         "share `impl QuorumMember`",
     ),
-    ("broker/replicas/src/replica_manager", "metadata_applier, shortages", "share `impl ReplicaManager`"),
+    ("broker/replication-tasks/src/replica_manager", "metadata_applier, shortages", "share `impl ReplicaManager`"),
     ("tests/sim/src/cluster", "faults, links, world", "share `impl World`"),
     (
         "tests/sim/src/cluster/process",

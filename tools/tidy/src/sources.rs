@@ -13,8 +13,8 @@ const KNOWN_LONG: &[(&str, usize)] = &[];
 const FILE_API_PATHS: &[(&str, &str)] = &[
     ("broker/disk/", "the disk adapter itself"),
     ("broker/src/main.rs", "writes the termination message of a pod, which is not the broker's data"),
-    ("broker/runtime/src/config.rs", "reads the one configuration file before a disk port exists"),
-    ("broker/runtime/src/memory.rs", "reads the cgroup's memory limit, which is not the broker's data"),
+    ("broker/assembly/src/config.rs", "reads the one configuration file before a disk port exists"),
+    ("broker/assembly/src/memory.rs", "reads the cgroup's memory limit, which is not the broker's data"),
     (
         "broker/server/src/collector/process.rs",
         "reads the process's own use of resources from the kernel, which is not the broker's data",

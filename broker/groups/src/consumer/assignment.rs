@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_coordinator::ClusterMetadata;
 use odradek_model::TopicId;
 
 use super::{Consumer, Snapshot};

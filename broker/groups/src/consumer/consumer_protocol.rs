@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{ClusterMetadata, MalformedRecord, RecordReader, RecordWriter};
+use odradek_coordinator::{ClusterMetadata, MalformedRecord, RecordReader, RecordWriter};
 use odradek_model::TopicIdPartition;
 
 use super::heartbeat::MAX_TOPIC_NAMES;

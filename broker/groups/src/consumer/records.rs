@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{JournalRecord, RecordReader, RecordWriter};
+use odradek_coordinator::{JournalRecord, RecordReader, RecordWriter};
 use odradek_model::{Timestamp, TopicId, TopicIdPartition};
 use uuid::Uuid;
 

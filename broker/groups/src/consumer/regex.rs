@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_coordinator::ClusterMetadata;
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{NFA, WhichCaptures};
 use regex_syntax::ast::parse::ParserBuilder;

@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{JournalValue, RequestToken};
+use odradek_coordinator::{JournalValue, RequestToken};
 use tracing::info;
 
 use super::GroupCoordinator;

@@ -9,7 +9,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_coordinator::ClusterMetadata;
 use odradek_model::TopicId;
 use tracing::info;
 

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::JournalValue;
+use odradek_coordinator::JournalValue;
 use odradek_model::MonotonicTime;
 use tracing::warn;
 

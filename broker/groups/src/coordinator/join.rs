@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::RequestToken;
+use odradek_coordinator::RequestToken;
 use tracing::warn;
 
 use super::journal_change::JournalChange;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::JournalRecord;
+use odradek_coordinator::JournalRecord;
 
 use crate::records::{CommittedOffset, encode_offset_value, group_key, offset_key};
 

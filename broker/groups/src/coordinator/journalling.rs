@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 #[cfg(test)]
-use odradek_coordinator_runtime::JournalRecord;
-use odradek_coordinator_runtime::{AppendError, AppendToken, JournalValue, RequestToken};
+use odradek_coordinator::JournalRecord;
+use odradek_coordinator::{AppendError, AppendToken, JournalValue, RequestToken};
 use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch};
 use odradek_records::TransactionMarker;
 use tracing::{debug, info, warn};

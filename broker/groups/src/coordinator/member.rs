@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::RequestToken;
+use odradek_coordinator::RequestToken;
 use tracing::info;
 
 use super::{GroupCoordinator, Timer};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::Growth;
+use odradek_coordinator::Growth;
 
 use super::journal_change::JournalChange;
 use super::offset_value::OffsetValue;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{Growth, JournalValue, RequestToken};
+use odradek_coordinator::{Growth, JournalValue, RequestToken};
 use tracing::info;
 
 use super::GroupCoordinator;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use odradek_coordinator_runtime::{AppendToken, JournalValue};
+use odradek_coordinator::{AppendToken, JournalValue};
 use odradek_model::ProducerId;
 
 use crate::records::CommittedOffset;

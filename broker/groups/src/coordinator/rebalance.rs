@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::RequestToken;
+use odradek_coordinator::RequestToken;
 use tracing::{debug, info};
 
 use super::group_record::has_allowed_size;

@@ -2,7 +2,7 @@
 //! Holds the requests that must wait for appends in flight: an OffsetFetch that asks for stable offsets (KIP-447), and
 //! deletions. Each request waits for at most `offsets.commit.timeout.ms`.
 
-use odradek_coordinator_runtime::{AppendToken, RequestToken};
+use odradek_coordinator::{AppendToken, RequestToken};
 use odradek_model::MonotonicTime;
 
 use super::{GroupCoordinator, Timer};

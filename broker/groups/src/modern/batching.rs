@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{JournalRecord, RequestToken};
+use odradek_coordinator::{JournalRecord, RequestToken};
 use odradek_model::MonotonicTime;
 use tracing::warn;
 

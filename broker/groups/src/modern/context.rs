@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{ClusterMetadata, Growth, StateMemory};
+use odradek_coordinator::{ClusterMetadata, Growth, StateMemory};
 use odradek_model::{MonotonicTime, Timestamp};
 
 use crate::planted::Planted;

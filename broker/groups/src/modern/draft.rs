@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::JournalRecord;
+use odradek_coordinator::JournalRecord;
 
 use super::assignment::{ComputedTarget, ExceededLimit, TargetAssignment};
 use super::context::Context;

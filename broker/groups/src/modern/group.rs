@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::RequestToken;
+use odradek_coordinator::RequestToken;
 use odradek_model::MonotonicTime;
 
 use super::assignment::{ComputedTarget, ExceededLimit, JobId};

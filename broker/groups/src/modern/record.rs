@@ -5,7 +5,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::JournalRecord;
+use odradek_coordinator::JournalRecord;
 use odradek_model::Timestamp;
 
 use crate::RecordError;

@@ -2,7 +2,7 @@
 //! Reads and writes the fields of record values that use version 0 with the flexible encoding.
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{MalformedRecord, RecordReader, RecordWriter};
+use odradek_coordinator::{MalformedRecord, RecordReader, RecordWriter};
 
 use super::{RecordError, version};
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{RecordReader, RecordWriter};
+use odradek_coordinator::{RecordReader, RecordWriter};
 use odradek_model::Timestamp;
 
 use super::{RecordError, version};

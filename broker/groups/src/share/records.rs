@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{JournalRecord, RecordReader, RecordWriter};
+use odradek_coordinator::{JournalRecord, RecordReader, RecordWriter};
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_share_state::StartAt;
 use uuid::Uuid;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::Growth;
+use odradek_coordinator::Growth;
 use odradek_model::{OffsetReset, TopicId, TopicIdPartition};
 use odradek_share_state::StartAt;
 

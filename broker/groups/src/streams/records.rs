@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{JournalRecord, RecordReader, RecordWriter};
+use odradek_coordinator::{JournalRecord, RecordReader, RecordWriter};
 
 use super::reconciliation::NO_EPOCH;
 use super::{CurrentAssignment, Streams};

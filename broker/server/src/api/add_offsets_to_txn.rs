@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::journal_partition;
+use odradek_coordinator::journal_partition;
 use odradek_model::{OFFSETS_TOPIC, ProducerIdAndEpoch};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_transactions::{AddPartitions, TopicPartitions, TransactionRequest, TransactionResponse};

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use odradek_replicas::TopicReplicas;
+use odradek_replication_tasks::TopicReplicas;
 use odradek_security::acl::Operation;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_partition::DeleteOutcome;
-use odradek_process::threads::on_blocking_thread;
-use odradek_replicas::{PendingDeletion, TopicReplicas};
+use odradek_platform::threads::on_blocking_thread;
+use odradek_replication_tasks::{PendingDeletion, TopicReplicas};
 use odradek_security::acl::Operation;
 use odradek_wire::messages::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,

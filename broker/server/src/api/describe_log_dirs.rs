@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use odradek_disk::DiskError;
-use odradek_process::threads::on_blocking_thread;
-use odradek_replicas::Replica;
-use odradek_replicas::folder::VolumeSpace;
+use odradek_platform::threads::on_blocking_thread;
+use odradek_replication_tasks::Replica;
+use odradek_replication_tasks::folder::VolumeSpace;
 use odradek_security::acl::Operation;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use odradek_log::ProducerDescription;
 use odradek_model::TopicName;
-use odradek_process::threads::on_blocking_thread;
+use odradek_platform::threads::on_blocking_thread;
 use odradek_security::acl::Operation;
 use odradek_wire::messages::{
     DescribeProducersPartitionResponse, DescribeProducersRequest, DescribeProducersResponse, DescribeProducersTopic,

@@ -19,7 +19,7 @@ use std::time::Duration;
 use odradek_model::{BrokerId, TopicId};
 use odradek_net::direct_wake::wake_directly;
 use odradek_partition::WaitError;
-use odradek_replicas::RequestWait;
+use odradek_replication_tasks::RequestWait;
 use odradek_wire::messages::{FetchRequest, FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData};
 use odradek_wire::{ErrorCode, Records};
 use tokio::sync::Notify;

@@ -9,7 +9,7 @@
 use std::slice;
 use std::sync::Arc;
 
-use odradek_coordinators::leader_of;
+use odradek_coordinator_tasks::leader_of;
 use odradek_metadata::BrokerImage;
 use odradek_model::CoordinatorKind;
 use odradek_security::acl::Operation;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use odradek_model::LeaderEpoch;
 use odradek_partition::{Isolation, ListedOffset, OffsetSpec};
-use odradek_process::threads::on_blocking_thread;
-use odradek_replicas::Replica;
+use odradek_platform::threads::on_blocking_thread;
+use odradek_replication_tasks::Replica;
 use odradek_security::acl::Operation;
 use odradek_wire::messages::{
     EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP,

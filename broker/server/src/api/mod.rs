@@ -74,7 +74,7 @@ pub(crate) mod write_txn_markers;
 
 use std::sync::Arc;
 
-use odradek_coordinators::GroupResponseFuture;
+use odradek_coordinator_tasks::GroupResponseFuture;
 use odradek_groups::{GroupError, TypedRequest};
 use odradek_metadata::TypedCommand;
 use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};

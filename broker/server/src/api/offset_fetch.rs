@@ -8,7 +8,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use odradek_coordinators::OffsetRead;
+use odradek_coordinator_tasks::OffsetRead;
 use odradek_groups as groups;
 use odradek_metadata::Image;
 use odradek_model::TopicId;

@@ -13,7 +13,7 @@ use odradek_net::direct_wake::wake_directly;
 use odradek_net::{CloseReason, ConnectionContext};
 use odradek_partition::Acks;
 use odradek_records::ProduceError;
-use odradek_replicas::{AppendFailure, PendingAppend, Replica};
+use odradek_replication_tasks::{AppendFailure, PendingAppend, Replica};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_wire::messages::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,

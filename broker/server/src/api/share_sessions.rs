@@ -7,7 +7,7 @@ use std::time::Duration;
 use odradek_metadata::Feature;
 use odradek_model::{ShareGroupConfig, TopicIdPartition};
 use odradek_net::Flow;
-use odradek_replicas::Replica;
+use odradek_replication_tasks::Replica;
 use odradek_security::acl::Operation;
 use odradek_share::{Acknowledgement, Attempt, SessionId, SessionRequest, ShareError};
 use odradek_share_state::ShareKey;

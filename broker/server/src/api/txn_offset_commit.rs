@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::journal_partition;
+use odradek_coordinator::journal_partition;
 use odradek_groups as groups;
 use odradek_model::{OFFSETS_TOPIC, ProducerIdAndEpoch, TopicId, TransactionVersion};
 use odradek_security::acl::{Operation, ResourceType};

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Describes each kind of coordinator (group, transaction and share) in one table. Code that applies to all kinds is
 //! written as a loop over these descriptions.
-use odradek_coordinators::AnyCoordinators;
+use odradek_coordinator_tasks::AnyCoordinators;
 use odradek_metadata::Feature;
 use odradek_model::CoordinatorKind;
 use odradek_security::acl::ResourceType;

@@ -2,11 +2,11 @@
 //! Applies a new metadata image to all parts of the broker, and then publishes it (`BrokerMetadataPublisher`).
 use std::sync::{Arc, PoisonError, TryLockError};
 
-use odradek_coordinators::{LoadMode, MetadataChange};
+use odradek_coordinator_tasks::{LoadMode, MetadataChange};
 use odradek_disk::DiskError;
 use odradek_metadata::Image;
 use odradek_model::{MANAGED_TOPICS, PartitionEpoch, TopicIdPartition};
-use odradek_process::health::{Phase, VitalThread};
+use odradek_platform::health::{Phase, VitalThread};
 use odradek_replication::MetadataDelta;
 
 use super::Broker;
@@ -106,7 +106,7 @@ impl Broker {
         self.replication.set_throttles(rate(FOLLOWER_RATE), rate(LEADER_RATE), self.clock.monotonic());
     }
 
-    /// See [`odradek_replicas::ReplicaManager::replace_log`]. Blocks on the disk.
+    /// See [`odradek_replication_tasks::ReplicaManager::replace_log`]. Blocks on the disk.
     pub(super) fn replace_log(&self, key: TopicIdPartition, partition_epoch: PartitionEpoch) -> bool {
         let _one_at_a_time = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
         let is_replaced = self.replica_manager.replace_log(key, partition_epoch);

@@ -4,12 +4,12 @@
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use odradek_coordinators::ShareCoordinators;
+use odradek_coordinator_tasks::ShareCoordinators;
 use odradek_groups::Job;
 use odradek_model::BrokerId;
 use odradek_net::Flow;
-use odradek_process::clock::Clock;
-use odradek_process::threads::on_blocking_thread;
+use odradek_platform::clock::Clock;
+use odradek_platform::threads::on_blocking_thread;
 use odradek_share_state::ShareStateSettings;
 use odradek_transactions::SharedResponses;
 use odradek_wire::private::{ShareAnswer, ShareCall};

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use odradek_process::clock::Clock;
+use odradek_platform::clock::Clock;
 use odradek_transactions::{PART_TIMEOUT_MS, SharedResponses};
 use tokio::sync::oneshot;
 use tokio::time::timeout;

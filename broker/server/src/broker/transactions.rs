@@ -3,10 +3,10 @@
 //! and partitions want to send. [`crate::transactions`] sends them.
 use std::sync::{Arc, Mutex, PoisonError};
 
-use odradek_coordinators::{Action, TransactionCoordinators, transaction_settings};
+use odradek_coordinator_tasks::{Action, TransactionCoordinators, transaction_settings};
 use odradek_metadata::BrokerSettings;
-use odradek_process::clock::Clock;
-use odradek_replicas::{PendingVerification, VerificationQueue};
+use odradek_platform::clock::Clock;
+use odradek_replication_tasks::{PendingVerification, VerificationQueue};
 use odradek_transactions::{SharedResponses, TransactionCoordinator};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::AddPartitionsToTxnResult;

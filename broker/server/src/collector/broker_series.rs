@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use odradek_peers::controller::ControllerStatus;
-use odradek_process::health::Phase;
-use odradek_replicas::RepairState;
-use odradek_replicas::metrics::{LogCleanerMetrics, ReplicaMetrics};
+use odradek_platform::health::Phase;
+use odradek_replication_tasks::RepairState;
+use odradek_replication_tasks::metrics::{LogCleanerMetrics, ReplicaMetrics};
 
 use super::Collector;
 use super::measurements::Measurements;

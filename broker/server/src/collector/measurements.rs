@@ -3,8 +3,8 @@
 //! volume, and the progress of reassignments.
 use std::sync::{Arc, MutexGuard, PoisonError};
 
-use odradek_process::threads::on_blocking_thread;
-use odradek_replicas::folder::VolumeSpace;
+use odradek_platform::threads::on_blocking_thread;
+use odradek_replication_tasks::folder::VolumeSpace;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::Collector;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use odradek_net::CloseReason;
-use odradek_replicas::metrics::{Histogram, HistogramCounts};
+use odradek_replication_tasks::metrics::{Histogram, HistogramCounts};
 use odradek_wire::ErrorCode;
 use tokio::runtime::RuntimeMetrics;
 

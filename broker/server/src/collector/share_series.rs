@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_model::{Timestamp, TopicName};
-use odradek_process::threads::on_blocking_thread;
+use odradek_platform::threads::on_blocking_thread;
 use odradek_share_state::ShareKey;
 use odradek_wire::messages::QueueCounts;
 use tokio::task::JoinSet;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use odradek_metadata::{BrokerImage, Image, PartitionImage, TopicImage};
 use odradek_model::{BrokerId, MonotonicTime, OFFSETS_TOPIC, Offset, TopicName};
 use odradek_peers::PRIVATE_LISTENER;
-use odradek_replicas::ReplicaStatus;
-use odradek_replicas::metrics::TopicTraffic;
+use odradek_replication_tasks::ReplicaStatus;
+use odradek_replication_tasks::metrics::TopicTraffic;
 
 use crate::broker::Broker;
 use crate::consumer_lag::{GroupLag, LagReport};

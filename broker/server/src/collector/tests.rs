@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use odradek_model::{MonotonicTime, OFFSETS_TOPIC, TopicId, TopicName};
-use odradek_replicas::metrics::TopicTraffic;
+use odradek_replication_tasks::metrics::TopicTraffic;
 use uuid::Uuid;
 
 use super::snapshot::{ClusterFacts, LedPartition, LocalReplica, LocalTopic, MAX_DESCRIBED_TOPICS, TopicFacts};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use odradek_replicas::metrics::HistogramCounts;
+use odradek_replication_tasks::metrics::HistogramCounts;
 
 /// The format of a scrape. The samples are the same in both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,7 +127,7 @@ pub(crate) fn gzip(text: &str) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use odradek_replicas::metrics::Histogram;
+    use odradek_replication_tasks::metrics::Histogram;
 
     use super::*;
 

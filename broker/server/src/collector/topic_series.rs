@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The series of the cluster, of topics and of partitions, within their limits (docs/reference/metrics.md, "Limits").
-use odradek_replicas::metrics::TopicTraffic;
+use odradek_replication_tasks::metrics::TopicTraffic;
 
 use super::snapshot::{ClusterFacts, LedPartition, Snapshot};
 use super::text::{Exposition, Family};
@@ -8,7 +8,7 @@ use super::text::{Exposition, Family};
 /// Maximum series for the partitions in one state. After the loss of a broker all partitions can be in several.
 pub(super) const MAX_EXCEPTIONS: usize = 1_000;
 
-/// In the order of [`odradek_replicas::metrics::TopicCounts`].
+/// In the order of [`odradek_replication_tasks::metrics::TopicCounts`].
 const TRAFFIC: [(&str, &str); 7] = [
     ("kafka_server_brokertopicmetrics_messagesin_total", "Records appended"),
     ("kafka_server_brokertopicmetrics_bytesin_total", "Bytes of record batches appended"),

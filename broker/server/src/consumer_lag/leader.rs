@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_partition::{Isolation, OffsetSpec};
-use odradek_process::threads::finished;
+use odradek_platform::threads::finished;
 use odradek_records::{COUNTED_OFFSETS, UnreadCounter};
-use odradek_replicas::{Replica, Replicas};
+use odradek_replication_tasks::{Replica, Replicas};
 use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse, LedPartition, ReadableRange, UnreadOffset};
 
 use crate::broker::Broker;

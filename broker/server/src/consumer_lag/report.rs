@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use odradek_coordinators::JournalGroups;
+use odradek_coordinator_tasks::JournalGroups;
 use odradek_groups::{CommittedTopic, GroupSize, GroupState};
 use odradek_model::{MonotonicTime, Offset, Timestamp, TopicId, TopicName};
 

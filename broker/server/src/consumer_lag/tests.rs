@@ -2,7 +2,7 @@
 //! Measurements of lag against leaders in memory.
 use std::collections::HashMap;
 
-use odradek_coordinators::JournalGroups;
+use odradek_coordinator_tasks::JournalGroups;
 use odradek_groups::{ClassicState, CommittedTopic, GroupSize, GroupState};
 use odradek_model::{MonotonicTime, Offset, TopicId, TopicName};
 use odradek_wire::private::{ReadableRange, UnreadOffset};

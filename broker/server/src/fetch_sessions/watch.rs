@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_model::{BrokerEpoch, BrokerId, MonotonicTime};
-use odradek_replicas::{ChangeList, Replica, ReplicaWatch};
+use odradek_replication_tasks::{ChangeList, Replica, ReplicaWatch};
 
 /// When a partition has to be read again although it does not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use hyper::{HeaderMap, Response, StatusCode};
 use odradek_net::eviction::Eviction;
 use odradek_net::turns::Turns;
 use odradek_net::{CloseReason, Flow};
-use odradek_process::threads::{ThreadPool, finished};
+use odradek_platform::threads::{ThreadPool, finished};
 
 use crate::collector::{Collector, Format, gzip};
 

@@ -2,7 +2,7 @@
 //! The durations of the most frequent requests, with and without their waits (`RequestMetrics` in Kafka).
 use std::time::Duration;
 
-use odradek_replicas::metrics::Histogram;
+use odradek_replication_tasks::metrics::Histogram;
 use odradek_wire::ApiKey;
 
 /// The requests whose durations are measured.

@@ -12,7 +12,7 @@ use odradek_metadata::dead_letter_topic;
 use odradek_model::{Offset, ShareGroupConfig, StoredCompression, TopicIdPartition};
 use odradek_partition::Acks;
 use odradek_records::{MAX_DECOMPRESSED_BYTES, ProduceRules, validate_produced};
-use odradek_replicas::AppendFailure;
+use odradek_replication_tasks::AppendFailure;
 use odradek_share::Letter;
 use odradek_share_state::ShareKey;
 use odradek_wire::messages::ProduceRequest;

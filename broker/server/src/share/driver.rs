@@ -5,7 +5,7 @@ use std::sync::{Arc, MutexGuard};
 
 use odradek_model::{ShareGroupConfig, TopicIdPartition};
 use odradek_partition::{Isolation, PartitionView};
-use odradek_replicas::Replica;
+use odradek_replication_tasks::Replica;
 use odradek_share::{Effect, Letter, LogView, Now, ShareError, ShareLeader, Ticket};
 use odradek_share_state::ShareKey;
 use odradek_wire::ErrorCode;

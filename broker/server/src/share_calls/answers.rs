@@ -2,7 +2,7 @@
 //! Answers the calls for this broker's share coordinators, and for the partitions that it leads.
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::journal_partition;
+use odradek_coordinator::journal_partition;
 use odradek_groups::GroupError;
 use odradek_model::{Offset, SHARE_STATE_TOPIC, Timestamp, TopicIdPartition};
 use odradek_partition::{Isolation, OffsetSpec};

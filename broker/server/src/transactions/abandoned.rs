@@ -17,9 +17,9 @@ use odradek_model::{
     BrokerId, MonotonicTime, Offset, ProducerId, TRANSACTIONS_TOPIC, TopicIdPartition, TransactionVersion,
 };
 use odradek_peers::PeerLane;
-use odradek_process::threads::on_blocking_thread;
+use odradek_platform::threads::on_blocking_thread;
 use odradek_records::TransactionMarker;
-use odradek_replicas::{ProducerHold, Replica};
+use odradek_replication_tasks::{ProducerHold, Replica};
 use odradek_transactions::TopicPartitions;
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{FindTransactionsRequest, FindTransactionsResponse};

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_coordinators::{Action, GroupCoordinators};
+use odradek_coordinator_tasks::{Action, GroupCoordinators};
 use odradek_metadata::Image;
 use odradek_model::{BrokerId, MonotonicTime, OFFSETS_TOPIC, TransactionVersion};
 use odradek_partition::Acks;
 use odradek_peers::PeerLane;
 use odradek_records::{BatchBuilder, TransactionMarker};
-use odradek_replicas::AppendFailure;
+use odradek_replication_tasks::AppendFailure;
 use odradek_transactions::{
     MARKER_TIMEOUT_MS, MarkerOutcome, MarkerOutput, MarkerRequest, MarkerResponse, MarkerSender, PartitionLeader,
     TopicPartitions, TransactionCoordinator,
@@ -192,7 +192,7 @@ pub(crate) async fn write_markers(
 /// A marker on its way into a log.
 enum WritingMarker {
     Refused(ErrorCode),
-    Appending(Box<odradek_replicas::PendingAppend>),
+    Appending(Box<odradek_replication_tasks::PendingAppend>),
     /// The group coordinator writes it, and applies the offsets of the transaction.
     Offsets(Arc<GroupCoordinators>, i32, TransactionMarker),
 }

@@ -3,7 +3,7 @@
 //! those partitions to the transaction.
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::journal_partition;
+use odradek_coordinator::journal_partition;
 use odradek_model::{ProducerIdAndEpoch, TRANSACTIONS_TOPIC};
 use odradek_transactions::{AddPartitions, TopicPartitions, TransactionRequest, TransactionResponse, VerifyPartitions};
 use odradek_wire::ErrorCode;

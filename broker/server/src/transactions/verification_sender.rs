@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use odradek_coordinators::leader_of;
+use odradek_coordinator_tasks::leader_of;
 use odradek_model::CoordinatorKind;
 use odradek_peers::PeerLane;
-use odradek_replicas::PendingVerification;
+use odradek_replication_tasks::PendingVerification;
 use odradek_transactions::{
     AddPartitions, Answer, TopicPartitions, TransactionError, TransactionRequest, TransactionResponse,
     VERIFICATION_TIMEOUT_MS, VerificationLane, VerificationRequest, VerificationSender, VerifyPartitions,

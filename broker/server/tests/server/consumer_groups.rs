@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use odradek_coordinators::MetadataChange;
+use odradek_coordinator_tasks::MetadataChange;
 use odradek_harness::TIMEOUT;
 use odradek_metadata::{
     BrokerState, ControllerCommand, CreateAcls, DeleteTopics, Feature, TopicReference, UpdateFeatureLevel,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_coordinators::LoadMode;
+use odradek_coordinator_tasks::LoadMode;
 use odradek_harness::TIMEOUT;
 use odradek_metadata::BrokerState;
 use odradek_model::OFFSETS_TOPIC;

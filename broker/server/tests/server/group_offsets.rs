@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_coordinators::LoadMode;
+use odradek_coordinator_tasks::LoadMode;
 use odradek_groups as groups;
 use odradek_harness::TIMEOUT;
 use odradek_model::{OFFSETS_TOPIC, TopicId};

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use odradek_coordinators::LeadershipUnconfirmed;
+use odradek_coordinator_tasks::LeadershipUnconfirmed;
 use odradek_groups as groups;
 use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_metadata::{AlterReassignments, BrokerState, ControllerCommand, Reassignment};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use odradek_coordinators::{GroupCoordinators, LoadMode};
+use odradek_coordinator_tasks::{GroupCoordinators, LoadMode};
 use odradek_disk::{Disk, DiskOperation, Fault, OpenMode, Outage, read_small_file};
 use odradek_groups::{
     GroupError, GroupRequest, GroupResponse, GroupSettings, OffsetCommit, OffsetFetch, PartitionCommit, TopicCommit,

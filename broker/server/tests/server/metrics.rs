@@ -15,7 +15,7 @@ use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
 use odradek_net::listener::{Listener, ListenerSecurity};
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, Service, StartedRequest};
 use odradek_peers::{PRIVATE_LISTENER, PeerError, PeerLane};
-use odradek_process::health::Health;
+use odradek_platform::health::Health;
 use odradek_server::collector::Format;
 use odradek_server::dispatch::Dispatcher;
 use odradek_server::http::{self, Scrapes};

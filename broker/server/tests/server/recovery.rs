@@ -7,9 +7,9 @@ use std::sync::Arc;
 use odradek_disk::{Disk, SimulatedDisk};
 use odradek_model::{MonotonicTime, TopicId, TopicName, TopicSettings};
 use odradek_partition::{Acks, Leadership, LocalBroker};
-use odradek_process::health::Health;
+use odradek_platform::health::Health;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_replicas::folder::{ReplicaFolder, ReplicaSpec};
+use odradek_replication_tasks::folder::{ReplicaFolder, ReplicaSpec};
 
 const MIB: u64 = 1 << 20;
 

@@ -14,7 +14,7 @@ use odradek_metadata::{AlterReassignments, BrokerState, ControllerCommand, Reass
 use odradek_model::{BrokerId, MonotonicTime, TopicId, TopicIdPartition};
 use odradek_partition::{Followership, RoleChange};
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_replicas::ChangeList;
+use odradek_replication_tasks::ChangeList;
 use odradek_wire::messages::{
     FetchRequest, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, ProduceRequest, ReplicaState,
 };

@@ -9,7 +9,7 @@ use odradek_metadata::{BrokerSettingsScope, Feature};
 use odradek_model::{BrokerId, MonotonicTime, TopicSettings};
 use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_replicas::Replica;
+use odradek_replication_tasks::Replica;
 use odradek_wire::messages::{
     AlterConfigOp, AlterConfigsRequest, AlterConfigsResource, AlterableConfig, ConfigResourceType, CreatableTopic,
     CreatableTopicConfig, CreateTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,

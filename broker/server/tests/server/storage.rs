@@ -27,12 +27,12 @@ use odradek_model::{BrokerId, ClusterId, Offset, TopicId, TopicIdPartition, Topi
 use odradek_net::budget::Budget;
 use odradek_partition::{Acks, ProduceOutcome};
 use odradek_peers::Peers;
-use odradek_process::clock::{Clock, Random};
-use odradek_process::disk_threads::THREADS;
-use odradek_process::failure::FatalFailure;
+use odradek_platform::clock::{Clock, Random};
+use odradek_platform::disk_threads::THREADS;
+use odradek_platform::failure::FatalFailure;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_replicas::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
-use odradek_replicas::{AppendFailure, Replica};
+use odradek_replication_tasks::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
+use odradek_replication_tasks::{AppendFailure, Replica};
 use odradek_server::broker::{Broker, BrokerParts};
 use odradek_server::fetch_limits::FetchLimits;
 use odradek_server::metrics::Metrics;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{
+use odradek_coordinator::{
     AppendError, AppendToken, ClusterMetadata, CoordinatorMachine, Effect, JournalRecord, RequestToken,
 };
 use odradek_model::{MonotonicTime, TopicId, TopicIdPartition};

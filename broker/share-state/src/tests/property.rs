@@ -2,7 +2,7 @@
 //! Runs random writes, failed appends, failovers and cuts (a new leader's load drops the state above an offset), and
 //! compares the coordinator with a model that stores one value for each offset.
 
-use odradek_coordinator_runtime::AppendError;
+use odradek_coordinator::AppendError;
 use proptest::collection::vec;
 use proptest::prelude::*;
 

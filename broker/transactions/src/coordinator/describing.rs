@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::JournalValue;
+use odradek_coordinator::JournalValue;
 use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp};
 use regex::{Regex, RegexBuilder};
 use thiserror::Error;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{AppendError, AppendToken, JournalRecord, RequestToken};
+use odradek_coordinator::{AppendError, AppendToken, JournalRecord, RequestToken};
 use odradek_model::MonotonicTime;
 use tracing::{debug, info, warn};
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{BytesInFlight, RewriteLimit};
+use odradek_coordinator::{BytesInFlight, RewriteLimit};
 use odradek_model::MonotonicTime;
 
 use super::TransactionCoordinator;

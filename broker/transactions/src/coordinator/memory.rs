@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Estimates the memory of transactional ids, for the budget of the broker's coordinators.
 
-use odradek_coordinator_runtime::Growth;
+use odradek_coordinator::Growth;
 
 use super::{Decision, Timer, TransactionCoordinator};
 use crate::TransactionError;

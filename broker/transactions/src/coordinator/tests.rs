@@ -10,7 +10,7 @@ mod limits;
 mod property;
 mod script;
 
-use odradek_coordinator_runtime::JournalValue;
+use odradek_coordinator::JournalValue;
 
 use crate::metadata::TransactionMetadata;
 

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use k8s_openapi::jiff::Timestamp;
+use odradek_assembly::config::Config;
 use odradek_convert::validate::operator_settings;
 use odradek_crds::cluster::{Listener, ListenerStatus, ListenerType};
 use odradek_crds::http_service::ServiceStatus;
@@ -20,7 +21,6 @@ use odradek_plan::cluster::validate::validate;
 use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, build};
 use odradek_plan::kafka::ClusterKey;
-use odradek_runtime::config::Config;
 use serde_json::{Value, json};
 
 use super::Overrides;

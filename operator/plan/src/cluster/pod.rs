@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn a_starting_broker_says_what_it_waits_for() {
-        // As `odradek_process::health` writes it.
+        // As `odradek_platform::health` writes it.
         let body = |phase: &str, waits_for: &str, recovered: u32| {
             format!(
                 "{{\"phase\":\"{phase}\"{waits_for},\"logsRecovered\":{recovered},\"logs\":5,\"bytesRecovered\":0,\

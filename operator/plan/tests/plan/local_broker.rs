@@ -9,6 +9,8 @@ use futures::future::BoxFuture;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
+use odradek_assembly::config::{Config, Coordination};
+use odradek_assembly::{HostResources, RunningBroker};
 use odradek_crds::{Cluster, names};
 use odradek_plan::certificates::Identity;
 use odradek_plan::cluster::certificates::{self, tls_identity, trusted_certificates};
@@ -18,8 +20,6 @@ use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, build, validate};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles, WireKafka};
-use odradek_runtime::config::{Config, Coordination};
-use odradek_runtime::{HostResources, RunningBroker};
 use tempfile::TempDir;
 
 pub(crate) struct LocalBroker {
@@ -70,7 +70,7 @@ impl LocalBroker {
             }
         }
         change(&mut config);
-        let running = Box::pin(odradek_runtime::start(config, HostResources::default())).await.unwrap();
+        let running = Box::pin(odradek_assembly::start(config, HostResources::default())).await.unwrap();
         Self { valid, secrets, running, folder }
     }
 

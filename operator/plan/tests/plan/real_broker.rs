@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use odradek_assembly::config::Config;
 use odradek_crds::Cluster;
 use odradek_harness::checkout;
 use odradek_plan::cluster::omitted::OmittedKinds;
@@ -14,7 +15,6 @@ use odradek_plan::cluster::{ObservedCluster, build, validate};
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles, WireKafka};
 use odradek_plan::kafka::{ClusterKey, Kafka, KafkaError, NewTopic};
 use odradek_plan::placement::Move;
-use odradek_runtime::config::Config;
 
 use crate::local_broker::LocalBroker;
 

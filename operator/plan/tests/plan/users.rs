@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use odradek_assembly::RunningBroker;
+use odradek_assembly::config::{Config, ListenerConfig, SaslMechanism};
 use odradek_client_tests::native::RecordingProducer;
 use odradek_crds::User;
 use odradek_harness::tools::{CONSOLE_CONSUMER, CONSOLE_PRODUCER};
@@ -17,8 +19,6 @@ use odradek_plan::user::client_files::{self, Login, Proof};
 use odradek_plan::user::credential::{self, Credential, Entropy};
 use odradek_plan::user::plan;
 use odradek_plan::user::validate::{DesiredUser, validate};
-use odradek_runtime::RunningBroker;
-use odradek_runtime::config::{Config, ListenerConfig, SaslMechanism};
 use odradek_security::sasl::ScramMechanism;
 
 use crate::local_broker::LocalBroker;

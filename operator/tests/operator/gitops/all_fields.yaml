@@ -19,7 +19,7 @@ spec:
   config: {log.retention.ms: 604800000, log.cleaner.min.cleanable.ratio: 0.5, auto.create.topics.enable: false, num.partitions: "3"}
   logging:
     level: info
-    loggers: [{name: odradek_replicas, level: debug}, {name: odradek_net, level: warn}]
+    loggers: [{name: odradek_replication_tasks, level: debug}, {name: odradek_net, level: warn}]
   resources: &resources
     requests: {cpu: "0.5", memory: 1024Mi}
     limits: {cpu: 2, memory: 1.5Gi}

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use odradek_runtime::config::{Config, Coordination};
-use odradek_runtime::{HostResources, RunningBroker};
+use odradek_assembly::config::{Config, Coordination};
+use odradek_assembly::{HostResources, RunningBroker};
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, watch};
 
@@ -97,7 +97,7 @@ impl Kubelet {
             }
         }
         let names: Vec<String> = config.listeners.iter().map(|listener| listener.name.clone()).collect();
-        let broker = Box::pin(odradek_runtime::start(config, HostResources::default())).await?;
+        let broker = Box::pin(odradek_assembly::start(config, HostResources::default())).await?;
         let address = |name: &String| (name.to_lowercase(), broker.address(name).unwrap().to_string());
         self.addresses.send_replace(names.iter().map(address).collect());
         Ok(broker)

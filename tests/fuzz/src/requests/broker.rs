@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use odradek_runtime::config::{Config, Coordination, KERNEL_BOOT_ID, ListenerConfig, LogConfig, settings};
-use odradek_runtime::{HostResources, RunningBroker, VirtualProcess};
+use odradek_assembly::config::{Config, Coordination, KERNEL_BOOT_ID, ListenerConfig, LogConfig, settings};
+use odradek_assembly::{HostResources, RunningBroker, VirtualProcess};
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Decoder, Encoder, RequestHeader, ResponseHeader};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -54,7 +54,7 @@ impl Broker {
             clients: Some(process.clients()),
             ..HostResources::default()
         };
-        let start = timeout(TIMEOUT, process.spawn(odradek_runtime::start(config(folder), resources)));
+        let start = timeout(TIMEOUT, process.spawn(odradek_assembly::start(config(folder), resources)));
         let running = start.await.expect("the start ends").expect("no panic").expect("the broker starts");
         let address = running.address(LISTENER).expect("the listener is configured");
         Self { process, running, address, stream: None }

@@ -24,7 +24,7 @@ const OTHER_WORDS: [&str; 8] = [
     "kafka_protocol_differential",
     "kafka_topic",
     "odradek_cluster",
-    "odradek_replicas",
+    "odradek_replication_tasks",
 ];
 
 /// The series in the first column of the page's tables, each with whether it is a histogram.

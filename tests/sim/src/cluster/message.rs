@@ -13,8 +13,8 @@ use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicIdPartition
 use odradek_partition::{Acks, FetchPlan, Isolation, LeaderFetchResponse, LeaderOffsets, OffsetsPlan};
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_records::TransactionMarker;
-use odradek_replicas::repair_steps::ReadReplicaResponse;
 use odradek_replication::PartitionRequest;
+use odradek_replication_tasks::repair_steps::ReadReplicaResponse;
 use odradek_transactions::{Answer, MarkerResponse, TopicPartitions, TransactionRequest, TransactionResponse};
 
 use crate::groups;

@@ -35,7 +35,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_assembly::lifecycle::{BrokerLifecycle, LifecycleInput};
+use odradek_assembly::metadata_node::{MetadataNode, NodeIdentity, NodeInput, NodeSettings, QuorumLog};
+use odradek_coordinator::ClusterMetadata;
 use odradek_disk::{DiskError, SimulatedDisk};
 use odradek_groups::{GroupCoordinator, GroupSettings, Job};
 use odradek_metadata::{
@@ -50,10 +52,8 @@ use odradek_partition::{BrokerStatus, Brokers, FollowerFetch, Isolation, IsrChan
 use odradek_quorum::quorum::{self, KnownBroker, LeaseCallId, QuorumInput, QuorumSettings, VoterSets};
 use odradek_quorum::{LeaseChange, LeaseView};
 use odradek_records::Batches;
-use odradek_replicas::folder::ReplicaFolder;
 use odradek_replication::{AlterPartitionManager, FetchSettings, FetcherId, FetcherManager};
-use odradek_runtime::lifecycle::{BrokerLifecycle, LifecycleInput};
-use odradek_runtime::metadata_node::{MetadataNode, NodeIdentity, NodeInput, NodeSettings, QuorumLog};
+use odradek_replication_tasks::folder::ReplicaFolder;
 use odradek_transactions::TransactionCoordinator;
 use uuid::Uuid;
 

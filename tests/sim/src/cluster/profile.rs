@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The settings of a run: the number of brokers, the faults to inject, and the bug to plant, if any.
 
-use odradek_coordinator_runtime::PlantedBug as CoordinatorBug;
+use odradek_coordinator::PlantedBug as CoordinatorBug;
 use odradek_groups::PlantedBug as GroupBug;
 use odradek_log::PlantedBug as LogBug;
 use odradek_metadata::PlantedBug as ControllerBug;

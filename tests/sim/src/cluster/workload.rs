@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::journal_partition;
+use odradek_coordinator::journal_partition;
 use odradek_model::{BrokerId, LeaderEpoch, MANAGED_TOPICS, Offset, TopicId, TopicIdPartition};
 
 pub(super) use self::administrator::{AdminCommand, Administrator, Drain, Plan, SOLE};

@@ -2,7 +2,7 @@
 //! The Kafka Streams applications that members run. The expected partition counts of their topics are spelled out here,
 //! so that they do not depend on the coordinator's rules.
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_coordinator::ClusterMetadata;
 use odradek_groups::{CopartitionGroup, InternalTopic, StatusCode, Subtopology, Task, TaskRole, Topology};
 use odradek_model::TopicIdPartition;
 

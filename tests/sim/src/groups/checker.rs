@@ -14,7 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_coordinator::ClusterMetadata;
 use odradek_groups::{
     ConsumerHeartbeat, ConsumerHeartbeatResponse, GroupError, GroupRequest, GroupResponse, OffsetCommit,
     OffsetFetchResponse, Partitions, StreamsHeartbeat, TopicPermissions,

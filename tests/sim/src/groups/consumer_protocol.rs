@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{ClusterMetadata, MalformedRecord, RecordReader, RecordWriter};
+use odradek_coordinator::{ClusterMetadata, MalformedRecord, RecordReader, RecordWriter};
 use odradek_groups::{JoinedMember, Partitions};
 use odradek_model::TopicIdPartition;
 

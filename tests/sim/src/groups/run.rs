@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{
+use odradek_coordinator::{
     AppendError, AppendToken, ClusterMetadata, CoordinatorMachine, Effect, JournalRecord, RequestToken,
 };
 use odradek_groups::{

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_coordinator::ClusterMetadata;
 use odradek_model::{TopicId, TopicIdPartition};
 
 pub(crate) const STANDBY_REPLICAS: &str = "streams.num.standby.replicas";

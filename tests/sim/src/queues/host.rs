@@ -5,9 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{
-    AppendError, AppendToken, ClusterMetadata, Coordinator, CoordinatorMachine, JournalRecord,
-};
+use odradek_coordinator::{AppendError, AppendToken, ClusterMetadata, Coordinator, CoordinatorMachine, JournalRecord};
 use odradek_model::{MonotonicTime, Timestamp};
 use odradek_records::{Batch, ValidatedBatch};
 

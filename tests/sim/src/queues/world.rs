@@ -11,7 +11,7 @@ mod workers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::AppendError;
+use odradek_coordinator::AppendError;
 use odradek_groups::{GroupCoordinator, GroupRequest, GroupResponse};
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig, Timestamp, TopicIdPartition};
 use odradek_quorum::quorum::QuorumInput;

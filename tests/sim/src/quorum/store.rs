@@ -8,12 +8,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use odradek_assembly::metadata_node::{QuorumLog, QuorumLogError};
 use odradek_disk::{Disk, Outage, SimulatedDisk, read_small_file, write_file_durably};
 use odradek_metadata::records::TopicRecord;
 use odradek_metadata::{Image, MetadataBatch, MetadataLog, Record};
 use odradek_model::{BrokerIncarnation, ControllerEpoch, LogPosition, Offset, Promise};
 use odradek_quorum::quorum::{LogBatch, QuorumStorage, StorageError, VoterSet, VoterSets};
-use odradek_runtime::metadata_node::{QuorumLog, QuorumLogError};
 
 use super::memory_storage::{MemoryDisk, MemoryStorage};
 

@@ -5,7 +5,7 @@
 //! with `ODRADEK_MEMBERS` a consumer group or a streams group. `histories`
 //! has more variables.
 
-use odradek_coordinator_runtime::PlantedBug as CoordinatorBug;
+use odradek_coordinator::PlantedBug as CoordinatorBug;
 use odradek_groups::PlantedBug as GroupBug;
 use odradek_log::PlantedBug as LogBug;
 use odradek_metadata::PlantedBug as ControllerBug;

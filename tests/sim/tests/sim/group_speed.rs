@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use odradek_coordinator_runtime::{CoordinatorMachine, Effect, RequestToken};
+use odradek_coordinator::{CoordinatorMachine, Effect, RequestToken};
 use odradek_groups::{
     ConsumerHeartbeat, GroupCoordinator, GroupEffect, GroupResponse, GroupSettings, Partitions, Requester,
     TopicPermissions,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{JournalRecord, RequestToken};
+use odradek_coordinator::{JournalRecord, RequestToken};
 
 use super::journal::Entry;
 use crate::messages::{GroupRequest, GroupResponse, TopicCommit};

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{ClusterMetadata, RecordReader, RecordWriter};
+use odradek_coordinator::{ClusterMetadata, RecordReader, RecordWriter};
 use odradek_model::{TopicId, TopicIdPartition};
 
 use crate::{

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, JournalRecord};
+use odradek_coordinator::{AppendToken, CoordinatorMachine, JournalRecord};
 use odradek_model::ProducerId;
 
 use crate::GroupEffect;

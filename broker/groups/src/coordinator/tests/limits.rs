@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, MemoryBudget, RequestToken, StateMemory};
+use odradek_coordinator::{AppendToken, CoordinatorMachine, MemoryBudget, RequestToken, StateMemory};
 use odradek_model::{MonotonicTime, TopicId};
 
 use super::{consumer_script, streams_script};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{AppendError, AppendToken, CoordinatorMachine, RequestToken};
+use odradek_coordinator::{AppendError, AppendToken, CoordinatorMachine, RequestToken};
 use odradek_model::{MonotonicTime, ProducerIdAndEpoch, TopicId, TransactionVersion};
 use odradek_records::TransactionMarker;
 use proptest::prelude::*;

@@ -11,7 +11,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{AppendError, AppendToken, CoordinatorMachine, JournalRecord, RequestToken};
+use odradek_coordinator::{AppendError, AppendToken, CoordinatorMachine, JournalRecord, RequestToken};
 use odradek_model::{MonotonicTime, ProducerIdAndEpoch, TopicId, TransactionVersion};
 use odradek_records::TransactionMarker;
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{AppendError, CoordinatorMachine, Effect, MemoryBudget, RequestToken};
+use odradek_coordinator::{AppendError, CoordinatorMachine, Effect, MemoryBudget, RequestToken};
 use odradek_model::{MonotonicTime, Offset, TopicIdPartition};
 use odradek_share_state::{
     EpochOffset, Operation, Outcome, ShareCoordinator, ShareKey, ShareStateSettings, StartAt, StateError, StateResult,

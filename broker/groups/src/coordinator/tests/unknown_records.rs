@@ -2,7 +2,7 @@
 //! Tests with records that other or newer programs have written: unknown types are ignored, and unknown versions are
 //! rejected.
 
-use odradek_coordinator_runtime::CoordinatorMachine;
+use odradek_coordinator::CoordinatorMachine;
 use odradek_model::MonotonicTime;
 
 use crate::GroupSettings;

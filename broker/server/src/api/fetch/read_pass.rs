@@ -15,8 +15,8 @@ use odradek_log::AbortedTransaction;
 use odradek_model::{BrokerId, LeaderEpoch, Offset};
 use odradek_net::budget::Charge;
 use odradek_partition::{FollowerFetchOutcome, Isolation, Located, PartitionView};
-use odradek_process::threads::on_blocking_thread;
-use odradek_replicas::{ConsumerView, Replica};
+use odradek_platform::threads::on_blocking_thread;
+use odradek_replication_tasks::{ConsumerView, Replica};
 use odradek_wire::messages::{self, FetchEpochEndOffset, PartitionData};
 use odradek_wire::{ErrorCode, Records};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId};
 use odradek_partition::{FollowerFetch, Isolation, PartitionView};
-use odradek_replicas::{Replica, TopicReplicas};
+use odradek_replication_tasks::{Replica, TopicReplicas};
 use odradek_security::acl::Operation;
 use odradek_wire::messages::FetchRequest;
 use odradek_wire::{ErrorCode, Text};

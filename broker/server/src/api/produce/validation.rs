@@ -11,7 +11,7 @@ use odradek_model::{SHARE_STATE_TOPIC, StoredCompression, TopicId, TopicSettings
 use odradek_records::{
     BatchHeader, ProduceError, ProduceRules, RecordPart, SchemaRules, ValidatedBatch, validate_with_schemas,
 };
-use odradek_replicas::{AppendFailure, Replica, TopicReplicas};
+use odradek_replication_tasks::{AppendFailure, Replica, TopicReplicas};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData};
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use odradek_disk::FileRegion;
 use odradek_model::{Offset, ShareGroupConfig, TopicIdPartition};
 use odradek_partition::{Isolation, ReadError};
-use odradek_replicas::Replica;
+use odradek_replication_tasks::Replica;
 use odradek_share::{Acquired, Demand, ShareError};
 use odradek_share_state::StateError;
 use odradek_wire::Records;

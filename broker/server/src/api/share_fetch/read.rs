@@ -12,7 +12,7 @@ use odradek_model::Offset;
 use odradek_net::Flow;
 use odradek_net::budget::Charge;
 use odradek_partition::{Isolation, ReadError};
-use odradek_process::threads::on_blocking_thread;
+use odradek_platform::threads::on_blocking_thread;
 use odradek_records::{Batches, Compression};
 use odradek_share::{Acquired, Demand, Offer, ReadPlan, is_aborted};
 use odradek_wire::Records;

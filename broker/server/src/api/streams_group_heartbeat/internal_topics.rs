@@ -10,7 +10,7 @@ use bytes::Bytes;
 use odradek_groups::InternalTopic;
 use odradek_metadata::MAX_PARTITIONS_PER_REQUEST;
 use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, StartedRequest};
-use odradek_process::failure::catch_panic;
+use odradek_platform::failure::catch_panic;
 use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse};
 use odradek_wire::{ApiKey, ErrorCode, RequestHeader, frame};
 use tokio::time::timeout;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_net::{CloseReason, RequestOutcome, StartedRequest};
-use odradek_replicas::replication::MAX_PARTITIONS;
+use odradek_replication_tasks::replication::MAX_PARTITIONS;
 use odradek_wire::private::{ConfirmLeadershipRequest, ConfirmLeadershipResponse, KnownLeadership};
 
 use super::{PrivateRequest, reply};

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use odradek_model::{Offset, Timestamp};
 use odradek_partition::{Isolation, PartitionView, ReadError};
 use odradek_records::{Batch, BatchBuilder, BatchOptions, Compression, MAX_DECOMPRESSED_BYTES, Record, RecordHeader};
-use odradek_replicas::Replica;
+use odradek_replication_tasks::Replica;
 use odradek_share::Letter;
 
 use crate::broker::MAX_LETTER_BYTES;

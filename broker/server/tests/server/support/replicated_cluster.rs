@@ -18,10 +18,10 @@ use odradek_net::peer_auth::AuthenticatedPeer;
 use odradek_net::{ConnectionContext, StartedRequest};
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_replicas::replication::{
+use odradek_replication::FetcherId;
+use odradek_replication_tasks::replication::{
     ControllerChannel, ControllerChannelError, ReplicaClient, ReplicaClientError, ResponseFuture,
 };
-use odradek_replication::FetcherId;
 use odradek_server::broker::Broker;
 use odradek_wire::Request;
 use odradek_wire::messages::{

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{AppendError, AppendToken, CoordinatorMachine, JournalRecord, RequestToken};
+use odradek_coordinator::{AppendError, AppendToken, CoordinatorMachine, JournalRecord, RequestToken};
 use odradek_model::MonotonicTime;
 
 use crate::TransactionSettings;

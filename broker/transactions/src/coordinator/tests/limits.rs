@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use odradek_coordinator_runtime::{MemoryBudget, StateMemory};
+use odradek_coordinator::{MemoryBudget, StateMemory};
 use odradek_model::ProducerIdAndEpoch;
 
 use super::driver::{Driver, Event};

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{AppendError, JournalRecord};
+use odradek_coordinator::{AppendError, JournalRecord};
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};

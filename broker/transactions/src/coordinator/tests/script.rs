@@ -13,7 +13,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{AppendError, CoordinatorMachine, JournalRecord, RequestToken};
+use odradek_coordinator::{AppendError, CoordinatorMachine, JournalRecord, RequestToken};
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 
 use super::driver::{Driver, Event};

@@ -22,7 +22,7 @@ const LOG_LEVEL_FILE: &str = "log-level";
 /// Name of the private listener. Users' listeners have lower-case names, so there is no conflict.
 const PRIVATE_LISTENER: &str = "PRIVATE";
 
-/// The configuration file, in the format of `broker/runtime/src/config.rs`.
+/// The configuration file, in the format of `broker/assembly/src/config.rs`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct BrokerConfig<'a> {

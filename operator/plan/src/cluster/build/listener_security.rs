@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds the parts of a broker's configuration file for certificates, authentication and authorization.
-//! `broker/runtime/src/config/listener.rs` defines the format.
+//! `broker/assembly/src/config/listener.rs` defines the format.
 
 use std::collections::BTreeMap;
 

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use odradek_assembly::lifecycle::{HeartbeatError, LifecycleEffect, LifecycleInput, OwnRegistration};
+use odradek_assembly::metadata_node::{InputContext, NodeEffect, NodeInput};
 use odradek_metadata::{
     AlterPartition, AlterPartitionReply, ControllerCommand, ControllerReply, CorrelationId, Heartbeat, Image,
     leaderless_logs,
@@ -12,10 +14,8 @@ use odradek_model::{BrokerId, TRANSACTIONS_TOPIC, TopicIdPartition, TopicPartiti
 use odradek_partition::IsrChangeOutcome;
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_quorum::quorum::QuorumInput;
-use odradek_replicas::folder::MovedReplica;
 use odradek_replication::{AlterPartitionBatch, AlterPartitionItem, ConfirmationRequest};
-use odradek_runtime::lifecycle::{HeartbeatError, LifecycleEffect, LifecycleInput, OwnRegistration};
-use odradek_runtime::metadata_node::{InputContext, NodeEffect, NodeInput};
+use odradek_replication_tasks::folder::MovedReplica;
 use odradek_transactions::VerificationLane;
 
 use super::fetching::LeaderCall;

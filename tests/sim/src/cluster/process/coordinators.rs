@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{
+use odradek_coordinator::{
     AppendError as JournalError, AppendToken, Coordinator, CoordinatorMachine, Effect, LoadError, Output,
     append_outcome, journal_partition, load,
 };
-use odradek_coordinators::MetadataChange;
+use odradek_coordinator_tasks::MetadataChange;
 use odradek_groups::GroupCoordinator;
 use odradek_metadata::Image;
 use odradek_model::{CoordinatorKind, LeaderEpoch, TopicIdPartition};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The fetchers of this broker's followers, driven as in `broker/replicas/src/replication/fetching.rs`.
+//! The fetchers of this broker's followers, driven as in `broker/replication-tasks/src/replication/fetching.rs`.
 
 use std::collections::BTreeSet;
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::CoordinatorMachine;
+use odradek_coordinator::CoordinatorMachine;
 use odradek_groups::{GroupCoordinator, GroupError, GroupRequest, GroupResponse, GroupSettings, Job};
 use odradek_metadata::TopicImage;
 use odradek_model::{LeaderEpoch, TopicIdPartition};

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs the jobs that change logs.
 //!
-//! As in the server (`Replica` in `broker/replicas`), a job owns the log until it ends. Some jobs are slow. While one
+//! As in the server (`Replica` in `broker/replication-tasks`), a job owns the log until it ends. Some jobs are slow. While one
 //! runs, new batches are queued, and any other work that needs the log waits for the job to end.
 
 use odradek_disk::{DiskOperation, Fault};

@@ -3,7 +3,7 @@
 //! log has no newer leader.
 //!
 //! The barrier applies to offset fetches, and to the responses that transaction coordinators give from memory. The
-//! server does the same (`broker/coordinators/src/offset_read.rs`, `replication/read_barrier.rs`).
+//! server does the same (`broker/coordinator-tasks/src/offset_read.rs`, `replication/read_barrier.rs`).
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The scrubber and the repairs of this broker, driven as `scrubber.rs` and `repair.rs` of `broker/replicas` drive them. Other
+//! The scrubber and the repairs of this broker, driven as `scrubber.rs` and `repair.rs` of `broker/replication-tasks` drive them. Other
 //! events happen between their steps.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -8,12 +8,12 @@ use odradek_log::{LogError, ReadError, SegmentRepair, VerificationStep};
 use odradek_metadata::{ControllerCommand, Image, RegisterBroker};
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicIdPartition};
 use odradek_partition::PartitionEffect;
-use odradek_replicas::folder::{MovedReplica, MovedStep};
-use odradek_replicas::repair_steps::{self, DamagedLog, ReadReplicaResponse};
 use odradek_replication::{
     LogCondition, RepairFacts, RepairOutcome, RepairStep, ReplicaRepair, ScrubProgress, ScrubStep, Scrubber,
     ScrubberSettings,
 };
+use odradek_replication_tasks::folder::{MovedReplica, MovedStep};
+use odradek_replication_tasks::repair_steps::{self, DamagedLog, ReadReplicaResponse};
 
 use super::control::Purpose;
 use super::{Output, Process, ProcessObservation};

@@ -12,12 +12,12 @@ use odradek_model::{
     TopicSettings,
 };
 use odradek_partition::{FollowerStep, Partition, PartitionEffect, RoleChange};
-use odradek_process::health::Health;
-use odradek_replicas::folder::{FolderReplicas, OpenedLog, ReplicaOffsets, ReplicaSpec};
+use odradek_platform::health::Health;
 use odradek_replication::{
     AlterPartitionItem, CheckpointReason, LocalReplica, MetadataApplier, MetadataDelta, PartitionDelta, ReplicaAction,
     role_change,
 };
+use odradek_replication_tasks::folder::{FolderReplicas, OpenedLog, ReplicaOffsets, ReplicaSpec};
 use uuid::Uuid;
 
 use super::fetching::FETCHERS_PER_LEADER;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_coordinator::ClusterMetadata;
 use odradek_groups::{GroupResponse, InternalTopic};
 use odradek_metadata::{
     AlterSettings, ControllerCommand, CreateTopics, NewTopic, ResourceChanges, SettingOperation, SettingsResource,

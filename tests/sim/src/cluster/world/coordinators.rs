@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::journal_partition;
+use odradek_coordinator::journal_partition;
 use odradek_model::TRANSACTIONS_TOPIC;
 use odradek_transactions::TransactionRequest;
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::journal_partition;
+use odradek_coordinator::journal_partition;
 use odradek_model::{LeaderEpoch, OFFSETS_TOPIC, TopicIdPartition};
 
 use super::World;

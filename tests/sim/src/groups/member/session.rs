@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_coordinator::ClusterMetadata;
 use odradek_groups::{
     ConsumerHeartbeat, GroupError, GroupRequest, GroupResponse, OffsetCommit, OffsetFetch, PartitionCommit, Partitions,
     TaskRole, Tasks, TopicCommit, TopicFetch,

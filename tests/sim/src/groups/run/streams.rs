@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{ClusterMetadata, CoordinatorMachine};
+use odradek_coordinator::{ClusterMetadata, CoordinatorMachine};
 use odradek_groups::{GroupCoordinator, StreamsMemberDescription};
 
 use super::World;

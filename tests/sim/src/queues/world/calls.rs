@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The share coordinator and the calls to it, which follow the same steps and retries as the server's `share_state`.
 
-use odradek_coordinator_runtime::Output;
+use odradek_coordinator::Output;
 use odradek_model::Offset;
 use odradek_share::Ticket;
 use odradek_share_state::{EpochOffset, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::Output;
+use odradek_coordinator::Output;
 use odradek_groups::{
     ChangeShareOffsets, DeleteGroup, GroupDefault, GroupRequest, GroupResponse, GroupSettings, Job, JobResult,
     OffsetsChange,

@@ -1,0 +1,270 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Drives a [`BrokerLifecycle`]: sends its requests to the controller, and recovers replicas and applies metadata
+//! images on a separate thread.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use odradek_metadata::{BrokerImage, Heartbeat, Image, RegisterBroker, RegisterBrokerError, leaderless_logs};
+use odradek_model::{BrokerId, TopicIdPartition};
+use odradek_peers::PRIVATE_LISTENER;
+use odradek_platform::failure::FatalFailure;
+use odradek_server::broker::Broker;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::{BrokerLifecycle, HeartbeatError, LifecycleEffect, LifecycleInput, OwnRegistration};
+use crate::error::StartError;
+use crate::storage::StorageError;
+use crate::virtual_process::spawn_thread;
+
+/// Capacity of the event queue. At most one registration, one heartbeat and one recovery are in flight.
+const EVENT_QUEUE: usize = 8;
+/// Timeout of a request to the controller. The lifecycle retries.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Parameters of the task.
+pub(crate) struct LifecycleParts {
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) registration: RegisterBroker,
+    /// Committed images of the metadata node.
+    pub(crate) images: watch::Receiver<Arc<Image>>,
+    pub(crate) failure: Arc<FatalFailure>,
+    pub(crate) tasks: TaskTracker,
+    /// Cancels the task.
+    pub(crate) stopped: CancellationToken,
+}
+
+/// A handle of the running task.
+#[derive(Debug)]
+pub(crate) struct LifecycleHandle {
+    /// Completes when the broker may serve clients, or with the error that prevents it.
+    pub(crate) serving: oneshot::Receiver<Result<(), StartError>>,
+    stop: CancellationToken,
+    over: CancellationToken,
+}
+
+impl LifecycleHandle {
+    /// Performs a controlled shutdown; returns when the controller permits the stop, or after 20 s.
+    pub(crate) async fn stop(&self) {
+        self.stop.cancel();
+        self.over.cancelled().await;
+    }
+}
+
+/// Starts the task.
+pub(crate) fn spawn(parts: LifecycleParts) -> LifecycleHandle {
+    let (serving, is_serving) = oneshot::channel();
+    let (stop, over) = (CancellationToken::new(), CancellationToken::new());
+    let handle = LifecycleHandle { serving: is_serving, stop: stop.clone(), over: over.clone() };
+    let (tasks, failure) = (parts.tasks.clone(), Arc::clone(&parts.failure));
+    let task = tasks.track_future(async move {
+        let _over = over.drop_guard();
+        run(parts, serving, &stop).await;
+    });
+    failure.spawn(&Handle::current(), "lifecycle", task);
+    handle
+}
+
+async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), StartError>>, stop: &CancellationToken) {
+    let started = Instant::now();
+    let (event_sender, mut events) = mpsc::channel(EVENT_QUEUE);
+    let mut lifecycle = BrokerLifecycle::new(parts.broker.id);
+    let mut applied = parts.broker.metadata.applied();
+    let mut serving = Some(serving);
+    let (mut is_stopping, mut has_warned, mut was_stuck) = (false, false, false);
+    let mut reports_damage = false;
+    let mut input = LifecycleInput::Tick;
+    loop {
+        let now_ms = started.elapsed().as_millis() as u64;
+        for effect in lifecycle.handle(now_ms, input) {
+            match effect {
+                LifecycleEffect::Register => {
+                    parts.broker.health.wait_for(Some("a controller"));
+                    parts.registration.metadata_seen = Some(parts.images.borrow().end_offset());
+                    reports_damage = !parts.registration.damaged_logs.is_empty();
+                    send_request(&parts, &event_sender, register);
+                }
+                LifecycleEffect::Heartbeat(heartbeat) => {
+                    let is_stuck = parts.broker.health.is_stuck();
+                    if is_stuck && !was_stuck {
+                        tracing::error!("the metadata threads make no progress; sending no heartbeats until they do");
+                    }
+                    was_stuck = is_stuck;
+                    send_request(&parts, &event_sender, move |broker, registration| async move {
+                        tokio::join!(send_heartbeat(&broker, heartbeat), report_offline_replicas(&broker, registration))
+                            .0
+                    });
+                }
+                LifecycleEffect::Recover => {
+                    parts.broker.health.wait_for(None);
+                    recover(&mut parts, &event_sender);
+                }
+                LifecycleEffect::Serve => {
+                    parts.broker.health.wait_for(None);
+                    let _ = serving.take().map(|serving| serving.send(Ok(())));
+                }
+                LifecycleEffect::MayStop => return,
+                LifecycleEffect::Fail(error) => {
+                    match serving.take() {
+                        Some(serving) => drop(serving.send(Err(StartError::Register(error)))),
+                        None => {
+                            parts.failure.fail(format!("the controller refused the broker's registration: {error}"));
+                        }
+                    }
+                    return;
+                }
+            }
+        }
+        let wake = Duration::from_millis(lifecycle.wake_at().saturating_sub(now_ms).min(3_600_000));
+        input = tokio::select! {
+            Some(input) = events.recv() => match input {
+                LifecycleEvent::Input(input) => {
+                    let has_live_session =
+                        matches!(input, LifecycleInput::Registered(Some(Err(RegisterBrokerError::LiveSession(_)))));
+                    if has_live_session && !has_warned {
+                        has_warned = true;
+                        tracing::warn!(
+                            "another process is registered with this broker id; waiting until its session expires"
+                        );
+                    }
+                    // Reported once: from now on the replica may become in sync again.
+                    if reports_damage && matches!(input, LifecycleInput::Registered(Some(Ok(_)))) {
+                        parts.registration.damaged_logs.clear();
+                    }
+                    input
+                }
+                LifecycleEvent::Recovered(damaged) => {
+                    parts.broker.health.wait_for(Some("the controller to unfence this broker"));
+                    let is_intact = damaged.is_empty();
+                    parts.registration.damaged_logs = damaged;
+                    if is_intact { LifecycleInput::Recovered } else { LifecycleInput::RecoveredWithDamage }
+                }
+                LifecycleEvent::RecoveryFailed(error) => {
+                    let _ = serving.take().map(|serving| serving.send(Err(error)));
+                    return;
+                }
+            },
+            Ok(()) = parts.images.changed() => {
+                let image = Arc::clone(&parts.images.borrow_and_update());
+                parts.broker.peers.set_addresses(private_addresses(&image));
+                LifecycleInput::ImagePublished(OwnRegistration::of(&image, &parts.registration))
+            }
+            Ok(()) = applied.changed() => {
+                applied.borrow_and_update();
+                LifecycleInput::ImageApplied(OwnRegistration::of(&parts.broker.image(), &parts.registration))
+            }
+            () = stop.cancelled(), if !is_stopping => {
+                is_stopping = true;
+                LifecycleInput::Stop
+            }
+            () = tokio::time::sleep(wake) => LifecycleInput::Tick,
+            () = parts.stopped.cancelled() => return,
+        };
+    }
+}
+
+enum LifecycleEvent {
+    Input(LifecycleInput),
+    /// All replicas are open. Lists those with damaged logs.
+    Recovered(Vec<TopicIdPartition>),
+    RecoveryFailed(StartError),
+}
+
+/// Sends a request to the controller in a separate task. The response becomes an input.
+fn send_request<F>(
+    parts: &LifecycleParts,
+    event_sender: &mpsc::Sender<LifecycleEvent>,
+    request: impl FnOnce(Arc<Broker>, RegisterBroker) -> F,
+) where
+    F: Future<Output = LifecycleInput> + Send + 'static,
+{
+    let request = request(Arc::clone(&parts.broker), parts.registration.clone());
+    let event_sender = event_sender.clone();
+    let task = parts.tasks.track_future(async move {
+        let _ = event_sender.send(LifecycleEvent::Input(request.await)).await;
+    });
+    parts.failure.spawn(&Handle::current(), "lifecycle request", task);
+}
+
+async fn register(broker: Arc<Broker>, registration: RegisterBroker) -> LifecycleInput {
+    let result = broker.controller_client.register(&registration, REQUEST_TIMEOUT).await;
+    let outcome = result.inspect_err(|error| tracing::debug!(%error, "registration failed; retrying")).ok();
+    if matches!(outcome, Some(Ok(_))) && !registration.damaged_logs.is_empty() {
+        // If this fails, the next start reports the remaining markers again.
+        let _ = tokio::task::spawn_blocking(move || {
+            broker.replica_manager.clear_damage_markers(&registration.damaged_logs);
+        })
+        .await;
+    }
+    LifecycleInput::Registered(outcome)
+}
+
+/// A broker that cannot do its work sends no heartbeats, so that the controller fences it.
+async fn send_heartbeat(broker: &Broker, mut heartbeat: Heartbeat) -> LifecycleInput {
+    if broker.health.is_stuck() || broker.failure.reason().is_some() {
+        return LifecycleInput::HeartbeatCompleted(Err(HeartbeatError::NoResponse));
+    }
+    // While its logs are being recovered, the broker has no replicas.
+    let log_of = |key| broker.replicas.replica(key).map(|replica| replica.describe_log());
+    heartbeat.leaderless_logs = leaderless_logs(&broker.image(), broker.id, log_of);
+    LifecycleInput::HeartbeatCompleted(match broker.controller_client.heartbeat(&heartbeat, REQUEST_TIMEOUT).await {
+        Ok((_, Ok(reply))) => Ok(reply),
+        Ok((_, Err(stale))) => {
+            tracing::warn!(error = %stale, "the controller does not know this registration; registering again");
+            Err(HeartbeatError::StaleBrokerEpoch)
+        }
+        Err(error) => {
+            tracing::debug!(%error, "heartbeat failed; retrying");
+            Err(HeartbeatError::NoResponse)
+        }
+    })
+}
+
+/// Repeats the registration with the offline replicas as damaged logs, so that other replicas lead their partitions.
+/// Done with each heartbeat until the metadata shows it.
+async fn report_offline_replicas(broker: &Broker, mut registration: RegisterBroker) {
+    registration.damaged_logs = broker.replica_manager.replaceable_offline_replicas();
+    if !registration.damaged_logs.is_empty()
+        && let Err(error) = broker.controller_client.register(&registration, REQUEST_TIMEOUT).await
+    {
+        tracing::debug!(%error, "cannot report offline replicas; retrying with the next heartbeat");
+    }
+}
+
+/// Addresses of the registered brokers' private listeners.
+pub(crate) fn private_addresses(image: &Image) -> BTreeMap<BrokerId, (String, u16)> {
+    let of = |broker: &Arc<BrokerImage>| {
+        let private = broker.endpoints.iter().find(|endpoint| endpoint.listener == PRIVATE_LISTENER)?;
+        Some((broker.id, (private.host.clone(), private.port)))
+    };
+    image.brokers().filter_map(of).collect()
+}
+
+/// Starts the thread that recovers the replicas of the newest image and then applies all newer images.
+fn recover(parts: &mut LifecycleParts, event_sender: &mpsc::Sender<LifecycleEvent>) {
+    let mut images = parts.images.clone();
+    let (broker, event_sender) = (Arc::clone(&parts.broker), event_sender.clone());
+    let runtime = Handle::current();
+    let spawned = spawn_thread("images", Arc::clone(&parts.failure), move || {
+        let image = Arc::clone(&images.borrow_and_update());
+        let outcome = broker.recover(image).map_err(|error| StartError::from(StorageError::from(error)));
+        let recovered = outcome.is_ok();
+        let events = match outcome {
+            Ok(damaged) => LifecycleEvent::Recovered(damaged),
+            Err(error) => LifecycleEvent::RecoveryFailed(error),
+        };
+        let _ = event_sender.blocking_send(events);
+        // Images that arrive while one is being applied are skipped, except for the newest. The loop ends with the
+        // metadata node.
+        while recovered && runtime.block_on(images.changed()).is_ok() {
+            let image = Arc::clone(&images.borrow_and_update());
+            broker.publish_until(&image, || images.has_changed().unwrap_or(true));
+        }
+    });
+    if let Err(error) = spawned {
+        parts.failure.fail(format!("cannot start the thread that applies metadata images: {error}"));
+    }
+}

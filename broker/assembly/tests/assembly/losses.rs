@@ -1,0 +1,306 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Tests of permanently lost voters, and of damaged and missing logs.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic")]
+
+use std::time::{Duration, Instant};
+
+use crate::support::cluster::{Cluster, create, get};
+use crate::support::{BY_NAME, batch, config, fetch_request, now_ms, produce, try_start};
+use odradek_assembly::{HostResources, StartError, VoterExclusionPlan};
+use odradek_harness::TIMEOUT;
+use odradek_wire::Records;
+use odradek_wire::client::Connection;
+use odradek_wire::messages::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, ElectLeadersRequest,
+    ElectionType, InitProducerIdRequest, MetadataResponsePartition, TopicPartitions,
+};
+
+/// Writes a record to partition 0, through its current leader.
+pub(crate) async fn write(cluster: &Cluster, asked: usize, topic: &str, value: &[u8]) -> i64 {
+    let begun = Instant::now();
+    loop {
+        let leader = cluster.partition(asked, topic, 0, |partition| partition.leader_id >= 0).await.leader_id;
+        if cluster.brokers[leader as usize].is_some() {
+            let mut client = cluster.client(leader as usize).await;
+            let answer = produce(&mut client, topic, batch(&[value], now_ms())).await;
+            if answer.error_code == 0 {
+                return answer.base_offset;
+            }
+        }
+        assert!(begun.elapsed() < TIMEOUT, "{topic} accepts no record");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Error code, high watermark, and the size of the records from the offset on.
+async fn read(client: &mut Connection, topic: &str, offset: i64) -> (i16, i64, usize) {
+    let answer = client.call_version(&fetch_request(topic, offset, 100, 1 << 20), BY_NAME).await.unwrap();
+    let partition = &answer.responses[0].partitions[0];
+    let bytes = partition.records.as_ref().map_or(0, |records| match records {
+        Records::Bytes(bytes) => bytes.len(),
+        Records::External(bytes) => panic!("{bytes} bytes elsewhere"),
+    });
+    (partition.error_code, partition.high_watermark, bytes)
+}
+
+async fn producer_id(client: &mut Connection) -> i64 {
+    let begun = Instant::now();
+    loop {
+        let answer = client
+            .call(InitProducerIdRequest { transactional_id: None, ..InitProducerIdRequest::default() })
+            .await
+            .unwrap();
+        if answer.error_code == 0 {
+            return answer.producer_id;
+        }
+        assert!(begun.elapsed() < TIMEOUT, "{answer:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Three voters, and the topic `t` with two records.
+async fn start_with_two_records() -> Cluster {
+    let cluster = Cluster::with_lease_file().await;
+    cluster.controller().await;
+    cluster.three_voters().await;
+    let mut client = cluster.client(0).await;
+    assert_eq!(create(&mut client, "t").await, 0);
+    for (offset, value) in (0..).zip([b"one", b"two"]) {
+        assert_eq!(write(&cluster, 0, "t", value).await, offset);
+    }
+    cluster
+}
+
+/// The voter in the form that `--without` takes.
+fn voter(cluster: &Cluster, id: usize) -> String {
+    let text = std::fs::read_to_string(cluster.configs[id].data_folder.join("odradek-meta.json")).unwrap();
+    let directory = text.split("\"directoryId\":").nth(1).unwrap().split('"').nth(1).unwrap().to_owned();
+    format!("{id}:{directory}")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metadata_recovers_without_a_permanently_lost_voter_once_it_is_excluded() {
+    let mut cluster = start_with_two_records().await;
+    let mut client = cluster.client(0).await;
+    let before = cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 3).await;
+    let producer_before = producer_id(&mut client).await;
+    let names: Vec<_> = (0..3).map(|id| voter(&cluster, id)).collect();
+    let prepare = async |id: usize, without: &str| {
+        VoterExclusionPlan::prepare(&cluster.configs[id], &[without.to_owned()])
+            .await
+            .map_err(|error| error.to_string())
+    };
+    let refused = prepare(0, &names[2]).await.unwrap_err();
+    assert!(refused.starts_with("no recovery needed: the controller Lease is intact"), "{refused}");
+
+    // All brokers stop, broker 2 is lost, and the Lease is deleted.
+    let lease = cluster.lease_file();
+    cluster.kill_all().await;
+    std::fs::remove_dir_all(&cluster.configs[2].data_folder).unwrap();
+    std::fs::remove_file(&lease).unwrap();
+    cluster.brokers = vec![None, None, None];
+    let prepare = async |id: usize, without: &str| {
+        VoterExclusionPlan::prepare(&cluster.configs[id], &[without.to_owned()])
+            .await
+            .map_err(|error| error.to_string())
+    };
+    let refused = prepare(0, &names[0]).await.unwrap_err();
+    assert!(refused.ends_with("it is this broker"), "{refused}");
+    let other = "7:AAAAAAAAAAAAAAAAAAAAAA";
+    let text = prepare(0, other).await.unwrap().to_string();
+    assert!(text.contains(&format!("Unknown to this broker: {other}.")), "{text}");
+    for id in [0, 1] {
+        let plan = prepare(id, &names[2]).await.unwrap();
+        let text = plan.to_string();
+        assert!(
+            text.contains("The controller Lease is missing.") && text.contains(&format!("Without {}:", names[2])),
+            "{text}"
+        );
+        assert!(!cluster.configs[id].data_folder.join("recover-without").exists(), "only write() writes");
+        plan.write().unwrap();
+    }
+
+    let starting = [0, 1].map(|id: usize| tokio::spawn(try_start(cluster.configs[id].clone())));
+    for (id, task) in starting.into_iter().enumerate() {
+        let started = tokio::time::timeout(TIMEOUT, task).await.expect("both brokers start").unwrap();
+        cluster.brokers[id] = Some(started.unwrap());
+    }
+    cluster.controller().await;
+    for id in [0, 1] {
+        assert!(!cluster.configs[id].data_folder.join("recover-without").exists(), "the exclusion is done");
+    }
+    // No replica is known to have all acknowledged records, so an administrator decides.
+    let found = cluster.partition(0, "t", 0, |_| true).await;
+    assert_eq!((found.leader_id, found.isr_nodes.len()), (-1, 0));
+    assert!(
+        found.leader_epoch > before.leader_epoch + 1_000_000,
+        "{} after {}",
+        found.leader_epoch,
+        before.leader_epoch
+    );
+    let mut client = cluster.client(0).await;
+    let unclean = ElectLeadersRequest {
+        election_type: ElectionType::Unclean.into(),
+        topic_partitions: Some(vec![TopicPartitions { topic: "t".into(), partitions: vec![0] }]),
+        timeout_ms: 30_000,
+    };
+    assert_eq!(client.call(unclean).await.unwrap().error_code, 0);
+    let leader = cluster.partition(0, "t", 0, |partition| partition.leader_id >= 0).await.leader_id;
+    cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 2).await;
+    let mut leader = cluster.client(leader as usize).await;
+    let (error, high_watermark, bytes) = read(&mut leader, "t", 0).await;
+    assert_eq!((error, high_watermark), (0, 2));
+    assert!(bytes > 0);
+    assert_eq!(write(&cluster, 0, "t", b"three").await, 2);
+    let producer_after = producer_id(&mut client).await;
+    assert!(producer_after > producer_before + 1_000_000_000, "{producer_after} after {producer_before}");
+
+    // Broker 2 returns with an empty data folder, and its replica is filled again.
+    cluster.restart(2).await;
+    cluster.partition(0, "t", 0, |partition| partition.isr_nodes.contains(&2)).await;
+    cluster.kill_all().await;
+}
+
+/// Creates a topic with two replicas and min.insync.replicas=2.
+pub(crate) async fn create_pair(client: &mut Connection, topic: &str, replicas: [usize; 2]) {
+    let config = CreatableTopicConfig { name: "min.insync.replicas".into(), value: Some("2".into()) };
+    let assignment =
+        CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.map(|id| id as i32).to_vec() };
+    let topic = CreatableTopic {
+        name: topic.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: vec![assignment],
+        configs: vec![config],
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+    assert_eq!(client.call(request).await.unwrap().topics[0].error_code, 0);
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    None,
+    FlippedBit,
+    Emptied,
+}
+
+/// Kills the follower, then the leader, and restarts the follower alone. It is elected unless its log is damaged.
+async fn restart_follower_alone(damage: Damage) {
+    let mut cluster = Cluster::with_lease_in_memory();
+    // For this long the controller waits for the leader, in case the follower's volume is a snapshot.
+    for broker in &mut cluster.configs {
+        broker.settings = config(&broker.data_folder, &[("unclean.recovery.timeout.ms", "2000")]).settings;
+    }
+    cluster.start_all().await;
+    let (controller, _) = cluster.controller().await;
+    cluster.three_voters().await;
+    let (leader, follower) = ((controller + 1) % 3, (controller + 2) % 3);
+    create_pair(&mut cluster.client(controller).await, "t", [leader, follower]).await;
+    let count = 40;
+    for offset in 0..count {
+        assert_eq!(write(&cluster, controller, "t", &[7; 1000]).await, offset);
+    }
+    // High watermarks are checkpointed every five seconds.
+    let checkpoint = cluster.configs[follower].data_folder.join("replication-offset-checkpoint");
+    let written = |_: &Cluster| std::fs::read_to_string(&checkpoint).ok().filter(|text| text.contains("t 0 40"));
+    cluster.until("a checkpoint", written).await;
+
+    cluster.kill(follower).await;
+    let log = cluster.configs[follower].data_folder.join("t-0");
+    let segment = log.join("00000000000000000000.log");
+    let whole = std::fs::metadata(&segment).unwrap().len();
+    match damage {
+        Damage::None => {}
+        Damage::FlippedBit => {
+            let mut bytes = std::fs::read(&segment).unwrap();
+            let middle = bytes.len() / 2;
+            bytes[middle] ^= 1;
+            std::fs::write(&segment, bytes).unwrap();
+        }
+        Damage::Emptied => std::fs::remove_dir_all(&log).unwrap(),
+    }
+    let alone = [leader as i32];
+    cluster.partition(controller, "t", 0, |partition| partition.isr_nodes == alone).await;
+    cluster.kill(leader).await;
+    cluster.restart(follower).await;
+    let begun = Instant::now();
+    let elected = cluster.partition(controller, "t", 0, |partition| {
+        assert!(matches!(damage, Damage::None) || partition.leader_id != follower as i32, "{damage:?}: it leads");
+        partition.leader_id == follower as i32
+            || (!matches!(damage, Damage::None) && begun.elapsed() > Duration::from_secs(8))
+    });
+    let elected = elected.await.leader_id == follower as i32;
+    assert_eq!(elected, matches!(damage, Damage::None), "{damage:?}");
+
+    cluster.restart(leader).await;
+    let both = |partition: &MetadataResponsePartition| partition.isr_nodes.len() == 2 && partition.leader_id >= 0;
+    let led = cluster.partition(controller, "t", 0, both).await.leader_id;
+    assert_eq!(led, if elected { follower } else { leader } as i32, "{damage:?}");
+    assert_eq!(std::fs::metadata(&segment).unwrap().len(), whole, "{damage:?}: filled again");
+    assert_eq!(write(&cluster, controller, "t", b"next").await, count);
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_with_an_intact_log_is_elected_if_its_broker_returns_alone() {
+    restart_follower_alone(Damage::None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_with_a_corrupt_log_is_not_elected_and_is_filled_again() {
+    restart_follower_alone(Damage::FlippedBit).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_with_a_missing_log_is_not_elected_and_is_filled_again() {
+    restart_follower_alone(Damage::Emptied).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_metadata_position_of_a_start_is_stored_until_the_broker_has_registered() {
+    let mut cluster = start_with_two_records().await;
+    cluster.three_voters().await;
+    cluster.kill_all().await;
+    let file = cluster.configs[0].data_folder.join("metadata-at-start");
+    assert!(!file.exists());
+    // One of three voters finds no controller.
+    let is_stored = async {
+        cluster.until("the file exists", |_| file.exists().then_some(())).await;
+    };
+    let start = odradek_assembly::start_until(cluster.configs[0].clone(), HostResources::default(), is_stored);
+    assert!(matches!(Box::pin(start).await, Err(StartError::Stopped)));
+    assert_ne!(std::fs::read_to_string(&file).unwrap(), "0 0\n");
+    // A stopped start does not wait for its listener, since the program exits.
+    let address = ("127.0.0.1", cluster.configs[0].brokers[0].port);
+    cluster.until("the private port is free", |_| std::net::TcpListener::bind(address).ok().map(drop)).await;
+    cluster.start_all().await;
+    assert!(!file.exists());
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_loss_of_power_of_all_machines_the_most_advanced_replica_leads() {
+    let mut cluster = start_with_two_records().await;
+    let leader = cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 3).await.leader_id as usize;
+    cluster.kill_all().await;
+    // The leader's disk has none of the records, the others have all.
+    let log = cluster.configs[leader].data_folder.join("t-0/00000000000000000000.log");
+    std::fs::File::options().write(true).open(log).unwrap().set_len(0).unwrap();
+    let boot_id_file = cluster.lease_file().with_file_name("boot-id");
+    std::fs::write(&boot_id_file, "the next boot\n").unwrap();
+    cluster.configs.iter_mut().for_each(|config| config.boot_id_file.clone_from(&boot_id_file));
+    cluster.start_all().await;
+    assert_eq!(write(&cluster, 0, "t", b"three").await, 2);
+    let after = cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 3).await;
+    let mut client = cluster.client(after.leader_id as usize).await;
+    let (error, high_watermark, bytes) = read(&mut client, "t", 0).await;
+    assert_eq!((error, high_watermark), (0, 3));
+    assert!(bytes > 0);
+    let mut metrics = String::new();
+    for (_, broker) in cluster.alive() {
+        metrics += &get(broker, "/metrics").await.1;
+    }
+    assert!(metrics.contains(r#"odradek_recovered_partitions_total{topic="t",replicas="all"} 3"#), "{metrics}");
+    assert!(metrics.contains("kafka_controller_controllerstats_uncleanleaderelections_total 3\n"), "{metrics}");
+    cluster.kill_all().await;
+}

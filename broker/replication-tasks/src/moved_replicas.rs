@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The task that deletes the directories of replicas that moved away while the broker was down.
+//!
+//! [`MovedReplica`] decides when a directory may be deleted, and this file sends the necessary requests to the leaders.
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_model::BrokerId;
+use odradek_platform::threads::on_blocking_thread;
+use odradek_wire::private::ReadReplicaRequest;
+
+use crate::folder::{MovedReplica, MovedStep};
+use crate::replicas::Replicas;
+use crate::replication::Replication;
+
+/// The pause after the first round of questions. It doubles after each round.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+/// The longest pause. The election or the repair of a leader can make a directory dispensable at any later time.
+const MAX_PAUSE: Duration = Duration::from_mins(10);
+/// The round after which the remaining directories are logged, about half a minute after the start. Until then a leader may just
+/// be starting.
+const ROUND_OF_WARNING: u32 = 6;
+
+/// Runs until all the directories with these names are deleted.
+pub(crate) async fn run(names: Vec<String>, replicas: Arc<Replicas>, replication: Arc<Replication>) {
+    let mut pending = Vec::new();
+    for name in names {
+        let folder = Arc::clone(&replicas.folder);
+        match on_blocking_thread(move || folder.read_moved_replica(&name)).await {
+            Ok(moved) => pending.extend(moved),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the directory of a moved replica; the next start retries");
+            }
+        }
+    }
+    let (mut round, mut pause) = (0, FIRST_PAUSE);
+    while !pending.is_empty() {
+        let mut silent = BTreeSet::new();
+        for moved in std::mem::take(&mut pending) {
+            if !(is_dispensable(&moved, &replicas, &replication, &mut silent).await && delete(&moved, &replicas).await)
+            {
+                pending.push(moved);
+            }
+        }
+        for moved in pending.iter().filter(|_| round == ROUND_OF_WARNING) {
+            tracing::warn!(
+                directory = moved.name,
+                "keeping the directory of a replica that has moved away, because the partition's leader has not shown that it has \
+                 these records"
+            );
+        }
+        tokio::time::sleep(pause).await;
+        (round, pause) = (round + 1, (2 * pause).min(MAX_PAUSE));
+    }
+}
+
+/// `silent` collects the leaders that did not respond in this round, so that each of them costs only one timeout.
+async fn is_dispensable(
+    moved: &MovedReplica,
+    replicas: &Replicas,
+    replication: &Replication,
+    silent: &mut BTreeSet<BrokerId>,
+) -> bool {
+    let key = moved.key;
+    let step = moved.next_step(&replicas.image());
+    let response = match step {
+        MovedStep::Delete => return true,
+        // The replica has moved back.
+        MovedStep::Ask(leader, offset) if leader == replicas.id => match replicas.replica(key) {
+            Some(replica) => Some(on_blocking_thread(move || replica.answer_read(offset, false)).await),
+            None => None,
+        },
+        MovedStep::Ask(leader, offset) if !silent.contains(&leader) => {
+            let request =
+                ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset, verify_only: false };
+            let response = replication.read_replica(leader, request).await.ok().flatten();
+            silent.extend(response.is_none().then_some(leader));
+            response
+        }
+        MovedStep::Ask(..) | MovedStep::Wait => None,
+    };
+    response.is_some_and(|response| moved.is_covered_by(&response))
+}
+
+/// Returns whether the directory is gone.
+async fn delete(moved: &MovedReplica, replicas: &Replicas) -> bool {
+    let (folder, doomed) = (Arc::clone(&replicas.folder), moved.clone());
+    let deleted = on_blocking_thread(move || folder.delete_moved_replica(&doomed)).await;
+    match &deleted {
+        Ok(()) => tracing::info!(directory = moved.name, "deleted the directory of a replica that has moved away"),
+        Err(error) => tracing::warn!(%error, "cannot delete the directory of a moved replica; retrying later"),
+    }
+    deleted.is_ok()
+}

@@ -1,0 +1,281 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The replicas of this broker, by topic.
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+
+use odradek_disk::DiskError;
+use odradek_metadata::Image;
+use odradek_model::{BrokerId, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_platform::clock::Clock;
+use odradek_platform::disk_threads::DiskThreads;
+
+use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
+use crate::metadata_cache::MetadataCache;
+use crate::replica::Replica;
+use crate::worklists::{PeriodicTask, Worklists};
+
+/// The replicas of one topic on this broker.
+#[derive(Debug, Clone)]
+pub struct TopicReplicas {
+    /// The topic name.
+    pub name: TopicName,
+    /// The topic id.
+    pub id: TopicId,
+    /// The replicas by partition; `None` if another broker has the replica, or if it could not be opened.
+    pub partitions: Vec<Option<Arc<Replica>>>,
+    /// Partition indexes of this broker's offline replicas: those that could not be opened.
+    pub offline: Vec<i32>,
+}
+
+impl TopicReplicas {
+    /// Whether the topic has this partition.
+    pub fn has(&self, index: i32) -> bool {
+        usize::try_from(index).is_ok_and(|index| index < self.partitions.len())
+    }
+
+    /// The replica of a partition, if this broker has it.
+    pub fn partition(&self, index: i32) -> Option<&Arc<Replica>> {
+        self.partitions.get(usize::try_from(index).ok()?)?.as_ref()
+    }
+
+    /// Whether the partition has this replica already.
+    pub(crate) fn is(&self, index: i32, replica: Option<&Arc<Replica>>, is_offline: bool) -> bool {
+        let is_same = self.partition(index).map(Arc::as_ptr) == replica.map(Arc::as_ptr);
+        self.has(index) && is_same && self.offline.contains(&index) == is_offline
+    }
+
+    /// Adds or replaces a partition. Partitions have to be added in order.
+    pub(crate) fn set(&mut self, index: i32, replica: Option<Arc<Replica>>, is_offline: bool) {
+        match self.partitions.get_mut(index as usize) {
+            Some(known) => *known = replica,
+            None => self.partitions.push(replica),
+        }
+        self.offline.retain(|offline| *offline != index);
+        if is_offline {
+            self.offline.push(index);
+        }
+    }
+}
+
+/// All replicas of this broker, with what their tasks need. Lookups share a lock that only changes of topics hold
+/// exclusively.
+#[derive(Debug)]
+pub struct Replicas {
+    /// This broker.
+    pub id: BrokerId,
+    pub clock: Arc<dyn Clock>,
+    /// The metadata that the replicas have applied.
+    pub metadata: Arc<MetadataCache>,
+    /// The data folder with their logs.
+    pub folder: Arc<ReplicaFolder>,
+    /// The threads that append and fsync.
+    pub disk_threads: Arc<DiskThreads>,
+    maps: RwLock<Maps>,
+    worklists: Arc<Worklists>,
+    /// A bit for each task whose next checkpoint has to read all replicas: they have come or gone, or a write has failed.
+    full_checkpoints: AtomicU8,
+    visits: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Maps {
+    by_name: HashMap<TopicName, Arc<TopicReplicas>>,
+    by_id: HashMap<TopicId, Arc<TopicReplicas>>,
+    /// Number of offline replicas in `by_id`.
+    offline: usize,
+}
+
+impl Replicas {
+    /// A broker without replicas.
+    pub fn new(
+        id: BrokerId,
+        clock: Arc<dyn Clock>,
+        metadata: Arc<MetadataCache>,
+        folder: Arc<ReplicaFolder>,
+        disk_threads: Arc<DiskThreads>,
+    ) -> Self {
+        Self {
+            id,
+            clock,
+            metadata,
+            folder,
+            disk_threads,
+            maps: RwLock::default(),
+            worklists: Arc::default(),
+            full_checkpoints: AtomicU8::new(u8::MAX),
+            visits: AtomicU64::new(0),
+        }
+    }
+
+    /// The newest applied metadata image.
+    pub fn image(&self) -> Arc<Image> {
+        self.metadata.image()
+    }
+
+    /// The replica of a partition, if this broker has one.
+    pub fn replica(&self, key: TopicIdPartition) -> Option<Arc<Replica>> {
+        self.topic_by_id(key.topic)?.partition(key.partition).cloned()
+    }
+
+    /// A topic by name.
+    pub fn topic(&self, name: &str) -> Option<Arc<TopicReplicas>> {
+        self.maps.read().unwrap_or_else(PoisonError::into_inner).by_name.get(name).cloned()
+    }
+
+    pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<TopicReplicas>> {
+        self.maps.read().unwrap_or_else(PoisonError::into_inner).by_id.get(&id).cloned()
+    }
+
+    /// Adds or replaces a topic.
+    pub fn insert(&self, topic: Arc<TopicReplicas>) {
+        let mut maps = self.maps.write().unwrap_or_else(PoisonError::into_inner);
+        let replaced = maps.by_id.insert(topic.id, Arc::clone(&topic));
+        maps.offline = maps.offline + topic.offline.len() - replaced.as_ref().map_or(0, |old| old.offline.len());
+        let replicas = Arc::clone(&topic);
+        maps.by_name.insert(topic.name.clone(), topic);
+        drop(maps);
+        self.full_checkpoints.store(u8::MAX, Ordering::Release);
+        for replica in replicas.partitions.iter().flatten() {
+            replica.worklists.register(&self.worklists);
+        }
+    }
+
+    /// Removes a topic and returns it.
+    pub fn remove(&self, id: TopicId) -> Option<Arc<TopicReplicas>> {
+        let mut maps = self.maps.write().unwrap_or_else(PoisonError::into_inner);
+        let topic = maps.by_id.remove(&id)?;
+        maps.offline -= topic.offline.len();
+        self.full_checkpoints.store(u8::MAX, Ordering::Release);
+        // A topic that was created again may have replaced the entry already.
+        if maps.by_name.get(&topic.name).is_some_and(|named| named.id == id) {
+            maps.by_name.remove(&topic.name);
+        }
+        Some(topic)
+    }
+
+    /// Number of offline replicas.
+    pub fn offline(&self) -> usize {
+        self.maps.read().unwrap_or_else(PoisonError::into_inner).offline
+    }
+
+    /// All topics, in no particular order.
+    pub fn topics(&self) -> Vec<Arc<TopicReplicas>> {
+        self.maps.read().unwrap_or_else(PoisonError::into_inner).by_id.values().cloned().collect()
+    }
+
+    /// All replicas, in no particular order.
+    pub fn all(&self) -> Vec<Arc<Replica>> {
+        self.topics().iter().flat_map(|topic| topic.partitions.iter().flatten().cloned()).collect()
+    }
+
+    /// Writes all checkpoints that have changed. Blocks.
+    pub fn write_checkpoints(&self) -> Result<(), DiskError> {
+        self.folder.checkpoint_logs(self)?;
+        self.folder.checkpoint_high_watermarks(self)
+    }
+}
+
+// === impl Replicas: the periodic tasks, which visit no idle replica ===
+
+impl Replicas {
+    /// How many replicas the periodic tasks have taken from their lists.
+    pub fn periodic_visits(&self) -> u64 {
+        self.visits.load(Ordering::Relaxed)
+    }
+
+    /// The replicas that a task has to visit now.
+    pub(crate) fn take_worklist(&self, task: PeriodicTask) -> Vec<Arc<Replica>> {
+        let listed: Vec<_> = self.worklists.take(task).into_iter().filter_map(|key| self.replica(key)).collect();
+        for replica in &listed {
+            replica.leave_worklist(task);
+        }
+        self.visits.fetch_add(listed.len() as u64, Ordering::Relaxed);
+        listed
+    }
+
+    /// Writes the high watermarks if they have changed. Only for the periodic task: a concurrent call may return early.
+    /// Blocks.
+    pub fn refresh_high_watermark_checkpoint(&self) -> Result<(), DiskError> {
+        let task = PeriodicTask::HighWatermarkCheckpoint;
+        let update = || self.folder.update_high_watermarks(|| offsets_of(&self.take_worklist(task)));
+        self.refresh_checkpoint(task, || self.folder.checkpoint_high_watermarks(self), update)
+    }
+
+    /// The same for the other checkpoints.
+    pub fn refresh_log_checkpoints(&self) -> Result<(), DiskError> {
+        let task = PeriodicTask::LogCheckpoints;
+        let update = || self.folder.update_log_checkpoints(|| offsets_of(&self.take_worklist(task)));
+        self.refresh_checkpoint(task, || self.folder.checkpoint_logs(self), update)
+    }
+
+    fn refresh_checkpoint(
+        &self,
+        task: PeriodicTask,
+        write_all: impl FnOnce() -> Result<(), DiskError>,
+        update: impl FnOnce() -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
+        let written = if self.full_checkpoints.fetch_and(!task.bit(), Ordering::AcqRel) & task.bit() == 0 {
+            update()
+        } else {
+            drop(self.take_worklist(task));
+            write_all()
+        };
+        written.inspect_err(|_| _ = self.full_checkpoints.fetch_or(task.bit(), Ordering::AcqRel))
+    }
+
+    /// Applies `flush.ms`, and retries postponed flushes. Blocks.
+    pub fn flush_due_logs(&self) {
+        for replica in self.take_worklist(PeriodicTask::Flush) {
+            replica.flush_if_due(self.clock.monotonic());
+        }
+    }
+
+    /// Deletes the records and the producers that have expired. Blocks.
+    pub fn apply_retention(&self, now_ms: Timestamp) {
+        self.worklists.list_due_retention(now_ms);
+        for replica in self.take_worklist(PeriodicTask::Retention) {
+            match replica.apply_retention(now_ms) {
+                Ok(Some(due_ms)) => self.worklists.schedule_retention(replica.key(), due_ms),
+                Ok(None) => {}
+                Err(error) => tracing::warn!(
+                    topic = %replica.topic, partition = replica.index, %error,
+                    "retention failed; retrying later"
+                ),
+            }
+        }
+    }
+
+    /// The leaders with an open transaction, and their last stable offsets. For one caller at a time.
+    pub fn open_transactions(&self) -> Vec<(Arc<Replica>, Offset)> {
+        let with_offset = |replica: Arc<Replica>| {
+            let offset = replica.open_transaction_offset()?;
+            replica.worklists.join(PeriodicTask::TransactionCheck);
+            Some((replica, offset))
+        };
+        self.take_worklist(PeriodicTask::TransactionCheck).into_iter().filter_map(with_offset).collect()
+    }
+}
+
+fn offsets_of(replicas: &[Arc<Replica>]) -> Vec<(TopicPartition, ReplicaOffsets)> {
+    let offsets = |replica: &Arc<Replica>| {
+        let at = TopicPartition { topic: replica.topic.clone(), partition: replica.index };
+        (at, replica.checkpointed_offsets())
+    };
+    replicas.iter().map(offsets).collect()
+}
+
+impl FolderReplicas for Replicas {
+    fn open_replicas(&self) -> Vec<(TopicPartition, ReplicaOffsets)> {
+        offsets_of(&self.all())
+    }
+
+    fn offline_replicas(&self) -> Vec<TopicPartition> {
+        let mut offline = Vec::new();
+        for topic in self.topics() {
+            let at = |partition: &i32| TopicPartition { topic: topic.name.clone(), partition: *partition };
+            offline.extend(topic.offline.iter().map(at));
+        }
+        offline
+    }
+}

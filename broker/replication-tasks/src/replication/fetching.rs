@@ -1,0 +1,503 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The tasks of a fetcher (`ReplicaFetcherThread`): send its requests to the leader, pass the responses to the
+//! replicas, and report each outcome to the fetcher.
+use std::collections::{BTreeMap, HashMap};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_model::{BrokerEpoch, TopicId, TopicIdPartition};
+use odradek_partition::{FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan};
+use odradek_platform::threads::finished;
+use odradek_replication::{
+    FetchMetadata, FetchSettings, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome,
+    PartitionRequest, ResponseLoad, SessionResponse,
+};
+use odradek_wire::messages::{
+    EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, LATEST_TIMESTAMP,
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionData, ReplicaState,
+};
+use odradek_wire::{ErrorCode, Records};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{ReplicaClientError, SharedFetcher, TaskContext, sleep_for, time_until};
+use crate::replica::Replica;
+use crate::replicas::{Replicas, TopicReplicas};
+
+/// Responses with more records are written on a blocking thread, so that a follower that catches up does not delay
+/// the threads that serve clients. A producer's five batches of 64 KiB are fewer, and take 0.2 ms.
+const MAX_INLINE_BYTES: usize = 512 << 10;
+
+/// How long the partitions of a response wait for one another's writes.
+const SLOW_WRITE: Duration = Duration::from_millis(20);
+
+/// How long a fetcher waits until another one has appended its response, before it hands each partition over to a thread.
+/// Several hundred appends take as long.
+const TURN_WAIT: Duration = Duration::from_millis(2);
+
+/// Finds replicas. Remembers the last topic, since successive partitions mostly have the same one.
+struct ReplicaLookup<'a> {
+    replicas: &'a Replicas,
+    topic: Option<Arc<TopicReplicas>>,
+}
+
+impl ReplicaLookup<'_> {
+    fn find(&mut self, key: TopicIdPartition) -> Option<&Arc<Replica>> {
+        if self.topic.as_ref().is_none_or(|topic| topic.id != key.topic) {
+            self.topic = self.replicas.topic_by_id(key.topic);
+        }
+        self.topic.as_ref()?.partition(key.partition)
+    }
+}
+
+/// The two request loops of a fetcher.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RequestLoop {
+    /// Requests for all partitions, one after another.
+    Main,
+    /// Requests for partitions that were added while a main request is in flight.
+    Supplementary,
+}
+
+pub(super) async fn run(
+    settings: FetchSettings,
+    context: TaskContext,
+    fetcher: Arc<SharedFetcher>,
+    request_loop: RequestLoop,
+) {
+    let mut stopping = pin!(context.stopping.cancelled());
+    let mut id = fetcher.lock().id();
+    if let (RequestLoop::Supplementary, Lane::Ordinary(lane)) = (request_loop, id.lane) {
+        id.lane = Lane::Supplementary(lane);
+    }
+    loop {
+        let Some(replicas) = context.replicas.upgrade() else { return };
+        let next = {
+            let mut fetcher = fetcher.lock();
+            if fetcher.is_empty() {
+                return;
+            }
+            let mut lookup = ReplicaLookup { replicas: &replicas, topic: None };
+            let step = |key| lookup.find(key).map_or(FollowerStep::Nothing, |replica| replica.next_step());
+            let now = replicas.clock.monotonic();
+            match request_loop {
+                RequestLoop::Main => fetcher.next_request(now, step),
+                RequestLoop::Supplementary => fetcher.next_supplementary_request(now, step),
+            }
+        };
+        let (offsets, fetch) = match next {
+            FetcherStep::Send { offsets, fetch } => (offsets, fetch),
+            FetcherStep::Wait(until) => {
+                let wait = until.map(|until| time_until(until, replicas.clock.as_ref()));
+                drop(replicas);
+                let wake = match request_loop {
+                    RequestLoop::Main => &fetcher.wake,
+                    RequestLoop::Supplementary => &fetcher.wake_supplementary,
+                };
+                tokio::select! {
+                    () = wake.notified() => {}
+                    () = sleep_for(wait) => {}
+                    () = &mut stopping => return,
+                }
+                continue;
+            }
+        };
+        let round = FetchRound { replicas, context: &context, fetcher: &fetcher, settings, id };
+        let work = async {
+            if !offsets.is_empty() {
+                round.list_offsets(offsets).await;
+            }
+            if let Some(fetch) = fetch {
+                round.fetch(fetch).await;
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = &mut stopping => return,
+        }
+    }
+}
+
+/// One request and the handling of its response.
+struct FetchRound<'a> {
+    replicas: Arc<Replicas>,
+    context: &'a TaskContext,
+    fetcher: &'a Arc<SharedFetcher>,
+    settings: FetchSettings,
+    /// The leader and the lane.
+    id: FetcherId,
+}
+
+/// A leader's response for one replica.
+struct ReplicaResponse {
+    replica: Arc<Replica>,
+    request: PartitionRequest<FetchPlan>,
+    response: LeaderFetchResponse,
+    bytes: usize,
+}
+
+impl FetchRound<'_> {
+    /// The broker epoch to fetch with (KIP-903); `None` while the metadata has no registration of this broker.
+    fn broker_epoch(&self) -> Option<BrokerEpoch> {
+        Some(self.replicas.image().broker(self.replicas.id)?.epoch)
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.settings.timeout_ms.max(0) as u64)
+    }
+
+    fn complete_offsets(&self, request: &PartitionRequest<OffsetsPlan>, outcome: PartitionFetchOutcome) {
+        let now = self.replicas.clock.monotonic();
+        self.fetcher.lock().complete_request(request.key, request.plan.number, outcome, now);
+    }
+
+    async fn fetch(&self, fetch: FetcherRequest) {
+        let response = match self.broker_epoch() {
+            Some(epoch) => {
+                let request = self.request(&fetch, epoch);
+                let deadline = self.timeout() + Duration::from_millis(fetch.wait_ms.max(0) as u64);
+                self.context.client.fetch(self.id, request, deadline).await
+            }
+            None => Err(ReplicaClientError("this broker is not registered".to_owned())),
+        };
+        let response = match response {
+            Ok(response) if response.error_code == 0 => response,
+            Ok(FetchResponse { error_code, .. }) => return self.handle_error(&fetch, error_code),
+            Err(error) => return self.handle_failure(&fetch, &error),
+        };
+        let requests = self.requests_of(&fetch, &response);
+        let session_id = response.session_id;
+        let mut outcomes = Vec::with_capacity(requests.len());
+        let mut responses = Vec::with_capacity(requests.len());
+        let mut lookup = ReplicaLookup { replicas: &self.replicas, topic: None };
+        for (request, data) in
+            requests.into_iter().zip(response.responses.into_iter().flat_map(|topic| topic.partitions))
+        {
+            let Some(request) = request else { continue };
+            match self.replica_response(lookup.find(request.key), request, data) {
+                Ok(response) => responses.push(response),
+                Err(outcome) => outcomes.push((request, outcome)),
+            }
+        }
+        self.apply(responses, &mut outcomes).await;
+        let by_key = outcomes.iter().map(|(request, outcome)| (request.key, *outcome));
+        let load = ResponseLoad::new(self.id, &self.settings, by_key);
+        let now = self.replicas.clock.monotonic();
+        let mut fetcher = self.fetcher.lock();
+        for (request, outcome) in outcomes {
+            fetcher.complete_request(request.key, request.plan.number, outcome, now);
+        }
+        if fetch.session.is_full() {
+            // In a full request the leader has to answer for each partition.
+            for request in &fetch.named {
+                if fetcher.is_awaiting(request) {
+                    fetcher.complete_request(
+                        request.key,
+                        request.plan.number,
+                        PartitionFetchOutcome::Failed { bytes: 0 },
+                        now,
+                    );
+                }
+            }
+        }
+        if fetch.session != FetchMetadata::NONE {
+            fetcher.handle_session_response(SessionResponse::Continues(session_id));
+        }
+        drop(fetcher);
+        if let Some(load) = load
+            && let Some(replication) = self.context.replication.upgrade()
+        {
+            replication.move_by_load(load, now);
+        }
+    }
+
+    /// The partition requests that the response answers, in its order.
+    fn requests_of(
+        &self,
+        fetch: &FetcherRequest,
+        response: &FetchResponse,
+    ) -> Vec<Option<PartitionRequest<FetchPlan>>> {
+        let keys = response.responses.iter().flat_map(|topic| {
+            let id = TopicId(topic.topic_id);
+            topic.partitions.iter().map(move |data| TopicIdPartition { topic: id, partition: data.partition_index })
+        });
+        if fetch.session == FetchMetadata::NONE {
+            let named: HashMap<TopicIdPartition, &PartitionRequest<FetchPlan>> =
+                fetch.named.iter().map(|request| (request.key, request)).collect();
+            return keys.map(|key| named.get(&key).copied().copied()).collect();
+        }
+        let fetcher = self.fetcher.lock();
+        keys.map(|key| fetcher.current_request(key)).collect()
+    }
+
+    /// Handles an error of the session, or of the whole request.
+    fn handle_error(&self, fetch: &FetcherRequest, code: i16) {
+        let response = match ErrorCode::from_code(code) {
+            Some(ErrorCode::FetchSessionIdNotFound) => SessionResponse::NotFound,
+            Some(ErrorCode::InvalidFetchSessionEpoch | ErrorCode::FetchSessionTopicIdError) => SessionResponse::Refused,
+            _ => {
+                return self
+                    .handle_failure(fetch, &ReplicaClientError(format!("the leader responded with error {code}")));
+            }
+        };
+        if fetch.session.is_full() {
+            return self
+                .handle_failure(fetch, &ReplicaClientError(format!("the leader responded with session error {code}")));
+        }
+        tracing::debug!(leader = %self.id.leader, code, "fetch session rejected; starting a new one");
+        self.fetcher.lock().handle_session_response(response);
+    }
+
+    fn handle_failure(&self, fetch: &FetcherRequest, error: &ReplicaClientError) {
+        let (leader, named, forgotten) = (self.id.leader, fetch.named.len(), fetch.forgotten.len());
+        tracing::info!(%leader, named, forgotten, %error, "replica fetch failed; backing off");
+        let now = self.replicas.clock.monotonic();
+        let mut fetcher = self.fetcher.lock();
+        if fetch.session != FetchMetadata::NONE {
+            return fetcher.fail_request(now);
+        }
+        for request in &fetch.named {
+            fetcher.complete_request(request.key, request.plan.number, PartitionFetchOutcome::Failed { bytes: 0 }, now);
+        }
+    }
+
+    fn request(&self, fetch: &FetcherRequest, epoch: BrokerEpoch) -> FetchRequest {
+        let int = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
+        let mut topics: Vec<FetchTopic> = Vec::new();
+        let mut places = BTreeMap::new();
+        for PartitionRequest { key, plan } in &fetch.named {
+            let place = *places.entry(key.topic).or_insert_with(|| {
+                topics.push(FetchTopic { topic_id: key.topic.0, ..FetchTopic::default() });
+                topics.len() - 1
+            });
+            topics[place].partitions.push(FetchPartition {
+                partition: key.partition,
+                current_leader_epoch: plan.leader_epoch,
+                fetch_offset: plan.fetch_offset,
+                last_fetched_epoch: plan.last_fetched_epoch.unwrap_or(-1),
+                log_start_offset: plan.log_start_offset,
+                partition_max_bytes: int(self.settings.partition_bytes.min(fetch.request_bytes)),
+                ..FetchPartition::default()
+            });
+        }
+        let mut forgotten: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
+        for key in &fetch.forgotten {
+            forgotten.entry(key.topic).or_default().push(key.partition);
+        }
+        let forgotten = forgotten.into_iter().map(|(topic, partitions)| ForgottenTopic {
+            topic_id: topic.0,
+            partitions,
+            ..ForgottenTopic::default()
+        });
+        FetchRequest {
+            replica_state: ReplicaState { replica_id: self.replicas.id.0, replica_epoch: epoch },
+            max_wait_ms: i32::try_from(fetch.wait_ms).unwrap_or(i32::MAX),
+            min_bytes: int(self.settings.min_bytes),
+            max_bytes: int(fetch.request_bytes),
+            session_id: fetch.session.id,
+            session_epoch: fetch.session.epoch,
+            topics,
+            forgotten_topics_data: forgotten.collect(),
+            ..FetchRequest::default()
+        }
+    }
+
+    /// Converts the response for a partition, or returns the outcome if there is nothing to apply.
+    fn replica_response(
+        &self,
+        replica: Option<&Arc<Replica>>,
+        request: PartitionRequest<FetchPlan>,
+        data: PartitionData,
+    ) -> Result<ReplicaResponse, PartitionFetchOutcome> {
+        let replica = replica.cloned().ok_or(PartitionFetchOutcome::Failed { bytes: 0 })?;
+        let (topic, index, code) = (&replica.topic, replica.index, data.error_code);
+        let (diverging, records) =
+            (data.diverging_epoch, data.records.and_then(Records::into_bytes).unwrap_or_default());
+        let bytes = records.len();
+        let response = match ErrorCode::from_code(code) {
+            Some(ErrorCode::None) if diverging.epoch >= 0 || diverging.end_offset >= 0 => {
+                LeaderFetchResponse::Diverging { epoch: diverging.epoch, end_offset: diverging.end_offset }
+            }
+            Some(ErrorCode::None) => LeaderFetchResponse::Records {
+                records,
+                high_watermark: data.high_watermark,
+                log_start_offset: data.log_start_offset,
+            },
+            Some(ErrorCode::OffsetOutOfRange) => LeaderFetchResponse::OutOfRange,
+            Some(ErrorCode::FencedLeaderEpoch) => LeaderFetchResponse::Fenced,
+            // The leader may not have applied an election yet, or already a newer one.
+            Some(
+                ErrorCode::NotLeaderOrFollower
+                | ErrorCode::UnknownLeaderEpoch
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::UnknownTopicOrPartition,
+            ) => {
+                tracing::debug!(
+                    %topic, partition = index, leader = %self.id.leader, code,
+                    "replica fetch rejected; retrying"
+                );
+                return Err(PartitionFetchOutcome::NotServed);
+            }
+            _ => {
+                tracing::warn!(
+                    %topic, partition = index, leader = %self.id.leader, code,
+                    "replica fetch failed; backing off"
+                );
+                return Err(PartitionFetchOutcome::Failed { bytes });
+            }
+        };
+        Ok(ReplicaResponse { replica, request, response, bytes })
+    }
+
+    /// Applies the responses, and adds their outcomes.
+    async fn apply(
+        &self,
+        responses: Vec<ReplicaResponse>,
+        outcomes: &mut Vec<(PartitionRequest<FetchPlan>, PartitionFetchOutcome)>,
+    ) {
+        let bytes: usize = responses.iter().map(|response| response.bytes).sum();
+        let (threads, turns) = (&self.replicas.disk_threads, &self.context.append_turns);
+        let turn = if bytes > MAX_INLINE_BYTES || responses.is_empty() {
+            None
+        } else if let Ok(turn) = turns.try_acquire() {
+            Some(turn)
+        } else {
+            timeout(TURN_WAIT, turns.acquire()).await.ok().and_then(Result::ok)
+        };
+        let mut applying = Vec::new();
+        for response in responses {
+            let (request, bytes) = (response.request, response.bytes);
+            let (may_block, work) = response.start();
+            // For each partition, so that only one slow write delays the others.
+            if turn.is_some()
+                && !may_block
+                && let Some(_in_place) = threads.append_in_place(&*self.replicas.clock)
+            {
+                outcomes.push(work());
+            } else {
+                let fetcher = Arc::clone(self.fetcher);
+                let deferred = move || {
+                    let (request, outcome) = work();
+                    fetcher.lock().complete_deferred(request.key, outcome);
+                    (request, outcome)
+                };
+                applying.push((request, bytes, threads.append(deferred)));
+            }
+        }
+        drop(turn);
+        let deadline = Instant::now() + SLOW_WRITE;
+        for (request, bytes, applied) in applying {
+            // A slow write continues, and then resumes the partition, or reports that it has not applied the response. The
+            // other partitions go on.
+            let applied = timeout_at(deadline, finished(applied)).await;
+            outcomes.push(applied.unwrap_or((request, PartitionFetchOutcome::Applied { bytes })));
+        }
+    }
+
+    /// Requests both ends of the leader's logs. That takes two requests, as one may not name a partition twice.
+    async fn list_offsets(&self, requests: Vec<PartitionRequest<OffsetsPlan>>) {
+        let mut ends: HashMap<TopicIdPartition, [Option<(i64, i32)>; 2]> = HashMap::new();
+        let named = requests.iter().filter_map(|request| {
+            let replica = self.replicas.replica(request.key)?;
+            Some(((replica.topic.to_string(), replica.index), request.key))
+        });
+        let named: HashMap<(String, i32), TopicIdPartition> = named.collect();
+        for (place, timestamp) in [EARLIEST_TIMESTAMP, LATEST_TIMESTAMP].into_iter().enumerate() {
+            let request = self.offsets_request(&requests, timestamp);
+            match self.context.client.list_offsets(self.id, request, self.timeout()).await {
+                Ok(response) => {
+                    for topic in response.topics {
+                        for partition in topic.partitions.into_iter().filter(|partition| partition.error_code == 0) {
+                            if let Some(key) = named.get(&(topic.name.to_string(), partition.partition_index)) {
+                                ends.entry(*key).or_default()[place] = Some((partition.offset, partition.leader_epoch));
+                            }
+                        }
+                    }
+                }
+                Err(error) => tracing::info!(
+                    leader = %self.id.leader, %error,
+                    "cannot list the leader's offsets; backing off"
+                ),
+            }
+        }
+        let applied = {
+            let replicas: Vec<_> = requests
+                .iter()
+                .map(|request| {
+                    let offsets = match ends.get(&request.key) {
+                        Some(&[Some((log_start, epoch)), Some((log_end, _))]) => {
+                            Some(LeaderOffsets { log_start, start_epoch: (epoch >= 0).then_some(epoch), log_end })
+                        }
+                        _ => None,
+                    };
+                    (*request, self.replicas.replica(request.key).zip(offsets))
+                })
+                .collect();
+            let apply = move || replicas.into_iter().map(apply_offsets).collect::<Vec<_>>();
+            finished(self.replicas.disk_threads.append(apply)).await
+        };
+        for (request, outcome) in applied {
+            self.complete_offsets(&request, outcome);
+        }
+    }
+
+    fn offsets_request(&self, requests: &[PartitionRequest<OffsetsPlan>], timestamp: i64) -> ListOffsetsRequest {
+        let mut topics: Vec<ListOffsetsTopic> = Vec::new();
+        let mut places = HashMap::new();
+        for PartitionRequest { key, plan } in requests {
+            let Some(replica) = self.replicas.replica(*key) else { continue };
+            let place = *places.entry(key.topic).or_insert_with(|| {
+                topics.push(ListOffsetsTopic { name: (*replica.topic).into(), partitions: Vec::new() });
+                topics.len() - 1
+            });
+            topics[place].partitions.push(ListOffsetsPartition {
+                partition_index: key.partition,
+                current_leader_epoch: plan.leader_epoch,
+                timestamp,
+            });
+        }
+        ListOffsetsRequest { replica_id: self.replicas.id.0, topics, ..ListOffsetsRequest::default() }
+    }
+}
+
+impl ReplicaResponse {
+    /// Returns whether applying the response is likely to wait for the disk, and that work.
+    fn start(self) -> (bool, impl FnOnce() -> (PartitionRequest<FetchPlan>, PartitionFetchOutcome) + Send + 'static) {
+        let Self { replica, request, response, bytes } = self;
+        let started = replica.start_fetch_response(&request.plan, response);
+        (started.may_block(), move || {
+            let outcome = match replica.finish_fetch_response(&request.plan, started) {
+                Ok(true) => PartitionFetchOutcome::Applied { bytes },
+                Ok(false) => PartitionFetchOutcome::Stale { bytes },
+                Err(error) => {
+                    tracing::warn!(
+                        topic = %replica.topic, partition = replica.index, %error,
+                        "cannot apply the leader's response; backing off"
+                    );
+                    PartitionFetchOutcome::Failed { bytes }
+                }
+            };
+            (request, outcome)
+        })
+    }
+}
+
+type OffsetsResponse = (PartitionRequest<OffsetsPlan>, Option<(Arc<Replica>, LeaderOffsets)>);
+
+/// Applies the leader's offsets to the replica. Blocks.
+fn apply_offsets((request, replicas): OffsetsResponse) -> (PartitionRequest<OffsetsPlan>, PartitionFetchOutcome) {
+    let outcome = match replicas {
+        Some((replica, offsets)) => match replica.handle_offsets_response(&request.plan, offsets) {
+            Ok(()) => PartitionFetchOutcome::Applied { bytes: 0 },
+            Err(error) => {
+                tracing::warn!(
+                    topic = %replica.topic, partition = replica.index, %error,
+                    "cannot apply the leader's response; backing off"
+                );
+                PartitionFetchOutcome::Failed { bytes: 0 }
+            }
+        },
+        None => PartitionFetchOutcome::Failed { bytes: 0 },
+    };
+    (request, outcome)
+}
