@@ -3,13 +3,14 @@
 //! `Ready=True` too early. Reads them as kubectl does. Must not depend on the operator's crates.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::TryStreamExt as _;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, WatchEvent, WatchParams};
 use kube::{Client, ResourceExt};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::task::JoinSet;
 
@@ -154,7 +155,7 @@ impl ClusterHistory {
 }
 
 fn lock(versions: &Mutex<Vec<Version>>) -> MutexGuard<'_, Vec<Version>> {
-    versions.lock().unwrap_or_else(PoisonError::into_inner)
+    versions.lock()
 }
 
 struct Watch {

@@ -7,13 +7,14 @@ use std::fs::File;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use odradek_harness::{ControllerMetrics, controller_metrics};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::wait::until;
 
@@ -126,7 +127,7 @@ impl Drop for ControllerHistory {
 }
 
 fn lock(reports: &Mutex<Vec<ControllerReport>>) -> MutexGuard<'_, Vec<ControllerReport>> {
-    reports.lock().unwrap_or_else(PoisonError::into_inner)
+    reports.lock()
 }
 
 #[expect(clippy::disallowed_methods, reason = "the thread only polls")]

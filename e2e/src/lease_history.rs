@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -15,6 +15,7 @@ use futures::TryStreamExt as _;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, ListParams, WatchEvent, WatchParams};
 use kube::{Client, ResourceExt};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use tokio::task::JoinHandle;
 
@@ -142,7 +143,7 @@ impl LeaseHistory {
 
     /// Marks a version that the test wrote instead of a broker, and that need not follow the protocol.
     pub fn mark_foreign(&self, resource_version: &str) {
-        self.foreign_versions.lock().unwrap_or_else(PoisonError::into_inner).insert(resource_version.to_owned());
+        self.foreign_versions.lock().insert(resource_version.to_owned());
     }
 
     /// Announces that etcd is about to be restored from a backup.
@@ -157,7 +158,7 @@ impl LeaseHistory {
     /// # Errors
     /// Two versions contradict each other.
     pub fn check(&self) -> Result<()> {
-        check(&lock(&self.events), &self.foreign_versions.lock().unwrap_or_else(PoisonError::into_inner))
+        check(&lock(&self.events), &self.foreign_versions.lock())
     }
 }
 
@@ -168,7 +169,7 @@ impl Drop for LeaseHistory {
 }
 
 fn lock(events: &Mutex<Vec<LeaseEvent>>) -> MutexGuard<'_, Vec<LeaseEvent>> {
-    events.lock().unwrap_or_else(PoisonError::into_inner)
+    events.lock()
 }
 
 struct Watcher {

@@ -5,11 +5,12 @@
 
 use std::io::Write as _;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use odradek_client_tests::history::{self, Acknowledgement, Gaps, LogRecord};
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::NamedTempFile;
@@ -172,7 +173,7 @@ pub async fn read_log(clients: &Clients<'_>, topic: &str) -> Result<Vec<LogRecor
 }
 
 fn lock(events: &Mutex<Events>) -> MutexGuard<'_, Events> {
-    events.lock().unwrap_or_else(PoisonError::into_inner)
+    events.lock()
 }
 
 impl Events {

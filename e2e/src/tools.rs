@@ -7,11 +7,11 @@ use std::env;
 use std::io::{Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use odradek_harness::{checkout, wait_with_deadline};
+use parking_lot::Mutex;
 
 /// The longest build takes 7 minutes on 2 cores, and may have to wait for that of another process.
 const BUILD_TIMEOUT: Duration = Duration::from_mins(30);
@@ -50,7 +50,7 @@ pub fn kubernetes(component: &str) -> Result<PathBuf> {
 pub fn built(name: &str) -> Result<PathBuf> {
     static KNOWN: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
     // Locked during the build, so that other threads wait for it.
-    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = KNOWN.lock();
     if let Some(path) = known.get(name) {
         return Ok(path.clone());
     }

@@ -3,8 +3,9 @@
 //! restarted operator begins with short intervals.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// First interval. Changes without a watch, such as new endpoints of a Service, usually take less.
 pub const MIN_INTERVAL: Duration = Duration::from_secs(2);
@@ -35,7 +36,7 @@ impl Backoff {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, u32>> {
-        self.attempts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.attempts.lock()
     }
 }
 

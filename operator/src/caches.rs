@@ -7,7 +7,7 @@
 
 use std::collections::HashSet;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -18,6 +18,7 @@ use kube::api::ObjectMeta;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{ObjectRef, Store};
 use odradek_plan::kafka::ClusterKey;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -72,10 +73,10 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Cache<K> {
         namespace: Option<String>,
     ) -> BoxStream<'static, NamespacedName> {
         let triggered = Arc::<Triggered>::default();
-        lock(&self.stores).push(NamespaceStore { namespace, store, triggered: Arc::clone(&triggered) });
+        self.stores.lock().push(NamespaceStore { namespace, store, triggered: Arc::clone(&triggered) });
         let rounds = stream::unfold(triggered, |triggered| async move {
             triggered.added.notified().await;
-            let keys = std::mem::take(&mut *lock(&triggered.keys));
+            let keys = std::mem::take(&mut *triggered.keys.lock());
             Some((stream::iter(keys), triggered))
         });
         rounds.flatten().boxed()
@@ -83,9 +84,9 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Cache<K> {
 
     /// Has the matching resources reconciled. `matches` must not read this cache.
     pub fn trigger(&self, matches: impl Fn(&K) -> bool) {
-        for NamespaceStore { store, triggered, .. } in &*lock(&self.stores) {
+        for NamespaceStore { store, triggered, .. } in &*self.stores.lock() {
             for object in store.state().iter().filter(|object| object.0.as_ref().is_ok_and(&matches)) {
-                lock(&triggered.keys).insert(NamespacedName::of(object.as_ref()));
+                triggered.keys.lock().insert(NamespacedName::of(object.as_ref()));
                 triggered.added.notify_one();
             }
         }
@@ -93,22 +94,22 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Cache<K> {
 
     /// Lets the next reconciliation of a resource go before routine checks, although its status is current.
     pub fn mark_changed(&self, key: NamespacedName) {
-        lock(&self.changed).insert(key);
+        self.changed.lock().insert(key);
     }
 
     /// Removes the mark of [`Self::mark_changed`]; true if there was one.
     pub fn take_changed(&self, key: &NamespacedName) -> bool {
-        lock(&self.changed).remove(key)
+        self.changed.lock().remove(key)
     }
 
     /// The watched namespaces; `None` stands for all.
     pub fn namespaces(&self) -> Vec<Option<String>> {
-        lock(&self.stores).iter().map(|one| one.namespace.clone()).collect()
+        self.stores.lock().iter().map(|one| one.namespace.clone()).collect()
     }
 
     /// Whether the cache has all resources of a namespace: it is watched, and its first list is complete.
     pub fn covers(&self, namespace: &str) -> bool {
-        let stores = lock(&self.stores);
+        let stores = self.stores.lock();
         let mut watching = stores.iter().filter(|one| one.namespace.as_deref().is_none_or(|only| only == namespace));
         watching.any(|one| one.store.wait_until_ready().now_or_never().is_some_and(|ready| ready.is_ok()))
     }
@@ -147,11 +148,7 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Cache<K> {
 
 impl<K: Resource<DynamicType = ()> + 'static> Cache<K> {
     fn stores(&self) -> Vec<Store<DeserializeGuard<K>>> {
-        let stores = lock(&self.stores);
+        let stores = self.stores.lock();
         stores.iter().map(|one| one.store.clone()).collect()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

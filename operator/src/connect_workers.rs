@@ -8,7 +8,7 @@ mod rest;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -27,6 +27,7 @@ use odradek_plan::connector::requests::Request;
 use odradek_plan::connector::workers::{ObservedConnector, Summary};
 use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::wire::{TlsClient, TlsFiles};
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -85,23 +86,23 @@ pub(crate) struct MountedSecrets {
 impl ConnectWorkers {
     /// What the workers have reported last; `None` if this process has not reached them yet.
     pub fn summary(&self, connect: &Connect) -> Option<Summary> {
-        lock(&lock(&self.groups).get(&connect.metadata.uid)?.summary).clone()
+        self.groups.lock().get(&connect.metadata.uid)?.summary.lock().clone()
     }
 
     /// Stores the summary; true if it has changed.
     pub(crate) fn set_summary(&self, connect: &Connect, summary: &Summary) -> bool {
-        lock(&self.group(connect).summary).replace(summary.clone()).as_ref() != Some(summary)
+        self.group(connect).summary.lock().replace(summary.clone()).as_ref() != Some(summary)
     }
 
     /// Whether a failed poll may be only a pause of the workers, as for a garbage collection.
     pub(crate) fn tolerates_silence(&self, connect: &Connect) -> bool {
         connect.status.as_ref().is_some_and(|status| !status.ready_pods.is_empty())
-            && lock(&self.group(connect).last_response).is_some_and(|time| time.elapsed() < SILENCE_TOLERANCE)
+            && self.group(connect).last_response.lock().is_some_and(|time| time.elapsed() < SILENCE_TOLERANCE)
     }
 
     /// Forgets all other Connects.
     pub(crate) fn retain(&self, existing: &[Arc<Connect>]) {
-        lock(&self.groups).retain(|uid, _| existing.iter().any(|connect| connect.metadata.uid == *uid));
+        self.groups.lock().retain(|uid, _| existing.iter().any(|connect| connect.metadata.uid == *uid));
     }
 
     /// Returns a poll that began after this call. Waits for at most two polls, since the lock is fair.
@@ -119,7 +120,7 @@ impl ConnectWorkers {
         let (pods, secret) = try_join(pods, read_secret(names::connect_rest_secret(&name), connect, client)).await?;
         let polled = ask_workers(connect, pods.items, secret.as_ref().and_then(tls), Arc::clone(&group.changes)).await;
         if polled.is_ok() {
-            *lock(&group.last_response) = Some(Instant::now());
+            *group.last_response.lock() = Some(Instant::now());
         }
         *last = Some((begun, polled.clone()));
         Ok(polled)
@@ -132,7 +133,7 @@ impl ConnectWorkers {
             summary: Mutex::default(),
             last_response: Mutex::default(),
         };
-        Arc::clone(lock(&self.groups).entry(connect.uid()).or_insert_with(|| Arc::new(new())))
+        Arc::clone(self.groups.lock().entry(connect.uid()).or_insert_with(|| Arc::new(new())))
     }
 }
 
@@ -229,8 +230,4 @@ impl Poll {
 async fn read_secret(name: String, connect: &Connect, client: &Client) -> Result<Option<Secret>, CallError> {
     let api: Api<Secret> = Api::namespaced(client.clone(), &connect.namespace().unwrap_or_default());
     with_timeout(format!("get Secret {name}"), api.get_opt(&name)).await
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Sets up logging to stderr, and changes its levels while the process runs.
 use std::io::IsTerminal as _;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tracing::{Level, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::writer::MakeWriterExt as _;
@@ -63,7 +63,7 @@ fn install(subscriber: impl Subscriber + Send + Sync, configured: String) -> Res
     subscriber.with(filter).try_init()?;
     let replace = Box::new(move |filter| handle.reload(filter));
     let levels = Levels { present: configured.clone(), configured, replace };
-    *LEVELS.lock().unwrap_or_else(PoisonError::into_inner) = Some(levels);
+    *LEVELS.lock() = Some(levels);
     Ok(())
 }
 
@@ -74,7 +74,7 @@ fn filter(levels: &str) -> Result<Targets, LoggingError> {
 /// Changes the levels of the process to a filter in the syntax of RUST_LOG; `None` restores those of the start. Has no
 /// effect before [`start`].
 pub(crate) fn set_levels(wanted: Option<&str>) -> Result<(), LoggingError> {
-    let mut levels = LEVELS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut levels = LEVELS.lock();
     let Some(levels) = levels.as_mut() else { return Ok(()) };
     let wanted = wanted.unwrap_or(&levels.configured);
     if wanted != levels.present {

@@ -13,11 +13,12 @@
 use std::cell::RefCell;
 use std::future::Future;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_disk::{Disk, Gate, GateClosed, GateState, GatedDisk, RealDisk};
 use odradek_platform::failure::FatalFailure;
+use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -217,8 +218,8 @@ impl VirtualProcess {
         self.wait_for_threads().await
     }
 
-    fn runtimes(&self) -> std::sync::MutexGuard<'_, Option<[Runtime; 2]>> {
-        self.runtimes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn runtimes(&self) -> parking_lot::MutexGuard<'_, Option<[Runtime; 2]>> {
+        self.runtimes.lock()
     }
 
     /// Tells the threads to end. Blocked workers end once their gate opens or closes.

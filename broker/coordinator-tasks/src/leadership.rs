@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Loads a coordinator when this broker becomes the leader of its partition, and unloads it when that leadership ends.
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use odradek_coordinator::{Coordinator, CoordinatorMachine, LoadError, load};
 use odradek_model::{LeaderEpoch, MonotonicTime};
@@ -31,7 +31,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
     /// reported: a coordinator then learns of each deletion in one of the two ways.
     pub(super) fn set_metadata(self: &Arc<Self>, change: &MetadataChange) {
         // Stored first: a coordinator that still loads in the loop below reads it when it starts to serve.
-        *self.metadata.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&change.metadata));
+        *self.metadata.lock() = Some(Arc::clone(&change.metadata));
         for hosted in self.all() {
             let mut state = self.lock(&hosted);
             let set = |machine: &mut M| machine.set_metadata(Arc::clone(&change.metadata), Some(&change.topics));
@@ -50,7 +50,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         let epoch_of = |replica: &Option<Arc<Replica>>| Some(replica.as_ref()?.view(None).ok()?.leader_epoch());
         let led: Vec<Option<LeaderEpoch>> = replicas.iter().map(epoch_of).collect();
         // Before the list is locked, since a coordinator may be busy.
-        let mut present = self.partitions.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut present = self.partitions.read().clone();
         for ((hosted, replica), led) in present.iter_mut().zip(replicas).zip(&led) {
             let stays = |hosted: &Arc<HostedCoordinator<M>>| {
                 let has_journal = replica.as_ref().is_some_and(|replica| Arc::ptr_eq(replica, &hosted.replica));
@@ -60,7 +60,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         }
         let (mut started, mut ended) = (Vec::new(), Vec::new());
         {
-            let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);
+            let mut partitions = self.partitions.write();
             let mut before = std::mem::take(&mut *partitions).into_iter();
             let mut staying = present.into_iter();
             for (replica, led) in replicas.iter().zip(led) {
@@ -100,7 +100,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         let failed_loads = if has_panicked { 0 } else { failed.failed_loads.saturating_add(1) };
         let hosted = self.new_coordinator(&failed.replica, failed.leader_epoch(), failed_loads);
         {
-            let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);
+            let mut partitions = self.partitions.write();
             let mut all = partitions.iter_mut().flatten();
             let Some(current) = all.find(|current| Arc::ptr_eq(current, failed)) else { return };
             *current = Arc::clone(&hosted);
@@ -192,7 +192,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         };
         self.load_times.record(self.clock.monotonic().millis_since(begun));
         // Checked under the lock, so that a coordinator that was unloaded meanwhile does not start to serve.
-        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.read();
         if !partitions.iter().flatten().any(|current| Arc::ptr_eq(current, hosted)) {
             return;
         }
@@ -201,7 +201,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         state.coordinator.start(machine, now, wall_ms);
         drop(partitions);
         // Read under the lock: a later change is reported to the coordinator that serves.
-        let metadata = self.metadata.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let metadata = self.metadata.lock().clone();
         if let Some(metadata) = metadata {
             state.coordinator.change(now, wall_ms, |machine| machine.set_metadata(metadata, None));
         }
@@ -219,7 +219,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
     /// Removes and unloads a coordinator that cannot serve.
     fn remove_one(self: &Arc<Self>, hosted: &Arc<HostedCoordinator<M>>) {
         {
-            let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);
+            let mut partitions = self.partitions.write();
             for partition in &mut *partitions {
                 if partition.as_ref().is_some_and(|current| Arc::ptr_eq(current, hosted)) {
                     *partition = None;

@@ -28,7 +28,7 @@ mod transactions;
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use odradek_coordinator::{AppendToken, ClusterMetadata, Coordinator, CoordinatorMachine, Output, journal_partition};
@@ -37,6 +37,7 @@ use odradek_model::{BrokerId, CoordinatorKind, LeaderEpoch, MonotonicTime, Topic
 use odradek_partition::Acks;
 use odradek_platform::clock::Clock;
 use odradek_replication_tasks::{PendingAppend, Replica};
+use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -83,7 +84,8 @@ struct HostedCoordinator<M: CoordinatorMachine> {
     replica: Arc<Replica>,
     /// How many coordinators before this one have failed to read the journal in this leader epoch.
     failed_loads: u32,
-    state: Mutex<State<M>>,
+    /// The standard library's lock, because [`Self::lock`] has to notice a panic of an earlier holder.
+    state: std::sync::Mutex<State<M>>,
 }
 
 #[derive(Debug)]
@@ -148,13 +150,13 @@ impl<M: CoordinatorMachine> Coordinators<M> {
     }
 
     fn coordinator_of(&self, key: &str) -> Option<Arc<HostedCoordinator<M>>> {
-        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.read();
         let count = i32::try_from(partitions.len()).ok().filter(|count| *count > 0)?;
         partitions[journal_partition(key, count) as usize].clone()
     }
 
     fn coordinator_with(&self, journal: i32) -> Option<Arc<HostedCoordinator<M>>> {
-        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.read();
         partitions.get(usize::try_from(journal).ok()?)?.clone()
     }
 
@@ -162,7 +164,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
     /// topic. The next FindCoordinator request creates it again.
     fn unload_topic(self: &Arc<Self>, id: TopicId) {
         let unloaded = {
-            let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);
+            let mut partitions = self.partitions.write();
             let is_recreated = partitions.iter().flatten().any(|hosted| hosted.replica.topic_id != id);
             if is_recreated { Vec::new() } else { std::mem::take(&mut *partitions) }
         };
@@ -174,7 +176,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
     /// Unloads all coordinators and fails their waiting requests, because the broker is stopping.
     pub fn unload(self: &Arc<Self>) {
         let unloaded: Vec<_> = {
-            let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);
+            let mut partitions = self.partitions.write();
             partitions.iter_mut().filter_map(Option::take).collect()
         };
         for hosted in unloaded {
@@ -225,7 +227,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
     }
 
     fn all(&self) -> Vec<Arc<HostedCoordinator<M>>> {
-        self.partitions.read().unwrap_or_else(PoisonError::into_inner).iter().flatten().cloned().collect()
+        self.partitions.read().iter().flatten().cloned().collect()
     }
 
     /// Carries out what the coordinator wants, in order.

@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
+
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 /// State of a [`Gate`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -54,7 +56,7 @@ pub struct GateGuard<'a> {
 impl Gate {
     /// The current state.
     pub fn state(&self) -> GateState {
-        *self.state.read().unwrap_or_else(PoisonError::into_inner)
+        *self.state.read()
     }
 
     /// Passes the gate. Blocks while it is paused.
@@ -63,7 +65,7 @@ impl Gate {
     /// If the gate is closed.
     pub fn pass(&self) -> Result<GateGuard<'_>, GateClosed> {
         loop {
-            let inside = self.state.read().unwrap_or_else(PoisonError::into_inner);
+            let inside = self.state.read();
             match *inside {
                 GateState::Open => return Ok(GateGuard { _guard: inside }),
                 GateState::Closed => return Err(GateClosed),
@@ -83,9 +85,7 @@ impl Gate {
             match self.state() {
                 GateState::Open => return Ok(()),
                 GateState::Closed => return Err(GateClosed),
-                GateState::Paused => {
-                    waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
-                }
+                GateState::Paused => self.changed.wait(&mut waiting),
             }
         }
     }
@@ -107,7 +107,7 @@ impl Gate {
 
     fn change(&self, to: GateState) {
         {
-            let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state.write();
             if *state != GateState::Closed {
                 *state = to;
             }
@@ -118,7 +118,7 @@ impl Gate {
     }
 
     fn waiting(&self) -> MutexGuard<'_, ()> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 
@@ -134,7 +134,7 @@ struct Locks {
 
 impl Locks {
     fn held(&self) -> MutexGuard<'_, Numbered> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 }
 
@@ -475,7 +475,7 @@ mod tests {
         below.before_calls(move |call| {
             if matches!(call, DiskCall::Sync(_)) {
                 entered.send(()).unwrap();
-                left.lock().unwrap().recv_timeout(TIMEOUT).unwrap();
+                left.lock().recv_timeout(TIMEOUT).unwrap();
             }
         });
         let file = disk.open(Path::new("/d/a"), OpenMode::Create).unwrap();

@@ -6,7 +6,9 @@ use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, OpenMo
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// Limit of the changed bytes of one file: the size limit of an index. Beyond it, the disk is full.
 const MAX_CHANGED_BYTES: usize = 64 << 20;
@@ -37,10 +39,6 @@ struct ScratchFile {
     content: SharedContent,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn error(operation: DiskOperation, path: &Path, kind: ErrorKind) -> DiskError {
     DiskError::new(operation, path, io::Error::from(kind))
 }
@@ -53,7 +51,7 @@ impl ScratchDisk {
 
     /// The content of a file; `None` if it does not exist.
     fn content(&self, path: &Path) -> Result<Option<SharedContent>, DiskError> {
-        if let Some(known) = lock(&self.files).get(path) {
+        if let Some(known) = self.files.lock().get(path) {
             return Ok(known.clone());
         }
         let unchanged = |len| Content { source: Some(path.to_owned()), kept: len, len, writes: Vec::new() };
@@ -62,7 +60,7 @@ impl ScratchDisk {
 
     fn take(&self, operation: DiskOperation, path: &Path) -> Result<SharedContent, DiskError> {
         let content = self.content(path)?.ok_or_else(|| error(operation, path, ErrorKind::NotFound))?;
-        lock(&self.files).insert(path.to_owned(), None);
+        self.files.lock().insert(path.to_owned(), None);
         Ok(content)
     }
 }
@@ -79,18 +77,18 @@ impl Disk for ScratchDisk {
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
         let mut entries: BTreeMap<_, _> =
             self.base.list(dir)?.into_iter().map(|entry| (entry.name.clone(), entry)).collect();
-        for (path, content) in lock(&self.files).iter().filter(|(path, _)| path.parent() == Some(dir)) {
+        for (path, content) in self.files.lock().iter().filter(|(path, _)| path.parent() == Some(dir)) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let modified_ms = entries.remove(&name).map_or(0, |entry| entry.modified_ms);
             if let Some(content) = content {
-                entries.insert(name.clone(), DirEntry { name, is_dir: false, len: lock(content).len, modified_ms });
+                entries.insert(name.clone(), DirEntry { name, is_dir: false, len: content.lock().len, modified_ms });
             }
         }
         Ok(entries.into_values().collect())
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn DiskFile>, DiskError> {
-        if mode == OpenMode::Read && !lock(&self.files).contains_key(path) {
+        if mode == OpenMode::Read && !self.files.lock().contains_key(path) {
             return self.base.open(path, mode);
         }
         let content = match (self.content(path)?, mode) {
@@ -100,14 +98,14 @@ impl Disk for ScratchDisk {
             }
             (content, _) => content.unwrap_or_default(),
         };
-        lock(&self.files).insert(path.to_owned(), Some(Arc::clone(&content)));
-        let source = lock(&content).source.as_ref().map(|source| self.base.open(source, OpenMode::Read)).transpose()?;
+        self.files.lock().insert(path.to_owned(), Some(Arc::clone(&content)));
+        let source = content.lock().source.as_ref().map(|source| self.base.open(source, OpenMode::Read)).transpose()?;
         Ok(Arc::new(ScratchFile { path: path.to_owned(), source, content }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
         let content = self.take(DiskOperation::Rename, from)?;
-        lock(&self.files).insert(to.to_owned(), Some(content));
+        self.files.lock().insert(to.to_owned(), Some(content));
         Ok(())
     }
 
@@ -124,11 +122,11 @@ impl Disk for ScratchDisk {
     }
 
     fn file_len(&self, path: &Path) -> Result<Option<u64>, DiskError> {
-        Ok(self.content(path)?.map(|content| lock(&content).len))
+        Ok(self.content(path)?.map(|content| content.lock().len))
     }
 
     fn exists(&self, path: &Path) -> Result<bool, DiskError> {
-        let known = lock(&self.files).get(path).map(Option::is_some);
+        let known = self.files.lock().get(path).map(Option::is_some);
         known.map_or_else(|| self.base.exists(path), Ok)
     }
 
@@ -147,7 +145,7 @@ impl Disk for ScratchDisk {
 
 impl DiskFile for ScratchFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize, DiskError> {
-        let content = lock(&self.content);
+        let content = self.content.lock();
         let within = |end: u64| end.saturating_sub(offset).min(buffer.len() as u64) as usize;
         let (len, kept) = (within(content.len), within(content.kept));
         buffer[..len].fill(0);
@@ -179,7 +177,7 @@ impl DiskFile for ScratchFile {
         if present == bytes {
             return Ok(());
         }
-        let mut content = lock(&self.content);
+        let mut content = self.content.lock();
         if content.writes.iter().map(|(_, written)| written.len()).sum::<usize>() + bytes.len() > MAX_CHANGED_BYTES {
             return Err(error(DiskOperation::Write, &self.path, ErrorKind::StorageFull));
         }
@@ -189,7 +187,7 @@ impl DiskFile for ScratchFile {
     }
 
     fn truncate(&self, len: u64) -> Result<(), DiskError> {
-        let mut content = lock(&self.content);
+        let mut content = self.content.lock();
         (content.kept, content.len) = (content.kept.min(len), len);
         for (at, bytes) in &mut content.writes {
             bytes.truncate(usize::try_from(len.saturating_sub(*at)).unwrap_or(usize::MAX));
@@ -202,7 +200,7 @@ impl DiskFile for ScratchFile {
     }
 
     fn len(&self) -> Result<u64, DiskError> {
-        Ok(lock(&self.content).len)
+        Ok(self.content.lock().len)
     }
 }
 

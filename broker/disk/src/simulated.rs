@@ -20,10 +20,11 @@ mod state;
 pub use shortage::{Resource, Shortage};
 
 use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, DiskVolume, Inodes, OpenMode};
+use parking_lot::{Mutex, MutexGuard};
 use state::{Hook, Node, State};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// How the machine or process stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,15 +107,15 @@ struct SimulatedVolume {
 
 impl DiskVolume for SimulatedVolume {
     fn contains(&self, dir: &Path) -> bool {
-        lock(&self.state).is_dir(dir)
+        self.state.lock().is_dir(dir)
     }
 
     fn unwritten_bytes(&self) -> Option<u64> {
-        Some(lock(&self.state).unsynced_bytes())
+        Some(self.state.lock().unsynced_bytes())
     }
 
     fn sync(&self) -> Result<(), DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.counts.volume_syncs += 1;
         if state.boot != self.boot || std::mem::take(&mut state.has_failed_writeback) {
             return Err(DiskError::new(DiskOperation::Sync, &self.path, io::Error::other("writes were lost")));
@@ -131,7 +132,7 @@ impl DiskLock for SimulatedLock {}
 
 impl Drop for SimulatedFile {
     fn drop(&mut self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.boot == self.boot {
             state.handle_dropped(self.inode);
         }
@@ -140,15 +141,11 @@ impl Drop for SimulatedFile {
 
 impl Drop for SimulatedLock {
     fn drop(&mut self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.boot == self.boot {
             state.locks.remove(&self.path);
         }
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl SimulatedDisk {
@@ -159,87 +156,87 @@ impl SimulatedDisk {
 
     /// Crashes in the `n`-th mutating call from now, where 0 is the next one; `None` cancels that.
     pub fn crash_at(&self, n: Option<u64>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.crash_at = n.map(|n| state.counts.mutations + n);
     }
 
     /// Whether the disk has crashed and has not been restarted.
     pub fn is_crashed(&self) -> bool {
-        lock(&self.state).crashed
+        self.state.lock().crashed
     }
 
     /// Restarts after this outage, or after the earlier crash: releases locks and invalidates all handles.
     pub fn restart(&self, outage: Outage) {
-        lock(&self.state).restart(outage);
+        self.state.lock().restart(outage);
     }
 
     /// Limits the total size of all files; `None` is unlimited. A deleted file uses space until its last handle is
     /// dropped.
     pub fn set_capacity(&self, bytes: Option<u64>) {
-        lock(&self.state).capacity = bytes;
+        self.state.lock().capacity = bytes;
     }
 
     /// Limits the number of files and directories. With `None`, the default, the disk reports no inodes.
     pub fn set_inodes(&self, total: Option<u64>) {
-        lock(&self.state).max_inodes = total;
+        self.state.lock().max_inodes = total;
     }
 
     /// Makes each file take whole blocks of this size from the capacity. The default is 1 byte.
     pub fn set_block_bytes(&self, bytes: u64) {
-        lock(&self.state).block_bytes = bytes;
+        self.state.lock().block_bytes = bytes;
     }
 
     /// Sets the time that later changes of files record ([`DirEntry::modified_ms`]). It starts at 0.
     pub fn set_now_ms(&self, now_ms: i64) {
-        lock(&self.state).now_ms = now_ms;
+        self.state.lock().now_ms = now_ms;
     }
 
     /// Makes later calls fail.
     pub fn inject(&self, fault: Fault) {
-        lock(&self.state).faults.push(fault);
+        self.state.lock().faults.push(fault);
     }
 
     /// Makes later calls fail for lack of a resource; `None` ends that.
     pub fn set_shortage(&self, shortage: Option<Shortage>) {
-        lock(&self.state).shortage = shortage;
+        self.state.lock().shortage = shortage;
     }
 
     /// Removes all injected errors.
     pub fn clear_faults(&self) {
-        lock(&self.state).faults.clear();
+        self.state.lock().faults.clear();
     }
 
     /// Flips the bits in `mask` at `offset`, as bit rot does. Does nothing beyond the end of the file.
     pub fn corrupt(&self, path: &Path, offset: u64, mask: u8) {
-        lock(&self.state).corrupt(path, offset, mask);
+        self.state.lock().corrupt(path, offset, mask);
     }
 
     /// Loses unsynced bytes of a file as a power loss does, and no sync of the file reports that. Linux does so if it evicts
     /// the inode after a failed background write. Returns false, and does nothing, if the file is open or synced.
     pub fn fail_writeback_if_closed(&self, path: &Path) -> bool {
-        lock(&self.state).fail_writeback_if_closed(path)
+        self.state.lock().fail_writeback_if_closed(path)
     }
 
     /// Calls `work` before each [`DiskCall`], in the calling thread, to act or block there. It may use the disk.
     /// Replaces the previous hook.
     pub fn before_calls(&self, work: impl Fn(DiskCall<'_>) + Send + Sync + 'static) {
-        lock(&self.state).hook = Some(Hook(Arc::new(work)));
+        self.state.lock().hook = Some(Hook(Arc::new(work)));
     }
 
     /// Number of open file handles.
     pub fn open_handles(&self) -> u64 {
-        lock(&self.state).open_handles()
+        self.state.lock().open_handles()
     }
 
     /// Number of calls so far.
     pub fn counts(&self) -> OperationCounts {
-        lock(&self.state).counts
+        self.state.lock().counts
     }
 }
 
 /// Calls the hook, without holding the lock, since it may use the disk.
 fn run_hook(state: &Mutex<State>, call: DiskCall<'_>) {
-    let hook = lock(state).hook.clone();
+    let hook = state.lock().hook.clone();
     if let Some(Hook(work)) = hook {
         work(call);
     }
@@ -253,7 +250,7 @@ fn no_entry(operation: DiskOperation, path: &Path) -> DiskError {
 
 impl Disk for SimulatedDisk {
     fn create_dir_all(&self, path: &Path) -> Result<(), DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.is_dir(path) {
             return Ok(());
         }
@@ -266,14 +263,14 @@ impl Disk for SimulatedDisk {
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.check_available(DiskOperation::List, dir)?;
         state.list(dir).ok_or_else(|| no_entry(DiskOperation::List, dir))
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn DiskFile>, DiskError> {
         run_hook(&self.state, DiskCall::Open(path, mode));
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.counts.opens += 1;
         let inode = match (state.node(path), mode) {
             (Some(Node::Dir), _) => {
@@ -309,7 +306,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.node(from).is_none() || !to.parent().is_some_and(|parent| state.is_dir(parent)) {
             state.check_available(DiskOperation::Rename, from)?;
             return Err(no_entry(DiskOperation::Rename, from));
@@ -322,7 +319,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn remove_file(&self, path: &Path) -> Result<(), DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if !matches!(state.node(path), Some(Node::File(_))) {
             state.check_available(DiskOperation::Remove, path)?;
             return Err(no_entry(DiskOperation::Remove, path));
@@ -335,7 +332,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn remove_dir_all(&self, path: &Path) -> Result<(), DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if !state.is_dir(path) {
             state.check_available(DiskOperation::Remove, path)?;
             return Err(no_entry(DiskOperation::Remove, path));
@@ -352,7 +349,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.counts.dir_syncs += 1;
         if !state.is_dir(dir) {
             return Err(no_entry(DiskOperation::SyncDir, dir));
@@ -365,12 +362,12 @@ impl Disk for SimulatedDisk {
     }
 
     fn open_volume(&self, dir: &Path) -> Option<Box<dyn DiskVolume>> {
-        let boot = lock(&self.state).boot;
+        let boot = self.state.lock().boot;
         Some(Box::new(SimulatedVolume { state: self.state.clone(), path: dir.to_path_buf(), boot }))
     }
 
     fn file_len(&self, path: &Path) -> Result<Option<u64>, DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.check_available(DiskOperation::Metadata, path)?;
         Ok(match state.node(path) {
             Some(Node::File(inode)) => Some(state.len(inode)),
@@ -379,30 +376,30 @@ impl Disk for SimulatedDisk {
     }
 
     fn exists(&self, path: &Path) -> Result<bool, DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.check_available(DiskOperation::Metadata, path)?;
         Ok(state.node(path).is_some())
     }
 
     fn free_bytes(&self, path: &Path) -> Result<u64, DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.check_available(DiskOperation::Metadata, path)?;
         Ok(state.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(state.used())))
     }
 
     fn total_bytes(&self, path: &Path) -> Result<u64, DiskError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.check_available(DiskOperation::Metadata, path)?;
         Ok(state.capacity.unwrap_or(u64::MAX))
     }
 
     fn inodes(&self, _path: &Path) -> Result<Option<Inodes>, DiskError> {
-        Ok(lock(&self.state).inode_counts())
+        Ok(self.state.lock().inode_counts())
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, DiskError> {
         drop(self.open(path, OpenMode::Create)?);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if !state.locks.insert(path.to_path_buf()) {
             let error = io::Error::new(io::ErrorKind::WouldBlock, "another process holds the lock");
             return Err(DiskError::new(DiskOperation::Lock, path, error));
@@ -416,7 +413,7 @@ impl Disk for SimulatedDisk {
 
 impl SimulatedFile {
     fn state(&self, operation: DiskOperation) -> Result<MutexGuard<'_, State>, DiskError> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         if state.boot != self.boot {
             return Err(DiskError::new(operation, &self.path, io::Error::other("file handle of a crashed process")));
         }

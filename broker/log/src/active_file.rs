@@ -18,21 +18,17 @@ use crate::planted::PlantedBug;
 use crate::scan::{BatchScanner, ScanError};
 use odradek_disk::{DiskError, DiskErrorKind, DiskFile, DiskOperation, OpenMode};
 use odradek_model::Offset;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 /// A closed file with more unsynced bytes is fsynced in the background, which bounds what a flush reads back. Reading as
 /// many takes about as long as an fsync: 1 ms at 250 MB/s.
 const MAX_UNSYNCED_BYTES: u64 = 256 << 10;
 /// Files that an eviction visits: about a microsecond under the lock. The second half gets no second chance.
 const EVICTION_STEPS: usize = 32;
-
-/// Ignores poisoning: all values behind these locks are always consistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The end of a batch in a segment, or the start of the segment.
 #[derive(Debug, Clone, Copy)]
@@ -113,12 +109,12 @@ impl ActiveFile {
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        lock(&self.state).handle.is_some()
+        self.state.lock().handle.is_some()
     }
 
     /// The handle, if the file is open. Does no I/O.
     pub(crate) fn handle(&self) -> Option<Arc<dyn DiskFile>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.is_used = true;
         state.handle.clone()
     }
@@ -130,7 +126,7 @@ impl ActiveFile {
         }
         let opened = self.open_by_name();
         // All checks follow the call: the name may have changed during it.
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.name == NameState::Retired {
             return Ok(None);
         }
@@ -164,7 +160,7 @@ impl ActiveFile {
     }
 
     fn open_by_name(&self) -> Result<Arc<dyn DiskFile>, DiskError> {
-        let (path, written) = (self.path(), lock(&self.state).written.position);
+        let (path, written) = (self.path(), self.state.lock().written.position);
         let open = || self.directory.disk.open(&path, OpenMode::ReadWrite);
         let handle = match open() {
             Err(error) if error.kind == DiskErrorKind::TooManyOpenFiles && self.cache.close_one() => open()?,
@@ -182,18 +178,18 @@ impl ActiveFile {
     }
 
     pub(crate) fn record_write(&self, end: BatchEnd) {
-        lock(&self.state).written = end;
+        self.state.lock().written = end;
     }
 
     /// To be called before retention deletes the file, which may fail.
     pub(crate) fn mark_expired(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.name = state.name.max(NameState::Expired);
     }
 
     /// Closes the file for ever. To be called before it is truncated or replaced.
     pub(crate) fn retire(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if !self.directory.planted.has(PlantedBug::RetiredFileReopened) {
             state.name = NameState::Retired;
         }
@@ -204,7 +200,7 @@ impl ActiveFile {
 
     /// Whether an fsync alone may miss a failed write.
     pub(crate) fn needs_read_back(&self) -> bool {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         state.synced.position < if state.handle.is_some() { state.reopened_size } else { state.written.position }
     }
 
@@ -216,15 +212,15 @@ impl ActiveFile {
             return Ok(true);
         }
         let handle = match self.open() {
-            Err(error) if error.is_not_found() && lock(&self.state).name != NameState::Valid => None,
+            Err(error) if error.is_not_found() && self.state.lock().name != NameState::Valid => None,
             opened => opened?,
         };
         let Some(handle) = handle else { return Ok(false) };
-        let FileState { written, synced, reopened_size, .. } = *lock(&self.state);
+        let FileState { written, synced, reopened_size, .. } = *self.state.lock();
         handle.sync()?;
         let end = if planted.has(PlantedBug::ClosedFileNotReadBack) { 0 } else { reopened_size };
         let verified = read_back(&*handle, synced, end);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         match verified {
             Ok(()) => state.synced = written,
             Err(_) if state.name == NameState::Retired => return Ok(false),
@@ -288,7 +284,7 @@ impl Queues {
     /// dropped without the lock.
     fn visit(&mut self, keep: impl FnOnce(&FileState) -> bool) -> Option<Arc<dyn DiskFile>> {
         let file = self.open.pop_front()?.upgrade()?;
-        let mut state = lock(&file.state);
+        let mut state = file.state.lock();
         state.handle.as_ref()?;
         if state.is_pinned() || keep(&state) {
             state.is_used = false;
@@ -308,7 +304,7 @@ impl ActiveFileCache {
     /// Keeps the handle, unless all visited files are pinned. Then the file is open only for the caller's operation.
     fn insert(&self, file: &Arc<ActiveFile>, handle: &Arc<dyn DiskFile>) {
         let mut evicted = None;
-        let mut queues = lock(&self.queues);
+        let mut queues = self.queues.lock();
         for step in 0..EVICTION_STEPS {
             if queues.open.len() < self.capacity {
                 break;
@@ -316,7 +312,7 @@ impl ActiveFileCache {
             evicted = queues.visit(|state| state.is_used && step < EVICTION_STEPS / 2);
             queues.evictions += u64::from(evicted.is_some());
         }
-        let mut state = lock(&file.state);
+        let mut state = file.state.lock();
         if state.handle.is_none() && state.name != NameState::Retired {
             if queues.open.len() < self.capacity {
                 (state.handle, state.is_used) = (Some(Arc::clone(handle)), true);
@@ -330,32 +326,32 @@ impl ActiveFileCache {
     }
 
     pub(crate) fn counts(&self) -> FileCounts {
-        let queues = lock(&self.queues);
+        let queues = self.queues.lock();
         FileCounts { open: queues.open.len(), capacity: self.capacity, evictions: queues.evictions }
     }
 
     /// Returns whether it has closed a file.
     fn close_one(&self) -> bool {
-        (0..EVICTION_STEPS).find_map(|_| lock(&self.queues).visit(|_| false)).is_some()
+        (0..EVICTION_STEPS).find_map(|_| self.queues.lock().visit(|_| false)).is_some()
     }
 
     /// See [`SegmentCache::close_idle_files`](crate::SegmentCache::close_idle_files).
     pub(crate) fn close_idle(&self, is_stopping: &dyn Fn() -> bool) -> Result<(), FlushError> {
-        let open = lock(&self.queues).open.clone();
+        let open = self.queues.lock().open.clone();
         // Their fsync precedes the close, so that nothing has to be read back.
         for file in open.iter().filter_map(Weak::upgrade).take_while(|_| !is_stopping()) {
-            if !lock(&file.state).is_used {
+            if !file.state.lock().is_used {
                 sync_in_background(&file)?;
             }
         }
         for _ in 0..open.len() {
-            let closed = lock(&self.queues).visit(|state| state.is_used);
+            let closed = self.queues.lock().visit(|state| state.is_used);
             drop(closed);
         }
-        let queued = lock(&self.queues).to_sync.len();
+        let queued = self.queues.lock().to_sync.len();
         for _ in (0..queued).take_while(|_| !is_stopping()) {
-            let Some(file) = lock(&self.queues).to_sync.pop_front().and_then(|file| file.upgrade()) else { continue };
-            lock(&file.state).is_queued = false;
+            let Some(file) = self.queues.lock().to_sync.pop_front().and_then(|file| file.upgrade()) else { continue };
+            file.state.lock().is_queued = false;
             sync_in_background(&file)?;
         }
         Ok(())
@@ -364,11 +360,11 @@ impl ActiveFileCache {
 
 /// Fsyncs a file if it has many unsynced bytes. That is no use of the file.
 fn sync_in_background(file: &Arc<ActiveFile>) -> Result<(), FlushError> {
-    if !lock(&file.state).needs_background_sync() || file.directory.has_failed() {
+    if !file.state.lock().needs_background_sync() || file.directory.has_failed() {
         return Ok(());
     }
     let synced = file.directory.run_background_sync(|| file.sync());
-    lock(&file.state).is_used = false;
+    file.state.lock().is_used = false;
     match synced {
         Err(error) if !error.is_retriable() => Err(error),
         // After a retriable error the next flush reads back more.

@@ -9,9 +9,10 @@ use crate::active_file::{ActiveFileCache, FileCounts};
 use crate::error::FlushError;
 use crate::index::SegmentIndexes;
 use odradek_disk::DiskFile;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// Default limit of open sealed segments. Containers usually have 65,536 file descriptors; this leaves room for
 /// 60,000 active segments and connections.
@@ -91,7 +92,7 @@ impl SegmentCache {
     /// # Errors
     /// An fsync has failed, and its log is read-only.
     pub fn close_idle_files(&self, is_stopping: &dyn Fn() -> bool) -> Result<(), FlushError> {
-        let idle = self.state.lock().unwrap_or_else(PoisonError::into_inner).take_idle();
+        let idle = self.state.lock().take_idle();
         drop(idle);
         self.active_files.close_idle(is_stopping)
     }
@@ -103,7 +104,7 @@ impl SegmentCache {
 
     /// Number of open sealed segments.
     pub fn open_segments(&self) -> usize {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).loaded.len()
+        self.state.lock().loaded.len()
     }
 
     /// A number that rises whenever one of the logs gets a damaged range or a suspected segment. A caller that polls it
@@ -128,13 +129,13 @@ impl SegmentCache {
 
     /// The segment with this id, if it is loaded.
     pub(crate) fn get(&self, id: u64) -> Option<Arc<LoadedSegment>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).touch(id)
+        self.state.lock().touch(id)
     }
 
     /// Adds the segment with this id, unless it was deleted while it was loaded: an open file keeps its disk space
     /// allocated.
     pub(crate) fn insert(&self, id: u64, loaded: Arc<LoadedSegment>, is_deleted: impl FnOnce() -> bool) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         // Checked with the lock: if the segment is deleted later, `remove` finds it.
         if !is_deleted() {
             state.insert(id, loaded);
@@ -149,7 +150,7 @@ impl SegmentCache {
 
     /// Removes the segment with this id.
     pub(crate) fn remove(&self, id: u64) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+        self.state.lock().remove(id);
     }
 }
 

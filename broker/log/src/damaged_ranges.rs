@@ -16,10 +16,10 @@ use odradek_disk::{
     Disk, DiskError, DiskErrorKind, DiskOperation, read_small_file, remove_if_exists, write_file_durably,
 };
 use odradek_model::Offset;
+use parking_lot::Mutex;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Name of the file. Kafka ignores it.
 pub(crate) const DAMAGED_SEGMENTS: &str = "damaged-segments";
@@ -57,10 +57,6 @@ pub(crate) struct DamagedRanges {
     stored: Mutex<Option<Vec<Offset>>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn overlap(first: &Range<Offset>, second: &Range<Offset>) -> bool {
     first.start < second.end && second.start < first.end
 }
@@ -84,14 +80,14 @@ impl DamagedRanges {
 
     /// Leaves the file unchanged until [`Self::release_file`], so that an interrupted start forgets no segment.
     pub(crate) fn hold_file(&self) {
-        *lock(&self.stored) = None;
+        *self.stored.lock() = None;
     }
 
     /// Writes the file if the ranges differ from the `offsets` that it has.
     pub(crate) fn release_file(&self, directory: &LogDirectory, offsets: Vec<Offset>) {
-        let mut stored = lock(&self.stored);
+        let mut stored = self.stored.lock();
         *stored = Some(offsets);
-        let ranges = lock(&self.ranges).clone();
+        let ranges = self.ranges.lock().clone();
         self.replace(directory, &mut stored, ranges);
     }
 
@@ -105,7 +101,7 @@ impl DamagedRanges {
         if !self.has_any_from(offsets.start) {
             return Vec::new();
         }
-        let ranges = lock(&self.ranges);
+        let ranges = self.ranges.lock();
         ranges.iter().map(|range| &range.damage).filter(|damage| overlap(&damage.offsets, offsets)).cloned().collect()
     }
 
@@ -117,7 +113,7 @@ impl DamagedRanges {
         if !self.has_any_from(from) || from >= up_to {
             return Ok(up_to);
         }
-        match lock(&self.ranges).iter().map(|range| &range.damage).find(|damage| damage.offsets.end > from) {
+        match self.ranges.lock().iter().map(|range| &range.damage).find(|damage| damage.offsets.end > from) {
             Some(damage) if damage.offsets.start <= from => Err(ReadError::Damaged(Box::new(damage.clone()))),
             next => Ok(next.map_or(up_to, |damage| damage.offsets.start.min(up_to))),
         }
@@ -129,7 +125,7 @@ impl DamagedRanges {
             return Ok(());
         }
         let is_undecided = |range: &&DamagedRange| from < range.damage.offsets.start && range.undecided_from < to;
-        let ranges = lock(&self.ranges);
+        let ranges = self.ranges.lock();
         ranges.iter().find(is_undecided).map_or(Ok(()), |range| Err(ReadError::Damaged(Box::new(range.damage.clone()))))
     }
 
@@ -160,9 +156,9 @@ impl DamagedRanges {
         found: Vec<DamagedRange>,
         check: impl FnOnce() -> Result<(), ReadError>,
     ) -> Result<bool, ReadError> {
-        let mut stored = lock(&self.stored);
+        let mut stored = self.stored.lock();
         check()?;
-        let all = lock(&self.ranges).clone();
+        let all = self.ranges.lock().clone();
         let (before, mut ranges): (Vec<_>, _) =
             all.into_iter().partition(|range| overlap(&range.damage.offsets, offsets));
         if before.iter().any(|range| range.damage.kind == DamageKind::Outdated) {
@@ -195,9 +191,9 @@ impl DamagedRanges {
 
     /// Removes these offsets from the ranges, since they were repaired, deleted or truncated.
     pub(crate) fn forget(&self, directory: &LogDirectory, Range { start: from, end: to }: Range<Offset>) {
-        let mut stored = lock(&self.stored);
+        let mut stored = self.stored.lock();
         let mut ranges = Vec::new();
-        for range in lock(&self.ranges).iter() {
+        for range in self.ranges.lock().iter() {
             let Range { start, end } = range.damage.offsets;
             for rest in [start..end.min(from), start.max(to)..end] {
                 if !rest.is_empty() {
@@ -213,7 +209,7 @@ impl DamagedRanges {
         // The last offset of a range stays in the log for the longest time.
         let offsets: Vec<Offset> = ranges.iter().map(|range| range.damage.offsets.end - 1).collect();
         let end = offsets.iter().max().map_or(NO_OFFSET, |last| last + 1);
-        *lock(&self.ranges) = ranges;
+        *self.ranges.lock() = ranges;
         self.end.store(end, Ordering::Release);
         let Some(stored) = stored.as_mut().filter(|stored| **stored != offsets && !directory.is_closed()) else {
             return;

@@ -4,10 +4,11 @@
 use crate::error::FlushError;
 use crate::planted::Planted;
 use odradek_disk::{Disk, DiskError, DiskOperation, mark_failed_sync};
+use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// Whether a file that was opened again is missing, or lacks its batches.
 pub(crate) fn is_lost_file(error: &DiskError) -> bool {
@@ -52,7 +53,7 @@ impl LogDirectory {
 
     /// Runs fsyncs of the log. An error makes the log read-only, unless it [is retriable](FlushError::is_retriable).
     pub(crate) fn run_sync<T>(&self, sync: impl FnOnce() -> Result<T, DiskError>) -> Result<T, FlushError> {
-        let mut has_failed_sync = self.has_failed_sync.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut has_failed_sync = self.has_failed_sync.lock();
         if *has_failed_sync {
             let cause = io::Error::other("an earlier fsync of the log has failed");
             return Err(FlushError(DiskError::new(DiskOperation::Sync, &self.path, cause)));

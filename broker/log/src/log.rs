@@ -42,10 +42,11 @@ use crate::volume_reserve::{BLOCK_BYTES, Space, SpaceUse, VolumeReserve};
 use odradek_disk::{Disk, DiskFile, DiskOperation, OpenMode};
 use odradek_model::{Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSettings};
 use odradek_records::ValidatedBatch;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 
 /// Parameters of [`Log::open`].
 #[derive(Debug, Clone)]

@@ -18,11 +18,12 @@ use bytes::Bytes;
 use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile};
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TimestampType};
 use odradek_records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
+use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 /// Size of the log's tail that is assumed to be in the page cache. The kernel evicts the newest pages last; 8 MiB
 /// for each of a few busy partitions fit into the smallest supported broker (256 MiB).
@@ -88,11 +89,11 @@ impl SharedState {
     }
 
     pub(crate) fn segments(&self) -> Arc<[Arc<Segment>]> {
-        self.segments.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.segments.lock().clone()
     }
 
     pub(crate) fn set_segments(&self, segments: &[Arc<Segment>]) {
-        *self.segments.lock().unwrap_or_else(PoisonError::into_inner) = Arc::from(segments);
+        *self.segments.lock() = Arc::from(segments);
     }
 
     /// The bounds of the batches that one of these segments has now.

@@ -18,10 +18,11 @@ use crate::seals::SegmentSeal;
 use odradek_disk::{Disk, DiskFile, OpenMode};
 use odradek_model::{Offset, Timestamp};
 use odradek_records::BatchHeader;
+use parking_lot::Mutex;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// Cached positions of recent reads: a consumer's next read starts where its previous one ended. Four entries
 /// serve four consumers at different offsets; without an entry a read uses the index.
@@ -65,11 +66,6 @@ pub(crate) struct Segment {
     hints: Mutex<[(Offset, u64); HINTS]>,
     /// The gap that a read has verified last.
     verified_gap: Mutex<Option<Range<Offset>>>,
-}
-
-/// Ignores poisoning: all values behind these locks are always consistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Segment {
@@ -129,7 +125,7 @@ impl Segment {
 
     /// Accesses the active parts; `None` for a sealed segment.
     pub(crate) fn with_active<T>(&self, work: impl FnOnce(&mut ActiveParts) -> T) -> Option<T> {
-        lock(&self.active).as_mut().map(work)
+        self.active.lock().as_mut().map(work)
     }
 
     /// Marks a sealed segment that has an index of aborted transactions.
@@ -143,14 +139,14 @@ impl Segment {
     }
 
     pub(crate) fn stored_seal(&self) -> Option<SegmentSeal> {
-        *lock(&self.stored_seal)
+        *self.stored_seal.lock()
     }
 
     /// Seals the active segment. Readers use its index files from now on.
     pub(crate) fn seal(&self, seal: SegmentSeal, has_aborted: bool) {
-        *lock(&self.stored_seal) = Some(seal);
+        *self.stored_seal.lock() = Some(seal);
         self.has_aborted.store(has_aborted, Ordering::Release);
-        *lock(&self.active) = None;
+        *self.active.lock() = None;
     }
 
     /// To be called after the index files of the sealed segment were replaced with these indexes.
@@ -264,7 +260,7 @@ impl Segment {
         if let Some((file, position)) = found {
             match file.open()? {
                 Some(file) => return Ok((file, position)),
-                None if lock(&self.active).is_some() => return Err(ReadError::Outdated),
+                None if self.active.lock().is_some() => return Err(ReadError::Outdated),
                 // The segment was sealed meanwhile, and deleted or replaced.
                 None => {}
             }
@@ -348,12 +344,12 @@ impl Segment {
 
     /// Cached position of the batch with `offset`.
     pub(crate) fn hint(&self, offset: Offset) -> Option<u64> {
-        lock(&self.hints).iter().find(|hint| hint.0 == offset).map(|hint| hint.1)
+        self.hints.lock().iter().find(|hint| hint.0 == offset).map(|hint| hint.1)
     }
 
     /// Caches the position of the batch with `offset`, replacing the oldest entry.
     pub(crate) fn note_hint(&self, offset: Offset, position: u64) {
-        let mut hints = lock(&self.hints);
+        let mut hints = self.hints.lock();
         if !hints.iter().any(|hint| hint.0 == offset) {
             hints.rotate_right(1);
             hints[0] = (offset, position);
@@ -363,11 +359,11 @@ impl Segment {
     /// Whether this is the gap that a read has verified last. A fetch then sends the same batches from the file. Later damage
     /// that hides records moves one of the gap's ends.
     pub(crate) fn is_gap_verified(&self, gap: &Range<Offset>) -> bool {
-        lock(&self.verified_gap).as_ref() == Some(gap)
+        self.verified_gap.lock().as_ref() == Some(gap)
     }
 
     pub(crate) fn note_verified_gap(&self, gap: Range<Offset>) {
-        *lock(&self.verified_gap) = Some(gap);
+        *self.verified_gap.lock() = Some(gap);
     }
 
     /// The first batch from `position` on for which `wanted` returns true, if there is one. Moves `order` up to it.

@@ -10,8 +10,9 @@ use crate::flush::{CompletedFlush, FlushHandle};
 use crate::partition_metadata::encode_topic_id;
 use odradek_disk::{Disk, DiskError, DiskVolume, FAILED_SYNC_MARKER, OpenMode, clear_failed_sync, mark_failed_sync};
 use odradek_model::TopicId;
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Fewer logs use their own fsyncs, which take about 200 ms. A sync of the volume also waits for the dirty pages of all
 /// other logs.
@@ -86,7 +87,7 @@ impl LogVolume {
 
     /// Returns whether all earlier writes are durable.
     fn sync(&self, volume: &dyn DiskVolume) -> bool {
-        let mut has_failed = self.has_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut has_failed = self.has_failed.lock();
         if !*has_failed && let Err(error) = volume.sync() {
             tracing::warn!(%error, "sync of the volume failed; using an fsync for each file from now on");
             *has_failed = true;

@@ -18,10 +18,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 
 use super::eviction::Eviction;
@@ -227,7 +228,7 @@ impl Budget {
     }
 
     fn share(&self, flow: Flow) -> Arc<FlowShare> {
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.lock();
         if let Some(share) = shares.get(&flow).and_then(Weak::upgrade) {
             return share;
         }
@@ -270,7 +271,7 @@ impl Budget {
 
     /// The responses that the clients of a flow have not read.
     pub fn unread_of(&self, flow: &Flow) -> usize {
-        let shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let shares = self.shares.lock();
         shares.get(flow).and_then(Weak::upgrade).map_or(0, |share| share.bytes.load(Ordering::Relaxed))
     }
 
@@ -278,7 +279,7 @@ impl Budget {
     ///
     /// Records do not count: [`Self::read_allowance`] limits them, and ordinary consumers leave them unread between two polls.
     pub fn has_too_much_unread(&self, flow: &Flow) -> bool {
-        let shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let shares = self.shares.lock();
         shares.get(flow).and_then(Weak::upgrade).is_some_and(|share| {
             let records = share.records.load(Ordering::Relaxed);
             share.bytes.load(Ordering::Relaxed).saturating_sub(records) > self.total / 2
@@ -310,7 +311,7 @@ impl Budget {
     }
 
     fn lock(&self) -> MutexGuard<'_, BudgetState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Lets a charge grow, or registers its task.

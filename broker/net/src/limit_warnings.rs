@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Limits the warnings about clients that exceed a limit to one a minute for each client and limit.
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::{CloseReason, Flow};
 
@@ -18,7 +19,7 @@ impl LimitWarnings {
     /// Whether a warning may be logged.
     pub fn admit(&self, reason: CloseReason, flow: &Flow) -> bool {
         let now = Instant::now();
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         let key = (reason, flow.clone());
         if logged.get(&key).is_some_and(|at| now.duration_since(*at) < INTERVAL) {
             return false;

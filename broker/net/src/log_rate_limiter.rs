@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Limits warnings that clients can trigger to one line a second, and counts the suppressed ones.
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// One line a second is visible and cannot fill a disk (86,400 lines a day).
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -21,7 +22,7 @@ struct State {
 impl LogRateLimiter {
     /// `Some(number of suppressed warnings since the last one)` if this warning may be logged.
     pub fn admit(&self) -> Option<u64> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let now = Instant::now();
         if state.last.is_some_and(|last| now.duration_since(last) < INTERVAL) {
             state.suppressed += 1;

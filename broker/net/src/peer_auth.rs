@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Remembers, for the lifetime of a connection, which broker has authenticated itself on it. This module only stores
 //! the state and must not verify proofs.
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use odradek_model::{BrokerId, BrokerIncarnation, DirectoryId};
 use odradek_wire::client::tls::ChannelBinding;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 /// A broker of this cluster that has proved to know the cluster secret.
@@ -27,12 +28,12 @@ pub struct PeerAuth {
 impl PeerAuth {
     /// Stores the challenge that was sent to the peer, in place of an earlier one.
     pub fn set_challenge(&self, challenge: Uuid) {
-        *self.challenge.lock().unwrap_or_else(PoisonError::into_inner) = Some(challenge);
+        *self.challenge.lock() = Some(challenge);
     }
 
     /// Removes and returns the challenge.
     pub fn take_challenge(&self) -> Option<Uuid> {
-        self.challenge.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.challenge.lock().take()
     }
 
     /// Stores the peer after its proof was verified; false if the connection was authenticated before.

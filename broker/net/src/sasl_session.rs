@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The SASL state of a connection. Must not depend on the messages that carry the tokens.
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use odradek_security::sasl::{PasswordChecker, SaslExchange, SaslMechanism, TokenVerifier};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::Flow;
@@ -84,7 +85,7 @@ impl SaslSession {
 
     /// The current state.
     pub fn state(&self) -> MutexGuard<'_, SaslState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// The client has proved its identity with `mechanism`. The proof is valid for `lifetime`.

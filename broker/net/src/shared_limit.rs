@@ -6,7 +6,9 @@
 //! limit if the flow is alone, and a third each if there are two flows. So some of the resource is always left for a
 //! new client.
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::Flow;
 
@@ -52,7 +54,7 @@ impl SharedLimit {
     }
 
     fn usage(&self) -> MutexGuard<'_, Usage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+        self.usage.lock()
     }
 }
 

@@ -12,13 +12,14 @@ mod client_verifier;
 use std::error::Error;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::task::Poll;
 use std::{fmt, io};
 
 use odradek_model::Principal;
 use odradek_security::principal_mapping::PrincipalMapping;
 use odradek_security::{Certificate, NormalizedCertificate};
+use parking_lot::RwLock;
 
 pub use odradek_wire::client::{TlsFiles, TlsFilesError};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
@@ -101,20 +102,20 @@ impl TlsServer {
     pub fn set_operator_keys(&self, pem: &[u8]) -> Result<(), TlsFilesError> {
         let keys: Result<Vec<_>, _> = SubjectPublicKeyInfoDer::pem_slice_iter(pem).collect();
         let keys = keys.ok().filter(|keys| !keys.is_empty()).ok_or(TlsFilesError::NoPublicKey)?;
-        *self.operator_keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        *self.operator_keys.write() = keys;
         Ok(())
     }
 
     /// Uses other files for new connections. After an error the former ones stay in use.
     pub fn replace(&self, files: &TlsFiles) -> Result<(), TlsFilesError> {
         let current = Current::new(files, self.client_auth, self.mapping.is_none())?;
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
+        *self.current.write() = current;
         Ok(())
     }
 
     /// When the certificate expires, in seconds since 1970.
     pub fn expires_at(&self) -> i64 {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).expires_at
+        self.current.read().expires_at
     }
 
     /// Performs the handshake with a client. Returns the identity that its certificate proves, if it has one.
@@ -129,7 +130,7 @@ impl TlsServer {
     ) -> io::Result<(TlsStream, Option<Principal>)> {
         socket.readable().await?;
         permit.serve_client();
-        let config = Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner).config);
+        let config = Arc::clone(&self.current.read().config);
         let handshake = TlsAcceptor::from(config).accept(ReadAhead::new(socket));
         let stream = poll_in_turns(&self.computing, handshake, permit).await.map_err(explain_refusal)?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
@@ -146,7 +147,7 @@ impl TlsServer {
             return Err(refuse(format!("the certificate of {subject:?} has expired")));
         }
         let Some(mapping) = &self.mapping else {
-            let keys = self.operator_keys.read().unwrap_or_else(PoisonError::into_inner);
+            let keys = self.operator_keys.read();
             let is_operator = keys.iter().any(|key| **key == *public_key);
             return Ok(is_operator.then(|| Principal { kind: Principal::OPERATOR.to_owned(), name: subject }));
         };

@@ -5,8 +5,9 @@
 //! So a client with a thousand waiting requests delays another client by only one request.
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 /// `K` identifies a client.
@@ -36,7 +37,7 @@ impl<K: Clone + Eq + Hash> Turns<K> {
     }
 
     fn lock(&self) -> MutexGuard<'_, State<K>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Waits for a permit. Cancel safe.
@@ -109,7 +110,7 @@ mod tests {
             let (turns, got) = (Arc::clone(&turns), Arc::clone(&got));
             requests.push(tokio::spawn(async move {
                 let _permit = turns.acquire(&client).await;
-                got.lock().unwrap().push(client);
+                got.lock().push(client);
             }));
             // Lets the request begin to wait: the test has a single thread.
             tokio::task::yield_now().await;
@@ -124,7 +125,7 @@ mod tests {
         }
         assert_eq!(turns.lock().free, 1);
         assert!(turns.lock().waiting.is_empty());
-        let got = got.lock().unwrap();
+        let got = got.lock();
         got.clone()
     }
 

@@ -8,7 +8,7 @@
 //! neither encrypted nor signed. With TLS, a proof is bound to its connection, so it cannot be relayed on another one
 //! (docs/decisions/0009-tls-between-brokers.md).
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -17,6 +17,7 @@ use odradek_net::peer_auth::AuthenticatedPeer;
 use odradek_platform::clock::Random;
 use odradek_wire::private::AuthenticatePeerRequest;
 use odradek_wire::{ErrorCode, Message as _, Text};
+use parking_lot::RwLock;
 use sha2::Sha256;
 use uuid::Uuid;
 
@@ -52,7 +53,7 @@ impl ClusterSecret {
     /// Replaces the secret for all later authentications. Returns whether it was another one.
     pub fn replace(&self, bytes: &[u8]) -> Result<bool, ClusterSecretError> {
         check_length(bytes)?;
-        let mut secret = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut secret = self.0.write();
         let is_new = **secret != *bytes;
         *secret = bytes.into();
         Ok(is_new)
@@ -70,7 +71,7 @@ impl ClusterSecret {
 
     /// The HMAC over the parts. Each is preceded by its length, so that the boundaries are unambiguous.
     fn hmac(&self, kind: &[u8], parts: [&[u8]; 2]) -> Hmac<Sha256> {
-        let secret = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let secret = self.0.read();
         let mut mac = Hmac::<Sha256>::new_from_slice(&secret).expect("HMAC accepts keys of any length");
         for part in [kind].into_iter().chain(parts) {
             mac.update(&(part.len() as u64).to_be_bytes());

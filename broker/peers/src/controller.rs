@@ -16,8 +16,8 @@ mod client_queue;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use odradek_metadata::{
@@ -27,6 +27,7 @@ use odradek_metadata::{
 use odradek_model::{BrokerId, ControllerEpoch, Offset, ProbeOutcome};
 use odradek_net::Flow;
 use odradek_quorum::quorum::{Message, QuorumInput};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 
 use self::client_queue::ClientQueue;
@@ -214,7 +215,7 @@ struct Queue {
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, Events> {
-        self.events.lock().unwrap_or_else(PoisonError::into_inner)
+        self.events.lock()
     }
 }
 
@@ -398,11 +399,12 @@ impl ControllerInbox {
     /// Waits for the next event for at most `timeout`. Blocks.
     pub fn next(&self, timeout: Duration) -> NextEvent {
         let mut next = None;
-        let waited = self.queue.changed.wait_timeout_while(self.queue.lock(), timeout, |events| {
+        let mut events = self.queue.lock();
+        let is_empty = |events: &mut Events| {
             next = events.pop();
             next.is_none() && !events.is_closed
-        });
-        let (events, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        };
+        self.queue.changed.wait_while_for(&mut events, is_empty, timeout);
         match next {
             Some(event) => NextEvent::Event(event),
             None if events.is_closed => NextEvent::Closed,

@@ -8,8 +8,8 @@
 //!
 //! This module must not depend on what a command does.
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use odradek_wire::private::{
     PeerRequest, RegisterBrokerResponse,
 };
 use odradek_wire::{ErrorCode, Request, Text, frame};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -419,13 +420,13 @@ impl<'a> FreeLane<'a> {
     /// # Panics
     /// If no lane is free. Each permit of the semaphore has a lane.
     fn take(free: &'a Mutex<Vec<u8>>) -> Self {
-        let number = free.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let number = free.lock().pop();
         Self { number: number.expect("there is a lane for each permit"), free }
     }
 }
 
 impl Drop for FreeLane<'_> {
     fn drop(&mut self) {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner).push(self.number);
+        self.free.lock().push(self.number);
     }
 }

@@ -3,7 +3,7 @@
 //! where the addresses come from.
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_model::BrokerId;
@@ -36,7 +36,7 @@ impl Peers {
         while let Some(answer) = asked.join_next().await {
             let Ok(Ok(Some((broker, address)))) = answer else { continue };
             found.insert(broker);
-            let mut discovered = self.discovered.write().unwrap_or_else(PoisonError::into_inner);
+            let mut discovered = self.discovered.write();
             discovered.insert(broker, (address.ip().to_string(), address.port()));
         }
         found
@@ -44,7 +44,7 @@ impl Peers {
 
     /// Forgets the discovered addresses, once the registrations have those of all brokers.
     pub fn forget_discovered(&self) {
-        self.discovered.write().unwrap_or_else(PoisonError::into_inner).clear();
+        self.discovered.write().clear();
     }
 }
 

@@ -2,7 +2,6 @@
 //! Manages the connection of one lane, which is opened on demand and reopened after a failure. This module must not
 //! depend on the content of the requests.
 use std::io;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use odradek_model::BrokerId;
@@ -197,7 +196,7 @@ async fn prove_identity(
     if !peers.identity().verify_response(&request, &response.proof) {
         return Err(PeerError::UntrustedPeer(to));
     }
-    peers.highest_keys.write().unwrap_or_else(PoisonError::into_inner).insert(to, challenge.highest_key);
+    peers.highest_keys.write().insert(to, challenge.highest_key);
     peers.losses.end(to);
     peers.liveness.allow_check(to);
     Ok(connection)

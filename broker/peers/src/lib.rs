@@ -29,7 +29,7 @@ mod replica_client;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, ProbeOutcome};
@@ -41,6 +41,7 @@ use odradek_wire::client::ClientError;
 use odradek_wire::client::tls::TlsClient;
 use odradek_wire::private::PrivateApiKey;
 use odradek_wire::{ErrorCode, frame};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -302,7 +303,7 @@ impl Peers {
     /// Sets the registered addresses of the brokers' private listeners. A connection to another address ends after
     /// its current request.
     pub fn set_addresses(&self, addresses: BTreeMap<BrokerId, (String, u16)>) {
-        *self.registered.write().unwrap_or_else(PoisonError::into_inner) = addresses;
+        *self.registered.write() = addresses;
     }
 
     /// Sends one request on a lane and awaits the response, within the deadline. After a failure the next call
@@ -342,20 +343,20 @@ impl Peers {
     pub fn close(&self, broker: BrokerId) {
         self.losses.remove(broker);
         self.liveness.remove(broker);
-        self.highest_keys.write().unwrap_or_else(PoisonError::into_inner).remove(&broker);
+        self.highest_keys.write().remove(&broker);
         self.lock_lanes().retain(|(id, _), _| *id != broker);
-        if let Some(outbox) = self.outboxes.lock().unwrap_or_else(PoisonError::into_inner).remove(&broker) {
+        if let Some(outbox) = self.outboxes.lock().remove(&broker) {
             outbox.close();
         }
     }
 
     fn knows_key(&self, broker: BrokerId, key: PrivateApiKey) -> bool {
-        let highest_keys = self.highest_keys.read().unwrap_or_else(PoisonError::into_inner);
+        let highest_keys = self.highest_keys.read();
         highest_keys.get(&broker).is_none_or(|highest| key.code() <= *highest)
     }
 
     fn outbox(&self, to: BrokerId) -> Arc<Outbox> {
-        let mut outboxes = self.outboxes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outboxes = self.outboxes.lock();
         let outbox = outboxes.entry(to).or_insert_with(|| {
             let outbox = Arc::<Outbox>::default();
             let lane = quorum_lane::run(Weak::clone(&self.this), to, Arc::clone(&outbox));
@@ -370,7 +371,7 @@ impl Peers {
     }
 
     fn lock_lanes(&self) -> MutexGuard<'_, Lanes> {
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lanes.lock()
     }
 
     /// The addresses of a broker, the most reliable one first. A registered address may be the one of an earlier
@@ -379,9 +380,7 @@ impl Peers {
         if let Some(configured) = self.configured.get(&broker) {
             return vec![configured.clone()];
         }
-        let of = |known: &RwLock<BTreeMap<BrokerId, Address>>| {
-            known.read().unwrap_or_else(PoisonError::into_inner).get(&broker).cloned()
-        };
+        let of = |known: &RwLock<BTreeMap<BrokerId, Address>>| known.read().get(&broker).cloned();
         of(&self.registered).into_iter().chain(of(&self.discovered)).collect()
     }
 
@@ -461,7 +460,7 @@ impl QuorumNetwork for Peers {
 
 impl Drop for Peers {
     fn drop(&mut self) {
-        for outbox in self.outboxes.lock().unwrap_or_else(PoisonError::into_inner).values() {
+        for outbox in self.outboxes.lock().values() {
             outbox.close();
         }
     }

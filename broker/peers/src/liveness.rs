@@ -4,11 +4,12 @@
 //! The check is a `ConfirmLeadershipRequest` that lists no partitions, and concurrent callers share one such request.
 //! This module must not depend on why the callers check.
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_model::{BrokerId, Offset};
 use odradek_wire::private::ConfirmLeadershipRequest;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use super::{PeerError, PeerLane, Peers};
@@ -38,12 +39,12 @@ pub(super) struct LivenessChecks(Mutex<HashMap<BrokerId, Arc<tokio::sync::Mutex<
 
 impl LivenessChecks {
     fn check_of(&self, broker: BrokerId) -> Arc<tokio::sync::Mutex<LivenessCheck>> {
-        Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(broker).or_default())
+        Arc::clone(self.0.lock().entry(broker).or_default())
     }
 
     /// Allows the next check at once, since a connection to the broker succeeded.
     pub(super) fn allow_check(&self, broker: BrokerId) {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&broker).cloned();
+        let known = self.0.lock().get(&broker).cloned();
         // A check in progress records its own outcome.
         if let Some(mut check) = known.as_ref().and_then(|check| check.try_lock().ok()) {
             check.failed_at = None;
@@ -51,7 +52,7 @@ impl LivenessChecks {
     }
 
     pub(super) fn remove(&self, broker: BrokerId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&broker);
+        self.0.lock().remove(&broker);
     }
 }
 

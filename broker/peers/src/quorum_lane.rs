@@ -7,7 +7,7 @@
 //! be opened, all queued messages are dropped, because they would be stale by the time another attempt succeeds.
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use odradek_model::BrokerId;
 use odradek_quorum::quorum::Message;
 use odradek_wire::client::{ClientError, ClientStream};
 use odradek_wire::private::{PrivateApiKey, PrivateHeader};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -86,8 +87,8 @@ impl Outbox {
         self.changed.notify_one();
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Queue> {
+        self.queue.lock()
     }
 
     fn clear(&self) {

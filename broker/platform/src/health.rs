@@ -3,9 +3,10 @@
 //!
 //! While the broker starts, the state includes the progress of recovery. This module must not depend on HTTP or on what
 //! is being recovered.
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// A start without progress for this long is stuck. 60 s are six times the slowest known step (reading a 1 GiB
 /// segment at 100 MB/s), and six probe periods of 10 s.
@@ -124,7 +125,7 @@ impl Health {
     /// Sets the action of other brokers that this one waits for, such as the election of a controller, or `None`.
     /// Then the start is not stuck, as a restart would not help.
     pub fn wait_for(&self, what: Option<&'static str>) {
-        *self.waits_for.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = what;
+        *self.waits_for.lock() = what;
         self.touch();
     }
 
@@ -143,7 +144,7 @@ impl Health {
     }
 
     fn set_step(&self, thread: VitalThread, begun: Option<Instant>) {
-        *self.steps[thread as usize].lock().unwrap_or_else(std::sync::PoisonError::into_inner) = begun;
+        *self.steps[thread as usize].lock() = begun;
     }
 
     /// Whether the start makes no progress, or a [`VitalThread`] of a serving broker hangs. Then the broker sends no
@@ -153,13 +154,13 @@ impl Health {
             return self.waits_for().is_none() && self.since_progress() >= STUCK_AFTER;
         }
         self.steps.iter().any(|step| {
-            let begun = *step.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let begun = *step.lock();
             begun.is_some_and(|begun| begun.elapsed() >= HANGS_AFTER)
         })
     }
 
     fn waits_for(&self) -> Option<&'static str> {
-        *self.waits_for.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        *self.waits_for.lock()
     }
 
     /// The body of `/startupz`.
@@ -181,11 +182,11 @@ impl Health {
     }
 
     fn since_progress(&self) -> Duration {
-        self.last_progress.lock().unwrap_or_else(std::sync::PoisonError::into_inner).elapsed()
+        self.last_progress.lock().elapsed()
     }
 
     fn touch(&self) {
-        *self.last_progress.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Instant::now();
+        *self.last_progress.lock() = Instant::now();
     }
 }
 
@@ -234,10 +235,10 @@ mod tests {
     #[test]
     fn a_start_that_waits_for_other_brokers_is_not_stuck() {
         let health = Health::default();
-        *health.last_progress.lock().unwrap() = Instant::now().checked_sub(STUCK_AFTER).unwrap();
+        *health.last_progress.lock() = Instant::now().checked_sub(STUCK_AFTER).unwrap();
         assert!(health.is_stuck());
         health.wait_for(Some("a controller"));
-        *health.last_progress.lock().unwrap() = Instant::now().checked_sub(STUCK_AFTER).unwrap();
+        *health.last_progress.lock() = Instant::now().checked_sub(STUCK_AFTER).unwrap();
         assert!(!health.is_stuck());
         assert!(health.progress_json().contains("\"waitsFor\":\"a controller\""), "{}", health.progress_json());
         health.wait_for(None);

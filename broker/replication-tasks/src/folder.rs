@@ -14,7 +14,7 @@ mod strays;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use odradek_disk::{Disk, DiskError, DiskErrorKind, Inodes, read_small_file, write_file_durably};
 use odradek_log::{
@@ -27,6 +27,7 @@ use odradek_model::{
 };
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_platform::health::LogRecovery;
+use parking_lot::Mutex;
 
 pub use self::check::{Consequence, Finding, FolderCheck};
 pub use self::moved::{MovedReplica, MovedStep};
@@ -249,7 +250,7 @@ impl ReplicaFolder {
 
     /// Stores the boot id after all logs are recovered.
     pub fn store_boot_id(&self) -> Result<(), DiskError> {
-        let mut unstored = self.unstored_boot_id.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unstored = self.unstored_boot_id.lock();
         if let Some(boot_id) = &*unstored {
             write_file_durably(self.disk.as_ref(), &self.path.join(BOOT_ID_FILE), boot_id.as_bytes())?;
             *unstored = None;
@@ -260,7 +261,7 @@ impl ReplicaFolder {
     /// Frees the checkpoints of the last run after the recovery, except for the replicas that are still to be opened.
     pub(crate) fn release_previous_offsets(&self, offline: Vec<TopicPartition>) {
         let offline = BTreeSet::from_iter(offline);
-        let mut previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut previous = self.previous.lock();
         let Checkpoints { high_watermarks, recovery_points, log_starts, first_dirty } = &mut *previous;
         for offsets in [high_watermarks, recovery_points, log_starts, first_dirty] {
             offsets.retain(|at, _| offline.contains(at));
@@ -299,7 +300,7 @@ impl ReplicaFolder {
             self.create_partition_dir(spec)?;
         }
         let (existed, end_at_stop, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
-            let mut previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut previous = self.previous.lock();
             let existed = previous.contains(&at);
             if spec.is_new {
                 previous.remove(&at);
@@ -341,7 +342,7 @@ impl ReplicaFolder {
         self.known_dirs().remove(&at);
         if is_new {
             // Not before the log is open: only this entry tells another attempt that a missing log has existed.
-            self.previous.lock().unwrap_or_else(PoisonError::into_inner).remove(&at);
+            self.previous.lock().remove(&at);
         }
         log.set_first_dirty_offset(first_dirty);
         // A process that was killed between a truncation and its checkpoint leaves a recovery point above the log
@@ -391,8 +392,8 @@ impl ReplicaFolder {
     /// Removes partitions from the checkpoints, before their folders are deleted: a start takes a log that is only in the
     /// checkpoints for lost, and the partition may return to this broker.
     fn forget(&self, strays: &[TopicPartition]) -> Result<(), DiskError> {
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.written.lock();
+        let mut previous = self.previous.lock();
         let mut now = written.clone();
         for stray in strays {
             previous.remove(stray);
@@ -419,7 +420,7 @@ impl ReplicaFolder {
 
     /// Writes the high watermarks if they have changed. Offline replicas keep their last known ones.
     pub fn checkpoint_high_watermarks(&self, replicas: &impl FolderReplicas) -> Result<(), DiskError> {
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.written.lock();
         let (open, offline) = (replicas.open_replicas(), replicas.offline_replicas());
         let now = self.offsets(&open, &offline, |previous| &previous.high_watermarks, |now| now.high_watermark);
         if now != written.high_watermarks {
@@ -432,7 +433,7 @@ impl ReplicaFolder {
     /// Writes the recovery points, log start offsets and first dirty offsets if they have changed. Offline replicas
     /// keep their last known ones.
     pub fn checkpoint_logs(&self, replicas: &impl FolderReplicas) -> Result<(), DiskError> {
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.written.lock();
         let (open, offline) = (replicas.open_replicas(), replicas.offline_replicas());
         let recovery_points =
             self.offsets(&open, &offline, |previous| &previous.recovery_points, |now| now.recovery_point);
@@ -457,7 +458,7 @@ impl ReplicaFolder {
 
     /// Whether the checkpoints on disk have an entry for the partition.
     pub fn is_checkpointed(&self, at: &TopicPartition) -> bool {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner).contains(at)
+        self.written.lock().contains(at)
     }
 
     /// One offset of all replicas. They must be listed under the lock of `written`: older offsets, written last, would bring
@@ -469,7 +470,7 @@ impl ReplicaFolder {
         select_previous: impl Fn(&Checkpoints) -> &PartitionOffsets,
         select: impl Fn(&ReplicaOffsets) -> Offset,
     ) -> PartitionOffsets {
-        let previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = self.previous.lock();
         let known = |at: &TopicPartition| select_previous(&previous).get(at).map(|offset| (at.clone(), *offset));
         let present = open.iter().map(|(at, offsets)| (at.clone(), select(offsets)));
         offline.iter().filter_map(known).chain(present).collect()

@@ -7,15 +7,12 @@
 //!
 //! Locks are taken in this order: the partition, [`Watchers`], [`ChangeList`].
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use odradek_model::{BrokerEpoch, BrokerId, MonotonicTime, Offset};
 use odradek_partition::{FetchedState, Partition};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+use parking_lot::Mutex;
 
 /// The changed partitions of a follower's session. The session numbers its partitions with *slots* from 0, and each slot is
 /// listed at most once.
@@ -60,11 +57,11 @@ impl ChangeList {
 
     /// Lists a slot for the next response.
     pub fn add(&self, slot: usize) {
-        lock(&self.changes).add(slot);
+        self.changes.lock().add(slot);
     }
 
     fn add_urgent(&self, slot: usize) {
-        let mut changes = lock(&self.changes);
+        let mut changes = self.changes.lock();
         changes.add(slot);
         changes.is_urgent = true;
         let waker = changes.waker.clone();
@@ -76,14 +73,14 @@ impl ChangeList {
 
     /// Empties the list. The caller reads the replicas afterwards.
     pub fn take(&self) -> Vec<usize> {
-        let Changes { slots, is_listed, is_urgent, waker } = &mut *lock(&self.changes);
+        let Changes { slots, is_listed, is_urgent, waker } = &mut *self.changes.lock();
         (*is_urgent, *waker) = (false, None);
         slots.drain(..).inspect(|slot| is_listed[*slot] = false).collect()
     }
 
     /// Ready if a listed change ends the wait of a fetch.
     pub fn poll_urgent(&self, context: &Context<'_>) -> Poll<()> {
-        let mut changes = lock(&self.changes);
+        let mut changes = self.changes.lock();
         if changes.is_urgent {
             return Poll::Ready(());
         }
@@ -121,7 +118,7 @@ pub(crate) struct Watchers {
 
 impl Watchers {
     pub(crate) fn add(&self, partition: &Partition, watcher: Watcher) {
-        let (known, watchers) = &mut *lock(&self.watched);
+        let (known, watchers) = &mut *self.watched.lock();
         if !self.has_any.swap(true, Ordering::Relaxed) {
             *known = partition.fetched_state();
         }
@@ -130,7 +127,7 @@ impl Watchers {
     }
 
     pub(crate) fn remove(&self, partition: &mut Partition, removed: &Watcher) {
-        let (known, watchers) = &mut *lock(&self.watched);
+        let (known, watchers) = &mut *self.watched.lock();
         removed.record_idle_fetch(partition, known.log_end);
         watchers.retain(|watcher| watcher.slot != removed.slot || !Arc::ptr_eq(&watcher.list, &removed.list));
         self.has_any.store(!watchers.is_empty(), Ordering::Relaxed);
@@ -141,7 +138,7 @@ impl Watchers {
         if !self.has_any.load(Ordering::Relaxed) {
             return;
         }
-        let (known, watchers) = &mut *lock(&self.watched);
+        let (known, watchers) = &mut *self.watched.lock();
         let before = std::mem::replace(known, partition.fetched_state());
         if *known == before {
             return;

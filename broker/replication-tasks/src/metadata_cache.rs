@@ -3,12 +3,13 @@
 //!
 //! Replicas use the image to look up other brokers. Changes to their own roles are applied before the image is
 //! published here.
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::Image;
 use odradek_model::{BrokerId, Offset};
 use odradek_partition::{BrokerStatus, Brokers};
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 /// How long a response waits until this broker has applied the metadata that it depends on.
@@ -24,12 +25,12 @@ pub struct MetadataCache {
 impl MetadataCache {
     /// The newest image that the replicas have applied.
     pub fn image(&self) -> Arc<Image> {
-        Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.image.read())
     }
 
     /// Publishes an image that the replicas have applied. [`Self::set_applied`] has to follow.
     pub fn publish(&self, image: Arc<Image>) {
-        *self.image.write().unwrap_or_else(PoisonError::into_inner) = image;
+        *self.image.write() = image;
     }
 
     /// Reports that all parts of the broker have applied the metadata below `end`.
@@ -59,7 +60,7 @@ impl MetadataCache {
 
 impl Brokers for MetadataCache {
     fn status(&self, broker: BrokerId) -> Option<BrokerStatus> {
-        let image = self.image.read().unwrap_or_else(PoisonError::into_inner);
+        let image = self.image.read();
         image.broker(broker).map(|broker| BrokerStatus {
             epoch: broker.epoch,
             fenced: broker.fenced,

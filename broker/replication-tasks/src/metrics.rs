@@ -7,9 +7,9 @@ mod log_cleaner;
 mod repair;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use odradek_model::TopicName;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 
 pub use self::histogram::{Histogram, HistogramCounts};
@@ -132,7 +132,7 @@ impl ReplicaMetrics {
     }
 
     fn topics(&self) -> MutexGuard<'_, Topics> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock()
     }
 }
 

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs work in parallel, so that several logs can be opened or closed at the same time.
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// Maximum number of threads that open or close logs. More would wait for the same disk.
 const DISK_THREADS: usize = 8;
@@ -18,11 +19,11 @@ pub(crate) fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R 
             scope.spawn(|| {
                 while let Some(index) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|i| *i < items.len()) {
                     let result = work(&items[index]);
-                    *results[index].lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+                    *results[index].lock() = Some(result);
                 }
             });
         }
     });
-    let taken = results.into_iter().map(|slot| slot.into_inner().unwrap_or_else(PoisonError::into_inner));
+    let taken = results.into_iter().map(Mutex::into_inner);
     taken.map(|result| result.expect("every item was worked on")).collect()
 }

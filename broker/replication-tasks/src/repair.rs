@@ -3,7 +3,7 @@
 //! (docs/protocol/replication.md, "Repair of a damaged replica").
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_log::{LogError, SegmentRepair};
@@ -13,6 +13,7 @@ use odradek_platform::health::{Health, Phase};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
 use odradek_wire::private::{ReadReplicaRequest, ReadReplicaResponse};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -60,7 +61,7 @@ pub(crate) struct RepairListState {
 
 impl RepairList {
     pub(crate) fn lock(&self) -> MutexGuard<'_, RepairListState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

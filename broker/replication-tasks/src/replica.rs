@@ -19,7 +19,7 @@ mod writes;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Condvar, Weak};
 
 use odradek_log::{LogAppendInfo, LogReader, ProducerDescription};
 use odradek_metadata::ReplicaLog;
@@ -35,6 +35,7 @@ use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::failure::FatalFailure;
 use odradek_records::ProduceError;
 use odradek_replication::LeadershipCheck;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, oneshot};
 
 use crate::folder::ReplicaOffsets;
@@ -155,7 +156,8 @@ pub struct Replica {
     pub metrics: TopicMetrics,
     settings: RwLock<Arc<TopicSettings>>,
     context: Arc<ReplicaContext>,
-    partition: Mutex<Partition>,
+    /// It is the standard library's lock, because [`Self::lock`] has to notice a panic of an earlier holder.
+    partition: std::sync::Mutex<Partition>,
     status: PublishedStatus,
     pub(crate) worklists: Membership,
     watchers: Watchers,
@@ -195,7 +197,7 @@ impl Replica {
             watchers: Watchers::default(),
             fetch_epochs: FetchEpochs::new(&partition.reader()),
             reader: partition.reader(),
-            partition: Mutex::new(partition),
+            partition: std::sync::Mutex::new(partition),
             is_flush_scheduled: AtomicBool::new(false),
             is_flush_postponed: AtomicBool::new(false),
             unflushed_since: Mutex::default(),
@@ -231,7 +233,7 @@ impl Replica {
 
     /// The current settings of the topic.
     pub fn settings(&self) -> Arc<TopicSettings> {
-        Arc::clone(&self.settings.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.settings.read())
     }
 
     /// The watermarks and a reader of the log, if this broker leads in that epoch.
@@ -407,7 +409,7 @@ impl Replica {
     }
 
     fn waiters(&self) -> MutexGuard<'_, HashMap<WaitToken, Waiter>> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiters.lock()
     }
 }
 

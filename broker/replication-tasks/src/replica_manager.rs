@@ -8,7 +8,7 @@ mod shortages;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_disk::DiskError;
@@ -21,6 +21,7 @@ use odradek_platform::failure::FatalFailure;
 use odradek_platform::health::{Health, VitalThread};
 use odradek_platform::threads::{on_blocking_thread, run_periodically};
 use odradek_replication::MetadataDelta;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -148,7 +149,7 @@ impl ReplicaManager {
         let progress = || self.health.begin_step(VitalThread::MetadataPublisher);
         let Strays { deleted, displaced, moved } =
             folder.rename_strays((image, id), progress, || self.random.uuid())?;
-        self.damaged.lock().unwrap_or_else(PoisonError::into_inner).extend(displaced);
+        self.damaged.lock().extend(displaced);
         self.repairs.lock().moved = moved;
         // The delay before their removal ended with the previous process.
         self.remove_folders_later(deleted, Duration::ZERO);
@@ -165,7 +166,7 @@ impl ReplicaManager {
         self.check_start()?;
         self.replicas.folder.release_previous_offsets(self.replicas.offline_replicas());
         self.store_boot_id_if_recovered()?;
-        Ok(std::mem::take(&mut self.damaged.lock().unwrap_or_else(PoisonError::into_inner)))
+        Ok(std::mem::take(&mut self.damaged.lock()))
     }
 
     /// Removes the markers of damaged logs after they were reported to the controller, so that the next start does

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The replicas of this broker, by topic.
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use odradek_disk::DiskError;
 use odradek_metadata::Image;
 use odradek_model::{BrokerId, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
+use parking_lot::RwLock;
 
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use crate::metadata_cache::MetadataCache;
@@ -120,16 +121,16 @@ impl Replicas {
 
     /// A topic by name.
     pub fn topic(&self, name: &str) -> Option<Arc<TopicReplicas>> {
-        self.maps.read().unwrap_or_else(PoisonError::into_inner).by_name.get(name).cloned()
+        self.maps.read().by_name.get(name).cloned()
     }
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<TopicReplicas>> {
-        self.maps.read().unwrap_or_else(PoisonError::into_inner).by_id.get(&id).cloned()
+        self.maps.read().by_id.get(&id).cloned()
     }
 
     /// Adds or replaces a topic.
     pub fn insert(&self, topic: Arc<TopicReplicas>) {
-        let mut maps = self.maps.write().unwrap_or_else(PoisonError::into_inner);
+        let mut maps = self.maps.write();
         let replaced = maps.by_id.insert(topic.id, Arc::clone(&topic));
         maps.offline = maps.offline + topic.offline.len() - replaced.as_ref().map_or(0, |old| old.offline.len());
         let replicas = Arc::clone(&topic);
@@ -143,7 +144,7 @@ impl Replicas {
 
     /// Removes a topic and returns it.
     pub fn remove(&self, id: TopicId) -> Option<Arc<TopicReplicas>> {
-        let mut maps = self.maps.write().unwrap_or_else(PoisonError::into_inner);
+        let mut maps = self.maps.write();
         let topic = maps.by_id.remove(&id)?;
         maps.offline -= topic.offline.len();
         self.full_checkpoints.store(u8::MAX, Ordering::Release);
@@ -156,12 +157,12 @@ impl Replicas {
 
     /// Number of offline replicas.
     pub fn offline(&self) -> usize {
-        self.maps.read().unwrap_or_else(PoisonError::into_inner).offline
+        self.maps.read().offline
     }
 
     /// All topics, in no particular order.
     pub fn topics(&self) -> Vec<Arc<TopicReplicas>> {
-        self.maps.read().unwrap_or_else(PoisonError::into_inner).by_id.values().cloned().collect()
+        self.maps.read().by_id.values().cloned().collect()
     }
 
     /// All replicas, in no particular order.

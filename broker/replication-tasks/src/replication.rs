@@ -16,7 +16,7 @@ mod ports;
 mod read_barrier;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use odradek_metadata::BrokerSettings;
@@ -63,7 +63,7 @@ pub struct Replication {
     read_barrier: ReadBarrier,
     /// Replicas whose checkpoints are not written yet. Each has at most one request for its log start and one for a
     /// truncation, which it repeats with an election: it neither appends nor truncates again before they are written.
-    truncated_replicas: Mutex<Vec<Arc<Replica>>>,
+    truncated_replicas: parking_lot::Mutex<Vec<Arc<Replica>>>,
     truncated: Notify,
     context: OnceLock<TaskContext>,
 }
@@ -145,7 +145,7 @@ impl Replication {
             alter_partitions: Mutex::default(),
             isr_change_submitted: Notify::new(),
             read_barrier: ReadBarrier::default(),
-            truncated_replicas: Mutex::default(),
+            truncated_replicas: parking_lot::Mutex::default(),
             truncated: Notify::new(),
             context: OnceLock::new(),
         }
@@ -291,7 +291,7 @@ impl Replication {
 
 impl Replicator for Replication {
     fn schedule_checkpoint(&self, replica: Arc<Replica>) {
-        self.truncated_replicas.lock().unwrap_or_else(PoisonError::into_inner).push(replica);
+        self.truncated_replicas.lock().push(replica);
         self.truncated.notify_one();
     }
 

@@ -6,9 +6,10 @@
 //! partition's lock, and before the task visits it, so no change is missed.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use odradek_model::{Timestamp, TopicIdPartition};
+use parking_lot::Mutex;
 
 /// A task with a list.
 #[derive(Debug, Clone, Copy)]
@@ -40,28 +41,24 @@ pub(crate) struct Worklists {
     retention_due_ms: Mutex<BTreeMap<TopicIdPartition, Timestamp>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Worklists {
     /// Empties a list. [`Membership::leave`] has to follow for each replica.
     pub(crate) fn take(&self, task: PeriodicTask) -> BTreeSet<TopicIdPartition> {
-        std::mem::take(&mut lock(&self.lists[task as usize]))
+        std::mem::take(&mut self.lists[task as usize].lock())
     }
 
     pub(crate) fn schedule_retention(&self, key: TopicIdPartition, due_ms: Timestamp) {
-        lock(&self.retention_due_ms).insert(key, due_ms);
+        self.retention_due_ms.lock().insert(key, due_ms);
     }
 
     /// Moves the replicas whose time has come to the list of retention.
     pub(crate) fn list_due_retention(&self, now_ms: Timestamp) {
         let mut due = Vec::new();
-        lock(&self.retention_due_ms).retain(|key, due_ms| {
+        self.retention_due_ms.lock().retain(|key, due_ms| {
             due.extend((*due_ms <= now_ms).then_some(*key));
             *due_ms > now_ms
         });
-        lock(&self.lists[PeriodicTask::Retention as usize]).extend(due);
+        self.lists[PeriodicTask::Retention as usize].lock().extend(due);
     }
 }
 
@@ -92,9 +89,9 @@ impl Membership {
         let Some(worklists) = self.worklists.get() else { return };
         self.listed.store(ALL_TASKS, Ordering::Relaxed);
         for list in &worklists.lists {
-            lock(list).remove(&self.key);
+            list.lock().remove(&self.key);
         }
-        lock(&worklists.retention_due_ms).remove(&self.key);
+        worklists.retention_due_ms.lock().remove(&self.key);
     }
 
     pub(crate) fn is_listed(&self, task: PeriodicTask) -> bool {
@@ -118,7 +115,7 @@ impl Membership {
         let Some(worklists) = self.worklists.get() else { return };
         let missing = tasks & !self.listed.fetch_or(tasks, Ordering::AcqRel);
         for task in (0..TASKS).filter(|task| missing & (1 << task) != 0) {
-            lock(&worklists.lists[task]).insert(self.key);
+            worklists.lists[task].lock().insert(self.key);
         }
     }
 

@@ -19,7 +19,7 @@ mod transactions;
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use odradek_coordinator_tasks::{GroupCoordinators, GroupJobs, group_settings};
 use odradek_metadata::{BrokerImage, BrokerSettings, Feature, Image, TypedCommand};
@@ -39,6 +39,7 @@ use odradek_replication_tasks::folder::ReplicaFolder;
 use odradek_replication_tasks::replication::Replication;
 use odradek_replication_tasks::{MetadataCache, Replica, ReplicaManager, ReplicaManagerParts, Replicas, TopicReplicas};
 use odradek_wire::ErrorCode;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -324,7 +325,7 @@ impl Broker {
             let timers = tasks.track_future(coordinators.run_timers(stopping.clone()));
             self.failure.spawn(&self.runtime, "coordinator timers", timers);
         }
-        if let Some(jobs) = self.group_jobs.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(jobs) = self.group_jobs.lock().take() {
             let run = Arc::clone(&self.coordinators).run_jobs(jobs, self.share_state.jobs.clone(), stopping.clone());
             self.failure.spawn(&self.runtime, "group jobs", tasks.track_future(run));
         }

@@ -3,8 +3,8 @@
 //! (`QuotaFactory.QuotaManagers` in Kafka). Other brokers and the operator use the private listener, which has no
 //! quotas.
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use odradek_metadata::BrokerSettings;
@@ -14,6 +14,7 @@ use odradek_platform::clock::Clock;
 use odradek_security::quota::{
     Admission, ClientQuotaManager, QuotaIndex, QuotaKey, QuotaSubject, QuotaWindow, SampledRate, TokenBucket,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::metrics::Metrics;
 
@@ -44,7 +45,7 @@ impl<M> SharedManager<M> {
 
     /// The lock is held for a few lookups.
     fn lock(&self) -> MutexGuard<'_, ClientQuotaManager<M>> {
-        self.manager.lock().unwrap_or_else(PoisonError::into_inner)
+        self.manager.lock()
     }
 
     /// The sender of a request, if it may have a quota.

@@ -22,9 +22,10 @@ mod tests;
 mod text;
 mod topic_series;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use odradek_net::budget::Budget;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use self::measurements::Measurements;
@@ -64,7 +65,7 @@ impl Collector {
 
     /// All series. Takes up to tens of milliseconds, so not for threads that serve sockets.
     pub fn scrape(&self, format: Format) -> String {
-        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = self.history.lock();
         let broker = &*self.broker;
         let measurements = self.measurements().clone();
         let controller = broker.controller.status().borrow().clone();

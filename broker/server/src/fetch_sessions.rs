@@ -119,7 +119,7 @@ pub(crate) enum FetchContext {
         session: Arc<Mutex<Session>>,
         /// The watch of a follower's session. This request has taken it and its response returns it. A request that
         /// arrives in between reads all partitions.
-        watch: Mutex<Option<PartitionWatch>>,
+        watch: parking_lot::Mutex<Option<PartitionWatch>>,
     },
 }
 
@@ -127,7 +127,7 @@ impl FetchContext {
     /// Calls `act` with the watch; `None` without one.
     pub(crate) fn with_watch<R>(&self, act: impl FnOnce(&mut PartitionWatch) -> R) -> Option<R> {
         let Self::Incremental { watch, .. } = self else { return None };
-        watch.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(act)
+        watch.lock().as_mut().map(act)
     }
 
     /// Whether partitions that [`FetchSessions::begin`] did not return can wake this request.
@@ -209,7 +209,7 @@ pub struct SessionCounts {
 /// session are processed under the session's lock. (Kafka instead divides its cache into eight shards.)
 #[derive(Debug)]
 pub struct FetchSessions {
-    cache: Mutex<SessionCache>,
+    cache: parking_lot::Mutex<SessionCache>,
     /// Interval between scans ([`Revisit::NextScan`]).
     scan_interval_ms: i64,
 }
@@ -223,7 +223,7 @@ impl FetchSessions {
     /// are frequent enough that no follower seems to lag for `lag_time_max_ms` (`replica.lag.time.max.ms`).
     pub fn new(slots: usize, lag_time_max_ms: i64) -> Self {
         let scan_interval_ms = MAX_SCAN_INTERVAL_MS.min(lag_time_max_ms / 4);
-        Self { cache: Mutex::new(SessionCache::new(slots)), scan_interval_ms }
+        Self { cache: parking_lot::Mutex::new(SessionCache::new(slots)), scan_interval_ms }
     }
 
     /// The number of sessions and of their partitions.
@@ -288,7 +288,7 @@ impl FetchSessions {
             None => (locked.requested(), is_follower.then(|| PartitionWatch::new(broker_epoch, now))),
         };
         drop(locked);
-        Ok((requested, FetchContext::Incremental { id, epoch, session, watch: Mutex::new(watch) }))
+        Ok((requested, FetchContext::Incremental { id, epoch, session, watch: parking_lot::Mutex::new(watch) }))
     }
 
     /// Ends a request. `read` has the result of each partition in the order of [`Self::begin`]. Selects the
@@ -318,7 +318,7 @@ impl FetchSessions {
             FetchContext::Incremental { id, epoch, session, watch } => {
                 let mut session = lock(session);
                 if session.epoch() == *epoch {
-                    let mut watch = watch.lock().unwrap_or_else(PoisonError::into_inner).take();
+                    let mut watch = watch.lock().take();
                     let read = read.inspect(|(at, data)| {
                         let has_failed = data.error_code != ErrorCode::None.code() || data.diverging_epoch.epoch >= 0;
                         if let Some(watch) = watch.as_mut().filter(|_| has_failed) {
@@ -339,11 +339,12 @@ impl FetchSessions {
         }
     }
 
-    fn cache(&self) -> MutexGuard<'_, SessionCache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> parking_lot::MutexGuard<'_, SessionCache> {
+        self.cache.lock()
     }
 }
 
+/// Sessions use the standard library's lock, so that the next request drops a session in which a request has panicked.
 fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
     session.lock().unwrap_or_else(PoisonError::into_inner)
 }

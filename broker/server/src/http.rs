@@ -6,7 +6,7 @@ mod scrapes;
 
 use std::convert::Infallible;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use odradek_net::connection_quota::{ConnectionMaxima, ConnectionPermit, Connecti
 use odradek_net::eviction::Eviction;
 use odradek_platform::health::Health;
 use odradek_status_api::FailedStopCheck;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
@@ -96,7 +97,7 @@ async fn serve_connection(
         return;
     }
     let permit = Mutex::new(permit);
-    let permit = || permit.lock().unwrap_or_else(PoisonError::into_inner);
+    let permit = || permit.lock();
     let service = service_fn(|request: Request<Incoming>| {
         let (request, _) = request.into_parts();
         async move {

@@ -6,12 +6,13 @@
 mod request_times;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use odradek_net::CloseReason;
 use odradek_net::listener::ConnectionObserver;
 use odradek_replication_tasks::metrics::{Histogram, ReplicaMetrics};
 use odradek_wire::ApiKey;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -151,7 +152,7 @@ impl Metrics {
     }
 
     fn labelled(&self) -> MutexGuard<'_, LabelledCounts> {
-        self.labelled.lock().unwrap_or_else(PoisonError::into_inner)
+        self.labelled.lock()
     }
 }
 

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Allocates ids for idempotent producers (`RPCProducerIdManager`), out of blocks from the controller. Ids that are
 //! left in a block when the broker stops are never used.
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use odradek_metadata::{AllocateProducerIds, ProducerIdBlock};
 use odradek_model::{BrokerEpoch, BrokerId, ProducerId};
 use odradek_peers::ControllerClient;
+use parking_lot::Mutex;
 
 /// Timeout of the request for a block. The producer's request waits meanwhile (`request.timeout.ms`, 30 s) and is
 /// repeated after an error.
@@ -23,7 +23,7 @@ pub struct ProducerIdManager {
 impl ProducerIdManager {
     /// The next id, if the block is not exhausted.
     pub fn next(&self) -> Option<ProducerId> {
-        let mut block = self.block.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut block = self.block.lock();
         let block = block.as_mut().filter(|block| block.len > 0)?;
         let id = block.first;
         block.first += 1;
@@ -44,7 +44,7 @@ impl ProducerIdManager {
         }
         let command = AllocateProducerIds { broker_id, broker_epoch: broker_epoch()? };
         match controller.allocate_producer_ids(&command, BLOCK_TIMEOUT).await {
-            Ok(Ok(block)) => *self.block.lock().unwrap_or_else(PoisonError::into_inner) = Some(block),
+            Ok(Ok(block)) => *self.block.lock() = Some(block),
             Ok(Err(error)) => {
                 tracing::warn!(%error, "cannot allocate producer ids");
                 return None;

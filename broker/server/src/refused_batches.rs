@@ -3,12 +3,12 @@
 //! of the same producer do not overtake them ([`EarlyRefusals`]).
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use odradek_model::{MAX_TOPIC_NAME_LENGTH, MonotonicTime, Principal};
 use odradek_partition::{BatchSequence, EarlyRefusal, EarlyRefusals};
 use odradek_records::BatchHeader;
 use odradek_wire::messages::{PartitionProduceData, TopicProduceData};
+use parking_lot::Mutex;
 
 /// The refusals of a broker.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ impl RefusedBatches {
         // No topic has a longer name, and a request may name thousands of its partitions.
         let name = Some(&*topic.name).filter(|name| name.len() <= MAX_TOPIC_NAME_LENGTH)?;
         let destination = self.hasher.hash_one((principal, name, topic.topic_id, data.index));
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refusals = self.refusals.lock();
         let result = work(&mut refusals, destination, sequence);
         self.has_refusals.store(!refusals.is_empty(), Ordering::Release);
         Some(result)

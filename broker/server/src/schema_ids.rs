@@ -5,9 +5,9 @@
 //! parses a schema.
 mod index;
 
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
@@ -34,11 +34,11 @@ pub(crate) struct CompletedRead {
 
 impl SchemaIds {
     pub(crate) fn index(&self) -> RwLockReadGuard<'_, SchemaIndex> {
-        self.index.read().unwrap_or_else(PoisonError::into_inner)
+        self.index.read()
     }
 
     pub(crate) fn index_mut(&self) -> RwLockWriteGuard<'_, SchemaIndex> {
-        self.index.write().unwrap_or_else(PoisonError::into_inner)
+        self.index.write()
     }
 
     /// Waits until the index has all schemas that were registered before this call. All callers share one read.

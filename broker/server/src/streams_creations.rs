@@ -8,10 +8,11 @@ use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use odradek_model::MonotonicTime;
 use odradek_net::{ConnectionContext, Flow};
+use parking_lot::{Mutex, MutexGuard};
 
 /// A request has at most the 2 MiB of a topology, and usually a few KB.
 const MAX_RUNNING: usize = 32;
@@ -108,7 +109,7 @@ impl StreamsCreations {
     }
 
     fn lock(&self, group_id: &str) -> (u64, MutexGuard<'_, State>) {
-        (self.hasher.hash_one(group_id), self.state.lock().unwrap_or_else(PoisonError::into_inner))
+        (self.hasher.hash_one(group_id), self.state.lock())
     }
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Creates topics automatically: the topics that clients request before they exist (`auto.create.topics.enable`), and
 //! the internal topics of coordinators.
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{CreateTopics, NewTopic};
@@ -26,7 +26,7 @@ const FORWARDING_TIMEOUT: Duration = Duration::from_secs(15);
 /// Creates a topic in the background (`auto.create.topics.enable`).
 pub(crate) fn auto_create_topic(broker: &Arc<Broker>, name: &str) {
     {
-        let mut creations = broker.auto_creations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut creations = broker.auto_creations.lock();
         if creations.len() >= MAX_AUTO_CREATIONS || !creations.insert(name.to_owned()) {
             return;
         }
@@ -36,7 +36,7 @@ pub(crate) fn auto_create_topic(broker: &Arc<Broker>, name: &str) {
     #[expect(clippy::disallowed_methods, reason = "a panic ends only this creation")]
     tokio::spawn(async move {
         let _ = catch_panic(create_topic(&broker, &name, -1, -1, Vec::new())).await;
-        broker.auto_creations.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
+        broker.auto_creations.lock().remove(&name);
     });
 }
 

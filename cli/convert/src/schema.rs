@@ -2,9 +2,10 @@
 //! Checks a document against the schema of its kind, as the API server of Kubernetes does: unknown and missing fields,
 //! types, values, ranges and patterns. Does not check the rules that compare fields.
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
 use odradek_crds::{GROUP, Kind, VERSION};
+use parking_lot::Mutex;
 use regex::Regex;
 use serde_json::Value;
 
@@ -132,7 +133,7 @@ fn has_duplicates(items: &[Value], schema: &Value) -> bool {
 fn is_match(pattern: &str, text: &str) -> bool {
     /// Has at most the patterns of the three schemas.
     static COMPILED: Mutex<BTreeMap<String, Regex>> = Mutex::new(BTreeMap::new());
-    let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut compiled = COMPILED.lock();
     let compile = || Regex::new(pattern).expect("the patterns of the schemas are valid");
     compiled.entry(pattern.to_owned()).or_insert_with(compile).is_match(text)
 }

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Manages the brokers of a running dev cluster: starts, stops, kills, pauses and resumes them.
 use std::io::Write as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use odradek_assembly::{BoundSockets, HostResources, RunningBroker, VirtualProcess};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -277,7 +278,7 @@ impl ManagedBroker {
     }
 
     fn instance(&self) -> MutexGuard<'_, Option<Instance>> {
-        self.instance.lock().unwrap_or_else(PoisonError::into_inner)
+        self.instance.lock()
     }
 
     /// The virtual process of the broker, if it serves clients or is paused.

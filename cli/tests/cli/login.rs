@@ -145,7 +145,7 @@ fn single_sign_on_is_bound_to_the_browser_and_renews_its_token() {
         (begun.cookie(), format!("/login/oidc/callback?code=granted&state={}", request["state"]), request)
     };
     let ((cookie, callback, request), (other_cookie, other_callback, _)) = (begin(), begin());
-    let authorize = || *provider.authorized.lock().unwrap() = Some(request.clone());
+    let authorize = || *provider.authorized.lock() = Some(request.clone());
     authorize();
     for header in [NOTHING, &other_cookie] {
         assert_eq!(console.get(&callback, header).status, 400, "the state of another browser");
@@ -161,6 +161,6 @@ fn single_sign_on_is_bound_to_the_browser_and_renews_its_token() {
     wait_until("the end of the first token", || begun.elapsed() > FIRST_TOKEN_LIFETIME);
     wait_until("a refresh", || {
         assert_eq!(console.get(TOPICS, &finished.cookie()).status, 200);
-        provider.grants.lock().unwrap().iter().any(|grant| grant == "refresh_token")
+        provider.grants.lock().iter().any(|grant| grant == "refresh_token")
     });
 }

@@ -60,7 +60,7 @@ fn tokens_come_from_a_file_or_from_the_provider() {
         cluster.provider.issuer
     );
     use_all_commands(&cluster.settings(&settings), "from-provider");
-    assert_eq!(cluster.provider.grants.lock().unwrap().len(), 4, "one token for all connections of a command");
+    assert_eq!(cluster.provider.grants.lock().len(), 4, "one token for all connections of a command");
     let error = failure(&cluster.settings(&format!("{settings}sasl.oauthbearer.scope=other")));
     assert!(error.contains("the token is refused"), "{error}");
     let secret = "sasl.oauthbearer.client.credentials.client.secret=hunter3";

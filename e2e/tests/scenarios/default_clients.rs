@@ -2,7 +2,7 @@
 //! Brokers are killed while two clients write with their default settings: Kafka's Java client and librdkafka (kcat).
 
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -12,6 +12,7 @@ use odradek_e2e::cluster::Cluster;
 use odradek_e2e::load::Load;
 use odradek_e2e::wait::until;
 use odradek_e2e::{goals, product};
+use parking_lot::Mutex;
 use rustix::process::{Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Child;
@@ -64,7 +65,7 @@ impl KcatWriter {
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
                 if let Some(partition) = delivered_to(&line) {
-                    let mut recorded = recorded.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut recorded = recorded.lock();
                     recorded.push(Acknowledgement { number: 0, partition, offset: -1, at: Instant::now() });
                 }
             }
@@ -73,7 +74,7 @@ impl KcatWriter {
     }
 
     fn acknowledged(&self) -> Vec<Acknowledgement> {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.acknowledged.lock().clone()
     }
 
     /// Ends the input, and waits for the last records. Returns how many were acknowledged.

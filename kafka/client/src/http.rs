@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! HTTP/1.1 requests, such as those to an OAuth provider or a schema registry. Does not follow redirects.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use hyper::client::conn::http1;
 use hyper::header::{HOST, HeaderValue};
 pub use hyper::{Method, Request, Response, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -102,7 +103,7 @@ impl PendingResponse<'_> {
         let (head, body) = response.into_parts();
         let body = timeout_at(deadline, Limited::new(body, max_bytes).collect()).await;
         let body = client.explain(body.ok(), &url, true)?.to_bytes();
-        let mut connections = client.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = client.idle.lock();
         if connections.len() < MAX_IDLE_CONNECTIONS {
             connections.push(IdleConnection { origin: origin(&url), since: Instant::now(), sender });
         }
@@ -184,7 +185,7 @@ impl HttpClient {
     }
 
     fn take_idle(&self, origin: &str) -> Option<Sender> {
-        let mut connections = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.idle.lock();
         connections.retain(|idle| idle.since.elapsed() < IDLE_TIMEOUT && !idle.sender.is_closed());
         let newest = connections.iter().rposition(|idle| idle.origin == origin)?;
         Some(connections.remove(newest).sender)

@@ -2,7 +2,6 @@
 //! Remembers what was found out about the certificates of each Cluster, and when their Secrets have to be read again.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use odradek_crds::listener::CertificateSource;
@@ -11,6 +10,7 @@ use odradek_plan::cluster::certificates::CertificateState;
 use odradek_plan::cluster::http_service::ServiceKind;
 use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::kafka::ClusterKey;
+use parking_lot::{Mutex, MutexGuard};
 
 /// How long the Secrets are not read again. Certificates are renewed days before they expire.
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
@@ -69,11 +69,11 @@ pub struct CertificateChecks {
 
 impl CertificateChecks {
     fn lock(&self) -> MutexGuard<'_, HashMap<ClusterKey, Checked>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock()
     }
 
     fn expired(&self) -> MutexGuard<'_, HashSet<ClusterKey>> {
-        self.expired.lock().unwrap_or_else(PoisonError::into_inner)
+        self.expired.lock()
     }
 
     /// Lets the next reconciliation read the Secrets again, also if a check is in progress.

@@ -2,9 +2,10 @@
 //! Caches each Cluster's list of known users, so that the list is read only once and is written only for new names.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use odradek_plan::kafka::ClusterKey;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 /// The known users of all Clusters.
@@ -29,19 +30,15 @@ pub struct ClusterUsers {
     names: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl KnownUsers {
     /// The users of a Cluster.
     pub fn of(&self, cluster: &ClusterKey) -> Arc<ClusterUsers> {
-        Arc::clone(lock(&self.clusters).entry(cluster.clone()).or_default())
+        Arc::clone(self.clusters.lock().entry(cluster.clone()).or_default())
     }
 
     /// Forgets a deleted Cluster.
     pub fn forget(&self, cluster: &ClusterKey) {
-        lock(&self.clusters).remove(cluster);
+        self.clusters.lock().remove(cluster);
     }
 }
 
@@ -49,7 +46,7 @@ impl ClusterUsers {
     /// Excludes other reconciliations of Users with this name, and the revocation of their access.
     pub async fn lock_name(&self, name: &str) -> OwnedMutexGuard<()> {
         let mutex = {
-            let mut names = lock(&self.names);
+            let mut names = self.names.lock();
             names.retain(|_, mutex| Arc::strong_count(mutex) > 1);
             Arc::clone(names.entry(name.to_owned()).or_default())
         };
@@ -58,31 +55,31 @@ impl ClusterUsers {
 
     /// The list, if it was read.
     pub fn listed(&self) -> Option<BTreeMap<String, String>> {
-        lock(&self.listed).clone()
+        self.listed.lock().clone()
     }
 
     /// Whether the list has this user.
     pub fn has(&self, username: &str) -> bool {
-        lock(&self.listed).as_ref().is_some_and(|listed| listed.contains_key(username))
+        self.listed.lock().as_ref().is_some_and(|listed| listed.contains_key(username))
     }
 
     /// Records the content of the list.
     pub fn set_listed(&self, users: BTreeMap<String, String>) {
-        *lock(&self.listed) = Some(users);
+        *self.listed.lock() = Some(users);
     }
 
     /// Records that a user was removed from the list.
     pub fn remove(&self, username: &str) {
-        lock(&self.listed).as_mut().and_then(|listed| listed.remove(username));
+        self.listed.lock().as_mut().and_then(|listed| listed.remove(username));
     }
 
     /// Adds a user to the next write.
     pub fn add_waiting(&self, username: &str, namespace: &str) {
-        lock(&self.waiting).insert(username.to_owned(), namespace.to_owned());
+        self.waiting.lock().insert(username.to_owned(), namespace.to_owned());
     }
 
     /// The users that the next write has to add.
     pub fn take_waiting(&self) -> BTreeMap<String, String> {
-        std::mem::take(&mut *lock(&self.waiting))
+        std::mem::take(&mut *self.waiting.lock())
     }
 }

@@ -6,10 +6,10 @@
 //! rollouts wait less.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use odradek_plan::kafka::ClusterKey;
+use parking_lot::Mutex;
 
 /// Maximum number of Clusters with restarts at the same time. Each has one broker that is restarting.
 const SLOTS: usize = 4;
@@ -26,7 +26,7 @@ pub struct RolloutSlots {
 impl RolloutSlots {
     /// Takes a slot for the restart of a broker; false if all are taken by other Clusters.
     pub fn take(&self, cluster: &ClusterKey, now: Instant) -> bool {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.taken.lock();
         taken.retain(|_, since| now.duration_since(*since) < SLOT_TIME);
         let is_free = taken.contains_key(cluster) || taken.len() < SLOTS;
         if is_free {
@@ -37,7 +37,7 @@ impl RolloutSlots {
 
     /// Frees the slot, once the rollout is complete, a restart has failed, or the Cluster is deleted.
     pub fn free(&self, cluster: &ClusterKey) {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner).remove(cluster);
+        self.taken.lock().remove(cluster);
     }
 }
 

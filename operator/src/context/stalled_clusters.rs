@@ -5,10 +5,10 @@
 //! example is an unrelated object that occupies a name which the Cluster needs.
 
 use std::collections::HashSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use odradek_plan::kafka::ClusterKey;
+use parking_lot::Mutex;
 
 /// Interval for a few Clusters.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -25,14 +25,14 @@ pub struct StalledClusters {
 impl StalledClusters {
     /// Adds a Cluster, and returns when to look again.
     pub fn retry_after(&self, cluster: &ClusterKey) -> Duration {
-        let mut stalled = self.stalled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stalled = self.stalled.lock();
         stalled.insert(cluster.clone());
         INTERVAL.max(SHARE * u32::try_from(stalled.len()).unwrap_or(u32::MAX))
     }
 
     /// Removes a Cluster that does not wait any more, or was deleted.
     pub fn remove(&self, cluster: &ClusterKey) {
-        self.stalled.lock().unwrap_or_else(PoisonError::into_inner).remove(cluster);
+        self.stalled.lock().remove(cluster);
     }
 }
 

@@ -2,11 +2,12 @@
 //! The series of conditions and of connectors. A scrape reads them from the caches, so a deleted resource has no series.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Resource;
 use odradek_crds::{Cluster, Connect, Connector, ConnectorStatus, Group, Topic, User};
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder};
 use prometheus_client::metrics::MetricType;
@@ -38,13 +39,13 @@ pub(super) struct ConditionCollector(Arc<Mutex<Option<Resources>>>);
 
 impl ConditionCollector {
     pub(super) fn set(&self, resources: Option<Resources>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = resources;
+        *self.0.lock() = resources;
     }
 }
 
 impl Collector for ConditionCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let Some(resources) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone() else { return Ok(()) };
+        let Some(resources) = self.0.lock().clone() else { return Ok(()) };
         let help = "1 for the present status of each condition of a Cluster, Connect or Connector, and of Stalled of the other kinds";
         let mut series = encoder.encode_descriptor("condition", help, None, MetricType::Gauge)?;
         // The API server accepts any text as a type, also from other programs, and labels are not escaped.

@@ -4,11 +4,12 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::http::HeaderMap;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
@@ -61,7 +62,7 @@ impl Peer {
     }
 
     fn last(&self) -> MutexGuard<'_, (LimitKey, Instant)> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock()
     }
 
     /// Notes a request. It has no account until the login has found its session.
@@ -198,7 +199,7 @@ impl Limit {
     }
 
     fn share(&self, limit_key: &LimitKey) -> Arc<Semaphore> {
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.lock();
         shares.get(limit_key).and_then(Weak::upgrade).unwrap_or_else(|| {
             shares.retain(|_, share| share.strong_count() > 0);
             let share = Arc::new(Semaphore::new(self.share.permits()));
@@ -262,7 +263,7 @@ mod tests {
         assert!(all.starts_with("the console has reached its limit for downloads (4 MiB)"), "{all}");
         drop((first, second));
         assert!(limit.try_acquire(&carol, 2 << 20).is_ok());
-        assert_eq!(limit.shares.lock().unwrap().len(), 1);
+        assert_eq!(limit.shares.lock().len(), 1);
     }
 
     #[test]

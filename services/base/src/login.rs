@@ -4,7 +4,7 @@
 mod attempts;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
@@ -14,6 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use odradek_client::oauth::{remaining_lifetime, unverified_claims};
 use odradek_client::{Client, Error, Sasl, ScramMechanism, SecurityFailure};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::cached::Cached;
@@ -230,7 +231,7 @@ impl Accounts {
     /// occupies one login at a time.
     async fn log_in(&self, key: SessionKey, peer: &Peer, header: &[u8]) -> Result<Caller, Refusal> {
         let lock = {
-            let mut locks = self.header_locks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locks = self.header_locks.lock();
             locks.retain(|_, lock| lock.strong_count() > 0);
             let lock = locks.get(&key).and_then(Weak::upgrade).unwrap_or_default();
             locks.insert(key, Arc::downgrade(&lock));

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The HTTP client with which a replica forwards requests to the others. The service decides which addresses it trusts.
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use odradek_client::Tls;
 use odradek_client::http::HttpClient;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// How a replica verifies the certificates of the others.
@@ -32,7 +32,7 @@ impl PeerClient {
 
     /// A client that reuses idle connections.
     pub fn pooled(&self) -> HttpClient {
-        let (tls, client) = &mut *self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let (tls, client) = &mut *self.current.lock();
         if tls.as_ref().is_some_and(|tls| tls.trust.has_changed().unwrap_or(false)) {
             *client = new_client(tls.as_mut(), self.timeout);
         }
@@ -41,7 +41,7 @@ impl PeerClient {
 
     /// A client that opens a new connection.
     pub fn unconnected(&self) -> HttpClient {
-        let mut tls = self.current.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
+        let mut tls = self.current.lock().0.clone();
         new_client(tls.as_mut(), self.timeout)
     }
 }

@@ -6,12 +6,13 @@ mod pool;
 mod table;
 
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{Extensions, StatusCode};
 use odradek_client::{Client, ClientConfig, Error, RecordMemory, Sasl, Tls};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
@@ -84,11 +85,11 @@ impl Session {
     }
 
     fn last_use(&self) -> Instant {
-        *self.last_use.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.last_use.lock()
     }
 
     fn mark_used(&self) {
-        *self.last_use.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.last_use.lock() = Instant::now();
     }
 
     fn end(&self) {
@@ -191,7 +192,7 @@ impl Caller {
 
     /// The session's value of this type, which the first call creates. It is dropped with the session.
     pub fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
-        let mut state = self.session.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.session.state.lock();
         Arc::clone(state.get_or_insert_default::<Arc<T>>())
     }
 

@@ -4,10 +4,10 @@
 //! After a change the browser is redirected, so that a reload does not repeat the change, and the next page shows the
 //! message once. In between, the message is kept in the console's memory, so a link cannot forge it.
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::Markup;
+use parking_lot::Mutex;
 
 /// Messages that wait for their page. A browser follows the redirect at once; only those of scripts remain.
 const MAX_WAITING: usize = 64;
@@ -37,7 +37,7 @@ impl Waiting {
     /// Returns the key. `None` if the system has no random numbers.
     pub(crate) fn insert(&self, content: Markup) -> Option<String> {
         let key = format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?);
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.0.lock();
         if waiting.len() == MAX_WAITING {
             waiting.pop_front();
         }
@@ -46,7 +46,7 @@ impl Waiting {
     }
 
     pub(crate) fn take(&self, key: &str) -> Option<Markup> {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.0.lock();
         let index = waiting.iter().position(|(known, _)| known == key)?;
         waiting.remove(index).map(|(_, content)| content)
     }

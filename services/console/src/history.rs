@@ -20,7 +20,7 @@ mod traffic;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_admin::Error;
@@ -30,6 +30,7 @@ use odradek_admin::overview::{
 };
 use odradek_client::{Client, ClientConfig, RecordMemory};
 use odradek_model::Offset;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -100,7 +101,7 @@ async fn collect(history: History, mut cluster: watch::Receiver<ClientConfig>, m
 
 impl History {
     fn samples(&self) -> MutexGuard<'_, Samples> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     async fn take_sample(

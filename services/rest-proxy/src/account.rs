@@ -2,7 +2,7 @@
 //! The state of a principal and its share of the limits. All requests of the principal share them, whichever password
 //! or token they use.
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use axum::http::Extensions;
@@ -11,6 +11,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use odradek_client::{RecordMemory, Reservation};
 use odradek_service::{BodyStream, Caller, LimitKey, Permit, UNKNOWN_SUBJECT};
+use parking_lot::Mutex;
 
 use crate::error::ApiError;
 use crate::limits::{Budget, Limits, MAX_BODY_BYTES, PERMIT_TIMEOUT};
@@ -21,7 +22,7 @@ pub(crate) struct Parts(Mutex<Extensions>);
 
 impl Parts {
     pub(crate) fn get<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
-        Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default::<Arc<T>>())
+        Arc::clone(self.0.lock().get_or_insert_default::<Arc<T>>())
     }
 }
 
@@ -112,7 +113,7 @@ impl AccountTable {
                 }
                 name => name.into(),
             };
-            let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut accounts = self.accounts.lock();
             accounts.retain(|_, account| account.strong_count() > 0);
             accounts.get(&principal).and_then(Weak::upgrade).unwrap_or_else(|| {
                 let (limit_key, limits) = (caller.limit_key().clone(), Arc::clone(&self.limits));

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A request that was admitted, as its handler sees it, and the ways to respond.
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use odradek_model::TopicName;
 use odradek_registry_client::Registry;
 use odradek_service::{BodyStream, Caller, Permit, PublicUrl};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -71,7 +72,7 @@ impl Call {
 
     /// The body, for a route that has not read it.
     pub(crate) fn take_stream(&mut self) -> BodyStream {
-        BodyStream::new(std::mem::take(self.unread.get_mut().unwrap_or_else(PoisonError::into_inner)))
+        BodyStream::new(std::mem::take(self.unread.get_mut()))
     }
 
     /// Fills [`Self::body`].

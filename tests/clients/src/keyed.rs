@@ -3,12 +3,13 @@
 //! and commit, all through librdkafka. It only records the results, which [`crate::history`] checks. Must not
 //! depend on the faults.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
@@ -324,7 +325,7 @@ impl KeyedGroup {
 }
 
 fn lock(history: &Mutex<GroupHistory>) -> MutexGuard<'_, GroupHistory> {
-    history.lock().unwrap_or_else(PoisonError::into_inner)
+    history.lock()
 }
 
 fn read_and_commit(

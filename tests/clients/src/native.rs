@@ -3,6 +3,7 @@
 //! creation.
 
 use anyhow::{Context, Result, ensure};
+use parking_lot::Mutex;
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
@@ -14,7 +15,7 @@ use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer}
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, TopicPartitionList};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::history::Acknowledgement;
@@ -244,7 +245,7 @@ impl ProducerContext for Recorder {
     type DeliveryOpaque = Box<u32>;
 
     fn delivery(&self, result: &DeliveryResult<'_>, number: Box<u32>) {
-        let mut deliveries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deliveries = self.0.lock();
         match result {
             Ok(message) => {
                 let (partition, offset) = (message.partition(), message.offset());
@@ -317,8 +318,8 @@ impl RecordingProducer {
     }
 
     /// The acknowledgements and failures so far.
-    pub fn deliveries(&self) -> std::sync::MutexGuard<'_, Deliveries> {
-        self.recorder.0.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn deliveries(&self) -> parking_lot::MutexGuard<'_, Deliveries> {
+        self.recorder.0.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A transactional producer on librdkafka, and a consumer that reads only what is committed.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
+use parking_lot::{Condvar, Mutex};
 use rdkafka::consumer::{Consumer, ConsumerGroupMetadata};
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
@@ -23,15 +24,14 @@ struct Unacknowledged(Arc<(Mutex<usize>, Condvar)>);
 impl Unacknowledged {
     fn change(&self, change: impl FnOnce(&mut usize)) {
         let (count, changed) = &*self.0;
-        change(&mut count.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut count.lock());
         changed.notify_all();
     }
 
     fn wait(&self) -> Result<()> {
         let (count, changed) = &*self.0;
-        let count = count.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = changed.wait_timeout_while(count, TIMEOUT, |count| *count > 0);
-        let (count, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut count = count.lock();
+        changed.wait_while_for(&mut count, |count| *count > 0, TIMEOUT);
         ensure!(*count == 0, "{} records without an acknowledgement after {TIMEOUT:?}", *count);
         Ok(())
     }

@@ -4,10 +4,10 @@
 use crate::jars::{java, java_at};
 use crate::process::openssl;
 use anyhow::{Context, Result, ensure};
+use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
 /// The cluster id of all test clusters.
 pub(crate) const CLUSTER_ID: &str = "QVY0ZmRzZmRzZmRzZmRzZg";
@@ -125,14 +125,14 @@ impl KafkaJvm {
 
     /// Uses this JVM for all nodes that the process starts from now on. For the benchmark; tests share their process.
     pub fn select(self) {
-        *SELECTED_JVM.lock().unwrap_or_else(PoisonError::into_inner) = Some(self);
+        *SELECTED_JVM.lock() = Some(self);
     }
 }
 
 /// The command that runs a node. Without a [selected](KafkaJvm::select) JVM it has the garbage collector of Apache Kafka's
 /// start script, and its heap unless `has_small_heap`.
 pub(crate) fn command(jars: &[PathBuf], properties: &Path, log_level: &str, has_small_heap: bool) -> Result<Command> {
-    let jvm = SELECTED_JVM.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(|| {
+    let jvm = SELECTED_JVM.lock().clone().unwrap_or_else(|| {
         let heap = if has_small_heap { "-Xms128m -Xmx256m" } else { KafkaJvm::DEFAULT_HEAP };
         KafkaJvm { program: "java".into(), options: format!("{heap} {}", KafkaJvm::COLLECTOR) }
     });

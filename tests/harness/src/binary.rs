@@ -2,10 +2,11 @@
 //! Finds the checkout, and finds or builds its binaries.
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
 /// The root of the repository. It is found at run time, since checkouts may share a build folder.
 ///
@@ -38,7 +39,7 @@ pub(crate) fn odradek_broker() -> Result<PathBuf> {
 /// The path is not a file, or cargo fails. Later calls return the same error.
 pub fn program(name: &'static str, variable: &str) -> Result<PathBuf> {
     static FOUND: Mutex<BTreeMap<&str, Result<PathBuf, String>>> = Mutex::new(BTreeMap::new());
-    let mut found = FOUND.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut found = FOUND.lock();
     let program = found.entry(name).or_insert_with(|| find_or_build(name, variable).map_err(|e| format!("{e:#}")));
     program.clone().map_err(|error| anyhow!("binary {name}: {error}"))
 }

@@ -6,7 +6,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// Below the kernel's range for outgoing connections, and below that of `odradek dev`, which ignores reservations.
 /// Otherwise they could take the port of a server that a test has stopped.
@@ -21,7 +22,7 @@ const MAX_RESERVATIONS: usize = 256;
 /// Too few ports are free.
 pub fn free<const N: usize>() -> io::Result<[u16; N]> {
     static RESERVATIONS: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
-    let mut reservations = RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut reservations = RESERVATIONS.lock();
     let mut ports = [0; N];
     // Each call starts at another port and tries every port once.
     let size = RANGE.end - RANGE.start;

@@ -4,13 +4,14 @@
 
 use crate::wait::eventually;
 use anyhow::{Context, Result, bail, ensure};
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, OnceLock, PoisonError, mpsc};
+use std::sync::{OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 /// A child process. Dropping it kills the process.
@@ -164,7 +165,7 @@ fn spawn(command: Command) -> io::Result<Child> {
         Mutex::new(sender)
     });
     let (reply, child) = mpsc::channel();
-    let request = requests.lock().unwrap_or_else(PoisonError::into_inner).send((command, reply));
+    let request = requests.lock().send((command, reply));
     request.expect("the thread ends only with the process");
     child.recv().expect("each request gets a reply")
 }

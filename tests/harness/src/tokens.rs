@@ -13,12 +13,13 @@ use aws_lc_rs::rsa::KeySize;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256, RsaKeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Lifetime of the access token for an authorization code: short, so that a test sees it refreshed.
@@ -200,7 +201,7 @@ impl TokenProvider {
             "client_credentials" => json!({"access_token": self.token(&form["scope"])?}),
             "refresh_token" if form["refresh_token"] == "again" => json!({"access_token": self.token("kafka")?}),
             "authorization_code" if form["code"] == "granted" => {
-                let request = self.authorized.lock().unwrap_or_else(PoisonError::into_inner).take();
+                let request = self.authorized.lock().take();
                 let request = request.context("the code is not authorized")?;
                 let challenge = URL_SAFE_NO_PAD.encode(digest(&SHA256, form["code_verifier"].as_bytes()));
                 ensure!(challenge == request["code_challenge"] && form["redirect_uri"] == request["redirect_uri"]);
@@ -210,7 +211,7 @@ impl TokenProvider {
             }
             other => bail!("invalid grant of type {other}"),
         };
-        self.grants.lock().unwrap_or_else(PoisonError::into_inner).push(form["grant_type"].clone());
+        self.grants.lock().push(form["grant_type"].clone());
         Ok(tokens)
     }
 }

@@ -8,12 +8,13 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use odradek_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use odradek_wire::{ErrorCode, Message};
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU32;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// An account with a password.
@@ -96,7 +97,7 @@ pub(crate) fn salted_password(password: &str, salt: &[u8], iterations: u32) -> V
 /// Clients hash their password once, like Java's.
 fn cached_password(salt: &[u8], iterations: u32) -> Vec<u8> {
     static HASHED: Mutex<BTreeMap<Vec<u8>, Vec<u8>>> = Mutex::new(BTreeMap::new());
-    let mut hashed = HASHED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut hashed = HASHED.lock();
     hashed.entry(salt.to_vec()).or_insert_with(|| salted_password(PASSWORD, salt, iterations)).clone()
 }
 

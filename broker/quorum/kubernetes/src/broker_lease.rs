@@ -10,13 +10,12 @@
 //! count as another process: one from before its own acquisition, which a rollback of etcd shows, and, for a
 //! process that had to start without the Lease, an earlier incarnation in the same pod.
 
-use std::sync::{Mutex, PoisonError};
-
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::SignedDuration;
 use odradek_model::{BrokerIncarnation, ClusterId, DirectoryId};
 use odradek_quorum::LeaseError;
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -201,7 +200,7 @@ impl BrokerLease {
         };
         Ok(match self.store.put(&self.name, &object, deadline).await? {
             PutOutcome::Written(lease) => {
-                *self.last_written.lock().unwrap_or_else(PoisonError::into_inner) = Some(uid_and_transitions(&lease)?);
+                *self.last_written.lock() = Some(uid_and_transitions(&lease)?);
                 BrokerLeaseOutcome::Held
             }
             PutOutcome::Conflict => BrokerLeaseOutcome::Unknown("conflict with another write".to_owned()),
@@ -212,7 +211,7 @@ impl BrokerLease {
     /// Whether this process has seen no change for the Lease's duration.
     fn is_unchanged(&self, found: &Lease) -> Result<bool, LeaseError> {
         let (uid, version) = identity(found)?;
-        let mut unchanged = self.unchanged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unchanged = self.unchanged.lock();
         if let Some((_, _, since)) = unchanged.as_ref().filter(|seen| seen.0 == uid && seen.1 == version) {
             return Ok(since.elapsed() >= self.settings.duration);
         }
@@ -223,12 +222,12 @@ impl BrokerLease {
     /// Whether the holder is from before this process's own acquisition, which a rollback of etcd shows.
     fn is_rolled_back(&self, found: &Lease) -> Result<bool, LeaseError> {
         let (uid, transitions) = uid_and_transitions(found)?;
-        let last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_written = self.last_written.lock();
         Ok(last_written.as_ref().is_some_and(|own| own.0 == uid && transitions < own.1))
     }
 
     fn has_never_written(&self) -> bool {
-        self.last_written.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+        self.last_written.lock().is_none()
     }
 
     fn choose_action(

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The controller Lease, `Lease/<cluster>-controller`: read, compare-and-set, create and watch.
 
-use std::sync::{Mutex, PoisonError};
-
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use odradek_model::ClusterId;
 use odradek_quorum::{LeaseChange, LeaseError, LeaseView, WriteOutcome};
+use parking_lot::Mutex;
 
 use crate::controller_object::{change, view};
 use crate::settings::LeaseSettings;
@@ -95,12 +94,12 @@ impl KubernetesLease {
 
     fn remember(&self, lease: Lease) -> Result<LeaseView, LeaseError> {
         let view = view(&lease, &self.cluster_id)?;
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(lease);
+        *self.last.lock() = Some(lease);
         Ok(view)
     }
 
     fn last_object(&self, base: &LeaseView) -> Option<Lease> {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.last.lock();
         last.as_ref().filter(|lease| is_of(lease, base)).cloned()
     }
 }

@@ -2,10 +2,11 @@
 //! `Retry-After` of the API server's 429 and 503 responses, shared by all calls and measured by the monotonic
 //! clock. Must not depend on the kind of request.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, StatusCode, header};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The shortest wait after a 429, also without `Retry-After`.
@@ -53,7 +54,7 @@ impl RetryAfter {
     /// Extends the wait to this time from now, within the bounds. It never shortens a wait.
     pub(crate) fn extend(&self, duration: Duration, now: Instant) {
         let duration = duration.clamp(MIN_WAIT, MAX_WAIT);
-        let mut wait = self.wait.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wait = self.wait.lock();
         if now + duration > wait.until {
             *wait = Wait { until: now + duration, duration };
         }
@@ -61,7 +62,7 @@ impl RetryAfter {
 
     /// The last wait, which may be over.
     pub(crate) fn current(&self) -> Wait {
-        *self.wait.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.wait.lock()
     }
 }
 

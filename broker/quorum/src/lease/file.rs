@@ -7,11 +7,12 @@
 //! (docs/protocol/coordination.md, "Lease recovery").
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use odradek_disk::{Disk, DiskErrorKind, DiskLock, DiskOperation, read_small_file, write_file_durably};
 use odradek_model::{ClusterId, LogPosition};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::{ControllerLease, LeaseChange, LeaseError, LeaseView, WriteOutcome, changed, created};
@@ -109,7 +110,7 @@ impl FileLease {
     }
 
     fn lock(&self) -> Result<WriteGuard<'_>, LeaseError> {
-        let process = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let process = self.writing.lock();
         let mut path = self.path.as_os_str().to_owned();
         path.push(".lock");
         match self.disk.lock(Path::new(&path)) {

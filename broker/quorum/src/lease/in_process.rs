@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The controller Lease for brokers that all run in one process.
 
-use std::sync::{Mutex, PoisonError};
-
 use odradek_model::ClusterId;
+use parking_lot::Mutex;
 
 use super::{ControllerLease, LeaseChange, LeaseError, LeaseView, WriteOutcome, changed, created};
 
@@ -22,11 +21,11 @@ impl InProcessLease {
 
 impl ControllerLease for InProcessLease {
     fn read(&self) -> Result<Option<LeaseView>, LeaseError> {
-        Ok(Some(self.lease.lock().unwrap_or_else(PoisonError::into_inner).clone()))
+        Ok(Some(self.lease.lock().clone()))
     }
 
     fn compare_and_set(&self, view: &LeaseView, change: &LeaseChange) -> Result<WriteOutcome, LeaseError> {
-        let mut lease = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lease = self.lease.lock();
         if (&lease.uid, &lease.version) != (&view.uid, &view.version) {
             return Ok(WriteOutcome::Conflict);
         }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Updates the checkpoints with the new offsets of the replicas that have changed. All other replicas keep their
 //! entries, and do not have to be visited.
-use std::sync::PoisonError;
 
 use odradek_disk::DiskError;
 use odradek_log::{
@@ -17,13 +16,13 @@ type ChangedReplicas = Vec<(TopicPartition, ReplicaOffsets)>;
 impl ReplicaFolder {
     /// As [`Self::checkpoint_high_watermarks`]. `changed` is called under the lock, so that no older offset is written last.
     pub(crate) fn update_high_watermarks(&self, changed: impl FnOnce() -> ChangedReplicas) -> Result<(), DiskError> {
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.written.lock();
         self.update(HIGH_WATERMARK_CHECKPOINT, &mut written.high_watermarks, &changed(), |now| Some(now.high_watermark))
     }
 
     /// The same for [`Self::checkpoint_logs`].
     pub(crate) fn update_log_checkpoints(&self, changed: impl FnOnce() -> ChangedReplicas) -> Result<(), DiskError> {
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.written.lock();
         let changed = changed();
         self.update(RECOVERY_POINT_CHECKPOINT, &mut written.recovery_points, &changed, |now| Some(now.recovery_point))?;
         self.update(LOG_START_CHECKPOINT, &mut written.log_starts, &changed, |now| Some(now.log_start))?;

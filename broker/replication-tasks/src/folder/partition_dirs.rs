@@ -5,11 +5,11 @@
 //! once. The files are removed after `log.segment.delete.delay.ms`.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{MutexGuard, PoisonError};
 
 use odradek_disk::DiskError;
 use odradek_log::{DELETED_SUFFIX, LogError};
 use odradek_model::{TopicId, TopicIdPartition, TopicName, TopicPartition};
+use parking_lot::MutexGuard;
 use uuid::Uuid;
 
 use super::{ReplicaFolder, ReplicaSpec};
@@ -33,7 +33,7 @@ pub(super) enum KnownDir {
 
 impl ReplicaFolder {
     pub(super) fn known_dirs(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, KnownDir>> {
-        self.known_dirs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known_dirs.lock()
     }
 
     /// Creates the logs of those partitions that have neither a folder nor a checkpoint, and fsyncs them together.
@@ -43,7 +43,7 @@ impl ReplicaFolder {
             .map(|(topic, key)| (TopicPartition { topic: topic.clone(), partition: key.partition }, key.topic));
         let mut missing: Vec<_> = named.filter(|(at, _)| !self.known_dirs().contains_key(at)).collect();
         // Recovery has to find that such a log is lost.
-        missing.retain(|(at, _)| !self.previous.lock().unwrap_or_else(PoisonError::into_inner).contains(at));
+        missing.retain(|(at, _)| !self.previous.lock().contains(at));
         missing.retain(|(at, _)| !self.is_checkpointed(at));
         let Some((longest, _)) = missing.iter().max_by_key(|(at, _)| at.topic.as_str().len()) else { return };
         let dir = self.dir(&longest.topic, longest.partition);
@@ -52,7 +52,7 @@ impl ReplicaFolder {
         }
         missing.retain(|(at, _)| {
             let dir = self.dir(&at.topic, at.partition);
-            let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+            let _creating = self.creating.lock();
             self.disk.exists(&dir).is_ok_and(|exists| !exists) && self.disk.create_dir_all(&dir).is_ok()
         });
         let logs: Vec<_> = missing.iter().map(|(at, id)| (self.dir(&at.topic, at.partition), *id)).collect();
@@ -77,7 +77,7 @@ impl ReplicaFolder {
         if spec.is_new {
             // If the check fails, the offline replica must not keep the offsets of an earlier one with its name.
             let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
-            self.previous.lock().unwrap_or_else(PoisonError::into_inner).remove(&at);
+            self.previous.lock().remove(&at);
         }
         let dir = self.dir(spec.topic, spec.index);
         if self.known_dir(spec.topic, spec.index).is_some() || self.disk.exists(&dir)? {
@@ -100,7 +100,7 @@ impl ReplicaFolder {
     /// may not have its topic id yet.
     pub(super) fn create_partition_dir(&self, spec: &ReplicaSpec<'_>) -> Result<(), LogError> {
         let dir = self.dir(spec.topic, spec.index);
-        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+        let _creating = self.creating.lock();
         if self.disk.exists(&dir)? && !self.has_partition(spec.topic, spec.index)? {
             let found = "of a topic whose name differs only in case, which this file system ignores".to_owned();
             return Err(LogError::TopicIdMismatch { dir, found, expected: spec.topic_id.to_string() });

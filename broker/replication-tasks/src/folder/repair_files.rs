@@ -43,7 +43,7 @@ impl ReplicaFolder {
 
     /// The high watermark that the last run has stored for a log that could not be opened; 0 if it is unknown.
     pub(crate) fn previous_high_watermark(&self, at: &TopicPartition) -> Offset {
-        self.previous.lock().unwrap_or_else(std::sync::PoisonError::into_inner).offsets(at).0
+        self.previous.lock().offsets(at).0
     }
 
     /// Fails unless the volume has space for a second copy of the partition's directory.

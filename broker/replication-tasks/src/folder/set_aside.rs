@@ -7,7 +7,7 @@
 //! They are named `<former name>.<unique>-stray`, as in Kafka, or their names end with `-moved`. Older broker versions
 //! ignore such names.
 use std::path::Path;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use odradek_disk::{Disk, DiskError};
 use odradek_log::DELETED_SUFFIX;
@@ -76,7 +76,7 @@ fn measure(disk: &dyn Disk, data: &Path, name: String) -> Result<Option<SetAside
 impl ReplicaFolder {
     /// The directories that are set aside, sorted by name. Reads only memory.
     pub fn set_aside(&self) -> Arc<[SetAsideDirectory]> {
-        Arc::clone(&self.set_aside.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.set_aside.lock())
     }
 
     /// Removes the directories that a person has deleted from [`Self::set_aside`].
@@ -98,7 +98,7 @@ impl ReplicaFolder {
     }
 
     pub(super) fn change_set_aside(&self, change: impl FnOnce(&mut Vec<SetAsideDirectory>)) {
-        let mut shared = self.set_aside.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.set_aside.lock();
         let mut all = shared.to_vec();
         change(&mut all);
         all.sort_by(|left, right| left.name.cmp(&right.name));

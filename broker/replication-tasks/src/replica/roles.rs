@@ -2,7 +2,7 @@
 //! The operations of a replica as leader and as follower: applying role changes from the metadata, running a follower's
 //! steps, and handling fetches from followers. Must not send requests.
 use std::ops::Range;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use odradek_log::LogError;
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicSettings};
@@ -119,7 +119,7 @@ impl Replica {
             }
         }
         if let Some(settings) = changed {
-            *self.settings.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(settings);
+            *self.settings.write() = Arc::clone(settings);
         }
         let isr_before = partition.leadership().map(|led| led.in_sync.clone());
         let (effects, outcome) = partition.change_role(role_change, changed.map(Arc::as_ref), now);

@@ -9,8 +9,8 @@
 //! [`DiskThreads`](odradek_platform::disk_threads)). Every other operation that needs the log waits for it on a thread
 //! that is allowed to block.
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
 use odradek_log::{
@@ -476,7 +476,7 @@ impl Replica {
             partition.recovery_point() >= partition.log_end_offset()
         };
         let is_due = {
-            let mut since = self.unflushed_since.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut since = self.unflushed_since.lock();
             let is_due = !is_flushed && now.millis_since(*since.get_or_insert(now)) >= flush_ms;
             if is_due || is_flushed {
                 *since = None;

@@ -7,10 +7,10 @@
 //! takes the roles of its replicas from the most recently published image. Until its step has run, a replica does not
 //! exist: it has no directory, accepts no records and confirms nothing.
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{MutexGuard, PoisonError};
 
 use odradek_model::{MANAGED_TOPICS, TopicId, TopicIdPartition};
 use odradek_replication::{MetadataDelta, PartitionDelta, ReplicaAction};
+use parking_lot::MutexGuard;
 
 use super::ReplicaManager;
 use super::metadata_applier::Applier;
@@ -27,7 +27,7 @@ pub(super) type DeferredCreations = BTreeMap<TopicId, BTreeSet<i32>>;
 
 impl ReplicaManager {
     fn deferred_creations(&self) -> MutexGuard<'_, DeferredCreations> {
-        self.deferred_creations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deferred_creations.lock()
     }
 
     /// Returns the changes to apply now, and leaves the other new replicas to [`Self::create_next_logs`]. Small topics and

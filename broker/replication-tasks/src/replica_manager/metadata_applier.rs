@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Applies a metadata image to the replicas. [`MetadataDelta::apply`](odradek_replication::MetadataDelta::apply) decides
 //! the order of the steps.
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_disk::DiskError;
@@ -257,7 +257,7 @@ impl ReplicaManager {
     /// One copy for consecutive replicas with equal settings. That saves memory, and a cache miss for each partition of a
     /// request.
     fn share_settings(&self, settings: &TopicSettings) -> Arc<TopicSettings> {
-        let mut last = self.last_settings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_settings.lock();
         if **last != *settings {
             *last = Arc::new(settings.clone());
         }
@@ -265,7 +265,7 @@ impl ReplicaManager {
     }
 
     fn note_role_change(&self, replica: &Replica, outcome: Result<(), LogError>) {
-        let mut failed_role_changes = self.failed_role_changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed_role_changes = self.failed_role_changes.lock();
         match outcome {
             Ok(()) => {
                 failed_role_changes.remove(&replica.key());
@@ -282,13 +282,13 @@ impl ReplicaManager {
 
     /// Retries failed role changes, and returns their partitions. No image may be applied meanwhile. Blocks on the disk.
     pub fn retry_role_changes(&self) -> Vec<TopicIdPartition> {
-        let keys = self.failed_role_changes.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let keys = self.failed_role_changes.lock().clone();
         let image = self.replicas.image();
         for key in keys.iter().copied() {
             match (self.replicas.replica(key), image.partition(key)) {
                 (Some(replica), Some(partition)) => self.change_role(&replica, partition, &replica.settings()),
                 _ => {
-                    self.failed_role_changes.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+                    self.failed_role_changes.lock().remove(&key);
                 }
             }
         }
@@ -389,7 +389,7 @@ impl ReplicaManager {
             directory = format!("{}-{}", change.topic.name, change.key.partition),
             "the replica's log is damaged; it cannot lead before it has caught up with the leader"
         );
-        self.damaged.lock().unwrap_or_else(PoisonError::into_inner).push(change.key);
+        self.damaged.lock().push(change.key);
         self.repairs.lock().found.insert(change.key, reason.to_owned());
     }
 

@@ -9,12 +9,12 @@
 //! the process could not accept a connection either. If only disk space is lacking, the start continues, so that topics
 //! can be deleted.
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 
 use odradek_disk::DiskError;
 use odradek_log::{LogError, ReadError};
 use odradek_model::TopicIdPartition;
 use odradek_replication::MetadataDelta;
+use parking_lot::MutexGuard;
 
 use super::ReplicaManager;
 use super::metadata_applier::Applier;
@@ -34,7 +34,7 @@ pub(super) fn is_shortage(error: &LogError) -> bool {
 
 impl ReplicaManager {
     fn shortages(&self) -> MutexGuard<'_, Shortages> {
-        self.shortages.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shortages.lock()
     }
 
     /// Notes the result of an attempt to open a replica: `shortage` is its error, if that is a lack of resources.

@@ -4,7 +4,7 @@
 //!
 //! Elections and retention change many logs at the same time, so one write covers all of them.
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_platform::threads::on_blocking_thread;
@@ -23,7 +23,7 @@ pub(super) async fn run(replication: Arc<Replication>, context: TaskContext) {
             () = tokio::time::sleep(BACK_OFF), if !waiting.is_empty() => {}
             () = context.stopping.cancelled() => return,
         }
-        let added = std::mem::take(&mut *replication.truncated_replicas.lock().unwrap_or_else(PoisonError::into_inner));
+        let added = std::mem::take(&mut *replication.truncated_replicas.lock());
         waiting.extend(added.into_iter().map(|replica| (replica.key(), replica)));
         let Some(all) = context.replicas.upgrade() else { return };
         // A deleted replica would keep the space of its files.

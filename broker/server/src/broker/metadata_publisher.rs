@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Applies a new metadata image to all parts of the broker, and then publishes it (`BrokerMetadataPublisher`).
-use std::sync::{Arc, PoisonError, TryLockError};
+use std::sync::Arc;
 
 use odradek_coordinator_tasks::{LoadMode, MetadataChange};
 use odradek_disk::DiskError;
@@ -41,7 +41,7 @@ impl Broker {
 
     /// Returns false if no log was waiting for its creation.
     fn create_next_logs(&self) -> bool {
-        let _one_at_a_time = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.publishing.lock();
         let has_created = self.replica_manager.create_next_logs();
         if has_created {
             // Wakes the requests and tasks that wait for the new replicas.
@@ -53,12 +53,12 @@ impl Broker {
 
     /// Whether an image is being applied.
     pub(crate) fn is_publishing(&self) -> bool {
-        matches!(self.publishing.try_lock(), Err(TryLockError::WouldBlock))
+        self.publishing.is_locked()
     }
 
     fn apply(&self, image: &Arc<Image>, is_new: bool) {
         self.health.begin_step(VitalThread::MetadataPublisher);
-        let _one_at_a_time = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.publishing.lock();
         let before = self.image();
         let delta = MetadataDelta::new(self.id, &before, image, &self.settings.topic_defaults);
         let update_coordinators = || {
@@ -108,7 +108,7 @@ impl Broker {
 
     /// See [`odradek_replication_tasks::ReplicaManager::replace_log`]. Blocks on the disk.
     pub(super) fn replace_log(&self, key: TopicIdPartition, partition_epoch: PartitionEpoch) -> bool {
-        let _one_at_a_time = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.publishing.lock();
         let is_replaced = self.replica_manager.replace_log(key, partition_epoch);
         self.health.end_steps(VitalThread::MetadataPublisher);
         is_replaced
@@ -116,7 +116,7 @@ impl Broker {
 
     /// Retries failed role changes, and opens replicas that have lacked resources. Blocks on the disk.
     pub fn retry_failed_changes(&self) {
-        let _one_at_a_time = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.publishing.lock();
         let mut retried = self.replica_manager.retry_role_changes();
         retried.extend(self.replica_manager.retry_postponed_replicas());
         self.health.end_steps(VitalThread::MetadataPublisher);

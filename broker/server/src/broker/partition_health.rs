@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Counts the partitions that lack a leader or replicas.
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use odradek_metadata::{Image, PartitionHealth};
 use odradek_model::Offset;
+use parking_lot::Mutex;
 
 use super::Broker;
 
@@ -15,7 +16,7 @@ pub(super) struct HealthCache(Mutex<Option<(Offset, Arc<PartitionHealth>)>>);
 impl Broker {
     /// The health of all partitions in this image.
     pub(crate) fn partition_health(&self, image: &Image) -> Arc<PartitionHealth> {
-        let mut cached = self.partition_health.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.partition_health.0.lock();
         match &*cached {
             Some((end, health)) if *end == image.end_offset() => Arc::clone(health),
             _ => {

@@ -2,7 +2,7 @@
 //! Holds the share coordinators of this broker and its queue of calls to other brokers. [`crate::share_calls`] sends
 //! the queued calls.
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use odradek_coordinator_tasks::ShareCoordinators;
 use odradek_groups::Job;
@@ -13,6 +13,7 @@ use odradek_platform::threads::on_blocking_thread;
 use odradek_share_state::ShareStateSettings;
 use odradek_transactions::SharedResponses;
 use odradek_wire::private::{ShareAnswer, ShareCall};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
@@ -74,7 +75,7 @@ impl ShareStateParts {
 
     /// The other ends of `outgoing` and `jobs`, for the first caller.
     pub(crate) fn take_queues(&self) -> Option<Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.queues.lock().take()
     }
 }
 

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs requests that carry parts for many transactions at once. Each part runs in its own task, and
 //! [`SharedResponses`] decides when to respond, so that a slow part does not hold up the rest.
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_platform::clock::Clock;
 use odradek_transactions::{PART_TIMEOUT_MS, SharedResponses};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -58,7 +59,7 @@ impl<O: Send + 'static> SharedRequests<O> {
 
 impl<O> SharedRequests<O> {
     fn lock(&self) -> MutexGuard<'_, Machine<O>> {
-        self.machine.lock().unwrap_or_else(PoisonError::into_inner)
+        self.machine.lock()
     }
 }
 

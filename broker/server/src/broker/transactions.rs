@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Holds the transaction coordinators of this broker, and the queues of markers and verifications that its coordinators
 //! and partitions want to send. [`crate::transactions`] sends them.
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use odradek_coordinator_tasks::{Action, TransactionCoordinators, transaction_settings};
 use odradek_metadata::BrokerSettings;
@@ -10,6 +10,7 @@ use odradek_replication_tasks::{PendingVerification, VerificationQueue};
 use odradek_transactions::{SharedResponses, TransactionCoordinator};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::AddPartitionsToTxnResult;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -53,6 +54,6 @@ impl Transactions {
 
     /// The inbox, for the first caller.
     pub(crate) fn take_inbox(&self) -> Option<TransactionInbox> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.inbox.lock().take()
     }
 }

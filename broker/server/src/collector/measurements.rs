@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Periodically measures the values that are too slow to read during a scrape: the lag of groups, the usage of the
 //! volume, and the progress of reassignments.
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::folder::VolumeSpace;
+use parking_lot::MutexGuard;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::Collector;
@@ -73,7 +74,7 @@ impl Collector {
     }
 
     pub(super) fn measurements(&self) -> MutexGuard<'_, Measurements> {
-        self.measurements.lock().unwrap_or_else(PoisonError::into_inner)
+        self.measurements.lock()
     }
 }
 

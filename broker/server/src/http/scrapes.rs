@@ -2,7 +2,7 @@
 //! Answers `/metrics`: chooses format and compression, and bounds the threads and the memory that scrapers can use.
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use hyper::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, VARY};
@@ -11,6 +11,7 @@ use odradek_net::eviction::Eviction;
 use odradek_net::turns::Turns;
 use odradek_net::{CloseReason, Flow};
 use odradek_platform::threads::{ThreadPool, finished};
+use parking_lot::Mutex;
 
 use crate::collector::{Collector, Format, gzip};
 
@@ -51,7 +52,7 @@ struct PendingScrape<'a> {
 impl PendingScrapes {
     /// Counts a scrape. `None` if a limit is reached.
     fn admit<'a>(&'a self, source: &'a Flow) -> Option<PendingScrape<'a>> {
-        let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.0.lock();
         let of_source = sources.iter().filter(|other| *other == source).count();
         let max = if of_source == 0 { MAX_PENDING } else { MAX_PENDING - RESERVED_PENDING };
         if of_source >= MAX_PENDING_PER_ADDRESS || sources.len() >= max {
@@ -64,7 +65,7 @@ impl PendingScrapes {
 
 impl Drop for PendingScrape<'_> {
     fn drop(&mut self) {
-        let mut sources = self.all.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.all.0.lock();
         if let Some(position) = sources.iter().position(|source| source == self.source) {
             sources.swap_remove(position);
         }
@@ -120,7 +121,7 @@ impl Scrapes {
             if is_compressed { gzip(&text) } else { text.into_bytes() }
         });
         let body = Arc::new(Body { bytes: finished(scrape).await, eviction: Arc::clone(eviction) });
-        limit_unread(&mut self.unread.lock().unwrap_or_else(PoisonError::into_inner), &body);
+        limit_unread(&mut self.unread.lock(), &body);
         let mut response = Response::new(Bytes::from_owner(SharedBody(body)));
         let content_type = match format {
             Format::Prometheus => "text/plain; version=0.0.4; charset=utf-8",

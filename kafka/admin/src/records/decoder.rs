@@ -4,9 +4,9 @@
 
 use std::fmt::Debug;
 use std::pin::Pin;
-use std::sync::MutexGuard;
 
 use odradek_client::ConsumedRecord;
+use parking_lot::MutexGuard;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -5,11 +5,12 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use odradek_client::ConsumedRecord;
 use odradek_model::{Offset, Timestamp, TopicName};
 use odradek_records::{RecordHeader, RecordHeaders};
+use parking_lot::MutexGuard;
 use thiserror::Error;
 
 use super::decoder::{Decoded, Decoder, Decoding, Lookup};

@@ -2,12 +2,13 @@
 //! The client's messages in SCRAM (RFC 5802). As in Kafka, there is no channel binding, and passwords are not
 //! normalised.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use aws_lc_rs::{digest, hmac, rand};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use odradek_security::sasl::{MAX_ITERATIONS, MIN_ITERATIONS, ScramMechanism};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
 use crate::security_failure::SecurityFailure;
@@ -82,7 +83,7 @@ impl Scram {
     }
 
     fn secret(&self) -> MutexGuard<'_, Secret> {
-        self.secret.lock().unwrap_or_else(PoisonError::into_inner)
+        self.secret.lock()
     }
 
     pub(super) fn password(&self) -> Option<String> {

@@ -4,9 +4,9 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::fmt;
-use std::sync::{Mutex, PoisonError, RwLock};
 
 use aws_lc_rs::hmac;
+use parking_lot::{Mutex, RwLock};
 
 use super::{ScramCredential, ScramMechanism};
 
@@ -67,7 +67,7 @@ impl PasswordChecker {
 
     /// Replaces the secret, so that all brokers have the same one again.
     pub fn replace_secret(&self, secret: &[u8]) {
-        *self.key.write().unwrap_or_else(PoisonError::into_inner) = hmac::Key::new(hmac::HMAC_SHA256, secret);
+        *self.key.write() = hmac::Key::new(hmac::HMAC_SHA256, secret);
     }
 
     /// Whether the password has been correct before, with a present credential of the user.
@@ -76,7 +76,7 @@ impl PasswordChecker {
             let credential = users.credential(user, mechanism);
             credential.is_some_and(|found| {
                 let digest = self.digest(user, password, mechanism, &found);
-                self.correct.lock().unwrap_or_else(PoisonError::into_inner).digests.contains(&digest)
+                self.correct.lock().digests.contains(&digest)
             })
         })
     }
@@ -102,7 +102,7 @@ impl PasswordChecker {
             let salted = mechanism.salted_password(password.as_bytes(), &credential.salt, credential.iterations);
             if credential.has_client_key(mechanism, &mechanism.hmac(&salted, b"Client Key")) {
                 let digest = self.digest(user, password, mechanism, &credential);
-                self.correct.lock().unwrap_or_else(PoisonError::into_inner).insert(digest);
+                self.correct.lock().insert(digest);
                 is_correct = true;
             }
         }
@@ -127,7 +127,7 @@ impl PasswordChecker {
 
     /// Each part follows its length, so different parts never give the same input.
     fn hmac(&self, purpose: &str, mechanism: ScramMechanism, parts: &[&[u8]]) -> Digest {
-        let mut context = hmac::Context::with_key(&self.key.read().unwrap_or_else(PoisonError::into_inner));
+        let mut context = hmac::Context::with_key(&self.key.read());
         for part in [purpose.as_bytes(), mechanism.name().as_bytes()].iter().chain(parts) {
             context.update(&(part.len() as u64).to_be_bytes());
             context.update(part);

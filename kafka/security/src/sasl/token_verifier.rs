@@ -3,10 +3,11 @@
 
 use std::collections::HashSet;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
+use parking_lot::RwLock;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
@@ -144,7 +145,7 @@ impl TokenVerifier {
         if count == 0 {
             return Err(InvalidTokenKeys::NoKeys);
         }
-        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys.into();
+        *self.keys.write() = keys.into();
         Ok(count)
     }
 
@@ -152,7 +153,7 @@ impl TokenVerifier {
     /// malformed.
     pub fn has_key_for(&self, message: &[u8]) -> bool {
         let header = oauthbearer::parse(message).ok().and_then(|parsed| jsonwebtoken::decode_header(parsed.token).ok());
-        let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.keys.read();
         header.is_none_or(|header| keys.iter().any(|key| key.suits(&header)))
     }
 
@@ -168,7 +169,7 @@ impl TokenVerifier {
         if header.crit.is_some() {
             return Err("OAuth token with critical extensions".to_owned());
         }
-        let keys = Arc::clone(&self.keys.read().unwrap_or_else(PoisonError::into_inner));
+        let keys = Arc::clone(&self.keys.read());
         let mut suitable = keys.iter().filter(|key| key.suits(&header));
         let Some(key) = suitable.next() else {
             return Err(format!("no key {:?} for the OAuth token", header.kid.unwrap_or_default()));

@@ -8,8 +8,9 @@
 //! they look for each other at pod addresses. The operator does not know the cluster secret, so it does check the
 //! names.
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -66,7 +67,7 @@ impl TlsClient {
     /// Uses other files for new connections. After an error the former ones stay in use.
     pub fn replace(&self, files: &TlsFiles) -> Result<(), TlsFilesError> {
         let config = config(files, self.checks_names)?;
-        *self.config.write().unwrap_or_else(PoisonError::into_inner) = config;
+        *self.config.write() = config;
         Ok(())
     }
 
@@ -88,7 +89,7 @@ impl TlsClient {
         socket: TcpStream,
         name: ServerName<'static>,
     ) -> io::Result<(ClientStream, ChannelBinding)> {
-        let config = Arc::clone(&self.config.read().unwrap_or_else(PoisonError::into_inner));
+        let config = Arc::clone(&self.config.read());
         let socket = BufReader::with_capacity(READ_BUFFER, socket);
         let stream = TlsConnector::from(config).connect(name, socket).await?;
         let binding = channel_binding(stream.get_ref().1).ok_or(io::ErrorKind::NotConnected)?;

@@ -7,11 +7,12 @@
 use std::io::{BufRead, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::LazyLock;
 
 use crate::bodies::{Body, DIRECTIONS, from_hex, hex, versions};
 use odradek_wire::generate::Source;
 use odradek_wire::{ApiKey, Encoder, ErrorCode, RequestHeader, ResponseHeader, Text};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Number of random messages per API, version and direction.
 const VALUES: u64 = 25;
@@ -78,7 +79,7 @@ impl Peer {
 fn peer() -> MutexGuard<'static, Peer> {
     static PEER: LazyLock<Mutex<Peer>> = LazyLock::new(|| Mutex::new(Peer::start()));
     // A failed test leaves no response unread, so the others can continue.
-    PEER.lock().unwrap_or_else(PoisonError::into_inner)
+    PEER.lock()
 }
 
 #[test]

@@ -11,7 +11,6 @@ mod groups;
 mod users;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -25,6 +24,7 @@ use odradek_wire::messages::{
     DescribeConfigsRequest, ElectLeadersRequest, ElectionType,
 };
 use odradek_wire::{ErrorCode, Request, requests};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::connect::{LoadedCertificate, NOT_FOUND, unreachable};
 use super::{ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, LogDirFindings, NewTopic, StopCheck, TopicView};
@@ -75,7 +75,7 @@ impl WireKafka {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, HashMap<ClusterKey, Connections>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connections.lock()
     }
 
     /// Sends a request on an idle connection, or on a new one.

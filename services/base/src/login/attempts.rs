@@ -7,9 +7,9 @@
 //! cannot lock such a browser out.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// Wrong passwords in a row. More than the logins of one address at a time, which count until they succeed.
@@ -29,7 +29,7 @@ pub(super) struct Attempts(Mutex<HashMap<Key, Instant>>);
 
 impl Attempts {
     fn keys(&self) -> MutexGuard<'_, HashMap<Key, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Counts an attempt as a failure before it begins, since many can run at once. Returns the number of further

@@ -3,11 +3,12 @@
 //! request.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_client::{Client, Error, Isolation};
 use odradek_wire::client::ClientError;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
@@ -46,7 +47,7 @@ impl Pool {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<IdleClient>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 
     pub(super) fn close_old_clients(&self) {

@@ -6,11 +6,12 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use odradek_client::{Client, ClientConfig, RecordMemory, Sasl};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -79,7 +80,7 @@ impl Sessions {
     }
 
     fn entries(&self) -> MutexGuard<'_, HashMap<SessionKey, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     /// The caller of a service without login, with the service's own account. Its session never ends.
@@ -235,7 +236,7 @@ mod tests {
         let callers = [0, 1, 2, 3].map(|number| log_in(&sessions, number, "alice").unwrap());
         let [idle, streaming, old, leaving] = callers;
         for caller in [&idle, &streaming] {
-            *caller.session.last_use.lock().unwrap() -= IDLE_TIMEOUT;
+            *caller.session.last_use.lock() -= IDLE_TIMEOUT;
         }
         let _refresh = Caller::new(Arc::clone(&idle.session), Use::Refresh);
         drop(idle);

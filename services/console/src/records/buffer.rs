@@ -2,9 +2,9 @@
 //! Buffers the lines of a stream between the thread that reads records and the HTTP connection. Each stream gets its
 //! own buffer, so a slow browser does not delay other browsers.
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::limits::STREAM_BUFFER_BYTES;
@@ -62,7 +62,7 @@ impl Buffer {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Adds a line, and may block the thread. Returns false if the buffer is full or closed.
@@ -70,8 +70,7 @@ impl Buffer {
         let mut state = self.lock();
         if state.is_full(line.len()) {
             let patience = PUSH_PATIENCE.saturating_sub(state.behind_since.get_or_insert_with(Instant::now).elapsed());
-            let waited = self.has_space.wait_timeout_while(state, patience, |state| state.is_full(line.len()));
-            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.has_space.wait_while_for(&mut state, |state| state.is_full(line.len()), patience);
         }
         while self.overflow == Overflow::DropOldest && state.is_full(line.len()) {
             state.dropped += state.pop().map_or(0, |(_, is_record)| u64::from(is_record));
@@ -90,8 +89,7 @@ impl Buffer {
         while !state.is_closed && !state.lines.is_empty() {
             let before = state.bytes;
             let is_unchanged = |state: &mut State| !state.is_closed && state.bytes == before;
-            let waited = self.has_space.wait_timeout_while(state, SEARCH_PATIENCE, is_unchanged);
-            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.has_space.wait_while_for(&mut state, is_unchanged, SEARCH_PATIENCE);
             if state.bytes == before {
                 return false;
             }

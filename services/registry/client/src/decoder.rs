@@ -3,7 +3,7 @@
 //! so the failure never stops the reader.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_admin::records::{Decoded, DecodedRecord, Decoder, Lookup, WriterSchema};
@@ -11,6 +11,7 @@ use odradek_client::ConsumedRecord;
 use odradek_model::TopicName;
 use odradek_records::{RecordPart, SchemaId};
 use odradek_registry_formats::{Budget, Format, Notation, Schema};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::cache::{Entry, Key};
@@ -82,7 +83,7 @@ impl TopicDecoder {
     }
 
     fn failures(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Failures>> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failures.lock()
     }
 
     fn needs_lookup(&self, key: &Key) -> bool {

@@ -2,11 +2,12 @@
 //! Loads a schema with its references and parses it, within the memory that all readers and writers of a process share.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_records::SchemaId;
 use odradek_registry_formats::{Budget, Dependency, Format, MAX_DEPENDENCIES, MAX_TOTAL_BYTES, Schema};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -45,12 +46,12 @@ impl Loader {
     }
 
     pub(crate) fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     /// Blocks until no other thread has a whole budget.
     pub(crate) fn reserve(&self) -> (MutexGuard<'_, ()>, Budget) {
-        (self.large_work.lock().unwrap_or_else(PoisonError::into_inner), Budget::new(self.max_bytes / STEP_BYTES))
+        (self.large_work.lock(), Budget::new(self.max_bytes / STEP_BYTES))
     }
 
     /// Converts one key or value. Blocks for a whole budget only if a small one is not enough.

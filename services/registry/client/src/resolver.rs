@@ -2,12 +2,13 @@
 //! Finds or registers the schemas that a service's callers use to write records. Cache entries are kept separately for
 //! each caller.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_records::SchemaId;
 use odradek_registry_formats::{Format, Json, Notation, Schema};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::cache::{Cache, Entry};
@@ -95,7 +96,7 @@ impl Resolver {
     }
 
     fn results(&self) -> MutexGuard<'_, Results> {
-        self.results.lock().unwrap_or_else(PoisonError::into_inner)
+        self.results.lock()
     }
 
     /// The result of [`Self::resolve`], if that needs no request.

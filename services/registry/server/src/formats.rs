@@ -4,11 +4,11 @@
 
 use std::collections::HashMap;
 use std::rc::Rc;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use odradek_registry::{Direction, Error, ErrorCode, Formats, Resolved};
 use odradek_registry_formats::{self as formats, Budget, Dependency, Format, Schema};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Cached identities. They fill a hash table of 2 MB.
 const MAX_IDENTITIES: usize = 28_000;
@@ -28,7 +28,7 @@ pub(crate) struct Identities(Mutex<HashMap<Digest, Option<Digest>>>);
 
 impl Identities {
     fn entries(&self) -> MutexGuard<'_, HashMap<Digest, Option<Digest>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,7 +3,6 @@
 //! subject's topic (KIP-430).
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -11,6 +10,7 @@ use odradek_model::TopicName;
 use odradek_registry::{ErrorCode, Subject};
 use odradek_security::acl::Operation;
 use odradek_service::Caller;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::brokers::{REQUEST_TIMEOUT, within};
@@ -62,7 +62,7 @@ struct Cache(Mutex<HashMap<Resource, (i32, Instant)>>);
 
 impl Cache {
     fn entries(&self) -> MutexGuard<'_, HashMap<Resource, (i32, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,10 +6,11 @@
 //! positions from before a takeover.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use parking_lot::MutexGuard;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 
@@ -39,11 +40,11 @@ struct Slot {
 
 /// The instances of this replica. A slot exists while it has an instance or a request.
 #[derive(Default)]
-struct Slots(std::sync::Mutex<BTreeMap<InstanceKey, Arc<Slot>>>);
+struct Slots(parking_lot::Mutex<BTreeMap<InstanceKey, Arc<Slot>>>);
 
 impl Slots {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceKey, Arc<Slot>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

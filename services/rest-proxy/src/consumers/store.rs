@@ -3,13 +3,14 @@
 //! table.
 
 use std::ops::ControlFlow;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use odradek_client::{Client, Error, NewRecord, PartitionClient, Subject};
 use odradek_model::{Offset, Timestamp, TopicId, TopicPartition};
 use odradek_wire::ErrorCode;
+use parking_lot::MutexGuard;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -63,7 +64,7 @@ struct Log {
 
 #[derive(Debug, Default)]
 struct Shared {
-    table: std::sync::Mutex<InstanceTable>,
+    table: parking_lot::Mutex<InstanceTable>,
     log: Mutex<Option<Log>>,
 }
 
@@ -81,7 +82,7 @@ impl Store {
 
     /// As of the last [`Self::catch_up`].
     pub(super) fn table(&self) -> MutexGuard<'_, InstanceTable> {
-        self.shared.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.table.lock()
     }
 
     /// The record as of the last [`Self::catch_up`].

@@ -2,17 +2,14 @@
 //! The partitions of a topic, with their leaders and the end offsets that responses have reported so far.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use odradek_client::{Client, Isolation};
 use odradek_model::{Offset, TopicId, TopicName, TopicPartition};
 use odradek_wire::messages::MetadataResponseTopic;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A broker's id and address.
 pub(super) type Broker = (i32, Arc<str>);
@@ -80,12 +77,12 @@ pub(super) struct Ends {
 
 impl Ends {
     pub(super) fn get(&self, isolation: Isolation, partition: i32) -> Option<Offset> {
-        lock(&self.offsets).get(&(isolation.level(), partition)).copied()
+        self.offsets.lock().get(&(isolation.level(), partition)).copied()
     }
 
     /// Responses arrive in any order, so a lower end is ignored.
     pub(super) fn raise(&self, isolation: Isolation, partition: i32, end: Offset) {
-        let (mut offsets, key) = (lock(&self.offsets), (isolation.level(), partition));
+        let (mut offsets, key) = (self.offsets.lock(), (isolation.level(), partition));
         if offsets.get(&key).is_none_or(|known| *known < end) {
             offsets.insert(key, end);
             self.changed.notify_waiters();
@@ -94,7 +91,7 @@ impl Ends {
 
     /// Makes the readers of a partition fetch, so that each gets the error or the new end.
     pub(super) fn forget(&self, isolation: Isolation, partition: i32) {
-        if lock(&self.offsets).remove(&(isolation.level(), partition)).is_some() {
+        if self.offsets.lock().remove(&(isolation.level(), partition)).is_some() {
             self.changed.notify_waiters();
         }
     }

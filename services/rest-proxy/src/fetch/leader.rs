@@ -2,7 +2,7 @@
 //! The connections of a session to one broker: a few for fetches that do not wait, and one for the long poll.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_client::{Error, Fetched, Isolation, LeaderConnection, RecordMemory, Subject};
@@ -10,10 +10,11 @@ use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_service::Caller;
 use odradek_wire::client::ClientError;
 use odradek_wire::messages::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::layout::{Broker, Layout, lock};
+use super::layout::{Broker, Layout};
 
 /// Fetches at a time. With a round trip of 1 ms they serve a record to 1,000 streams in a quarter of a second.
 pub(super) const MAX_FETCHES: usize = 4;
@@ -85,12 +86,12 @@ impl Leader {
     }
 
     async fn send(&self, caller: &Caller, request: &FetchRequest) -> Result<FetchResponse, Error> {
-        let (begun, (until, error)) = (Instant::now(), lock(&self.pause).clone());
+        let (begun, (until, error)) = (Instant::now(), self.pause.lock().clone());
         if begun < until {
             return error.map_or_else(|| Ok(FetchResponse::default()), Err);
         }
         let (id, address) = &self.broker;
-        let idle = lock(&self.idle).pop().and_then(|mut connection| connection.is_open().then_some(connection));
+        let idle = self.idle.lock().pop().and_then(|mut connection| connection.is_open().then_some(connection));
         let exchange = Box::pin(async {
             let connection = match idle {
                 Some(connection) => connection,
@@ -105,12 +106,12 @@ impl Leader {
         let (response, connection) = outcome.inspect_err(|error| {
             // A broker that hangs leaves at least half of a reader's time to the other brokers.
             if error.is_retriable() {
-                *lock(&self.pause) = (Instant::now() + begun.elapsed().max(RETRY_INTERVAL), Some(error.clone()));
+                *self.pause.lock() = (Instant::now() + begun.elapsed().max(RETRY_INTERVAL), Some(error.clone()));
             }
         })?;
-        lock(&self.idle).push(connection);
+        self.idle.lock().push(connection);
         if response.throttle_time_ms > 0 {
-            *lock(&self.pause) = (Instant::now() + Duration::from_millis(response.throttle_time_ms as u64), None);
+            *self.pause.lock() = (Instant::now() + Duration::from_millis(response.throttle_time_ms as u64), None);
         }
         match response.error_code {
             0 => Ok(response),
@@ -120,7 +121,7 @@ impl Leader {
 
     /// Keeps the known ends of a topic's partitions on this broker up to date, for [`WATCH_TIMEOUT`].
     pub(super) fn watch(self: &Arc<Self>, caller: &Caller, isolation: Isolation, layout: &Arc<Layout>) {
-        let mut watched = lock(&self.watched);
+        let mut watched = self.watched.lock();
         let topics = watched.entry(isolation.level()).or_insert_with(|| {
             tokio::spawn(Arc::clone(self).poll_ends(caller.clone(), isolation));
             Watched::new()
@@ -131,7 +132,7 @@ impl Leader {
     async fn poll_ends(self: Arc<Self>, caller: Caller, isolation: Isolation) {
         while let Some(wanted) = self.watched_ends(isolation) {
             let begun = Instant::now();
-            if wanted.is_empty() || begun < lock(&self.pause).0 {
+            if wanted.is_empty() || begun < self.pause.lock().0 {
                 sleep(RETRY_INTERVAL).await;
                 continue;
             }
@@ -149,7 +150,7 @@ impl Leader {
 
     /// `None` if the task has to end.
     fn watched_ends(&self, isolation: Isolation) -> Option<Vec<Wanted>> {
-        let mut watched = lock(&self.watched);
+        let mut watched = self.watched.lock();
         let topics = watched.get_mut(&isolation.level())?;
         topics.retain(|_, (_, renewed)| renewed.elapsed() < WATCH_TIMEOUT);
         if topics.is_empty() {

@@ -2,16 +2,17 @@
 //! What the readers of a session share: the metadata of topics, and the connections to leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, Once, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use odradek_client::{Error, RecordMemory, Subject};
 use odradek_model::TopicName;
 use odradek_service::Caller;
 use odradek_wire::{ErrorCode, requests};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::layout::{Broker, Layout, lock};
+use super::layout::{Broker, Layout};
 use super::leader::{Leader, RETRY_INTERVAL};
 
 /// How long metadata is used. Readers find a new partition at most this much later.
@@ -55,8 +56,8 @@ async fn remove_idle(shared: Weak<Shared>) {
     loop {
         sleep(IDLE_TIMEOUT).await;
         let Some(shared) = shared.upgrade() else { return };
-        lock(&shared.topics).retain(|_, (_, used)| used.elapsed() < IDLE_TIMEOUT);
-        lock(&shared.leaders).retain(|_, (_, used)| used.elapsed() < IDLE_TIMEOUT);
+        shared.topics.lock().retain(|_, (_, used)| used.elapsed() < IDLE_TIMEOUT);
+        shared.leaders.lock().retain(|_, (_, used)| used.elapsed() < IDLE_TIMEOUT);
     }
 }
 
@@ -65,7 +66,7 @@ fn use_entry<K: Ord + Clone, V>(
     key: &K,
     create: impl FnOnce() -> V,
 ) -> Arc<V> {
-    let (mut entries, now) = (lock(entries), Instant::now());
+    let (mut entries, now) = (entries.lock(), Instant::now());
     let (value, used) = entries.entry(key.clone()).or_insert_with(|| (Arc::new(create()), now));
     *used = now;
     Arc::clone(value)
@@ -100,7 +101,7 @@ async fn layout_within(caller: &Caller, topic: &TopicName, max_age: Duration) ->
     let (begun, old) = (Instant::now(), last.as_ref().and_then(|lookup| lookup.outcome.as_deref().ok()));
     let outcome = Box::pin(request_layout(&shared, caller, topic, old)).await.map(Arc::new);
     if outcome.as_ref().is_err_and(|error| last.is_none() || error.code().is_some()) {
-        lock(&shared.topics).remove(topic);
+        shared.topics.lock().remove(topic);
     }
     *last = Some(Lookup { begun, ended: Instant::now(), outcome: outcome.clone() });
     outcome
@@ -113,9 +114,9 @@ async fn request_layout(
     old: Option<&Layout>,
 ) -> Result<Layout, Error> {
     let mut client = caller.client().await?;
-    let mut silent = lock(&shared.silent).clone();
+    let mut silent = shared.silent.lock().clone();
     let response = client.call_within(LOOKUP_TIMEOUT, &mut silent, |_| requests::describe_topic(topic)).await;
-    *lock(&shared.silent) = silent;
+    *shared.silent.lock() = silent;
     let (response, subject) = (response?, Subject::Topic(topic.clone()));
     match response.topics.first() {
         Some(found) if found.error_code == 0 => {

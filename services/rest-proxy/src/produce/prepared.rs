@@ -2,7 +2,7 @@
 //! Parses a whole request, charges it to the memory budget and encodes it, before passing any of its records to the
 //! producer.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use odradek_records::{Compression, DecompressError, RecordPart, decompress};
 use odradek_registry_client::ResolvedSchema;
 use odradek_registry_formats::Notation;
 use odradek_service::Permit;
+use parking_lot::Mutex;
 
 use super::request::{Encoding, MAX_REQUEST_BYTES, Request, Target, too_large};
 use crate::call::Call;
@@ -171,7 +172,7 @@ impl Prepared {
         }
         let records = self.request.drafts.into_iter().map(|draft| (draft.partition, draft.record)).collect();
         let session = call.caller.state::<SessionProducer>();
-        let mut slot = session.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = session.0.lock();
         let (producer, configured) = slot.get_or_insert_with(|| (start_producer(call), Instant::now()));
         if configured.elapsed() > CONFIG_LIFETIME {
             producer.set_config(call.caller.config());

@@ -2,14 +2,15 @@
 //! The share consumers of an account. There is one for each pair of group and topic, and it exists as long as callers
 //! use it or it holds locks.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_client::{RetainBatches, ShareConsumer, ShareOptions};
 use odradek_model::TopicName;
 use odradek_service::Permit;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use crate::account::Account;
@@ -37,7 +38,7 @@ struct Queues(Mutex<Vec<Arc<Queue>>>);
 
 impl Queues {
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<Queue>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -9,11 +9,12 @@ use crate::{load, say};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native;
 use odradek_harness::{BrokerProcesses, Flavor};
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::ClientContext;
 use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use serde::Serialize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Timeout until all partitions are created and have acknowledged a record.
@@ -206,7 +207,7 @@ struct RoundResults(Arc<Mutex<Vec<Entry>>>);
 
 impl RoundResults {
     fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

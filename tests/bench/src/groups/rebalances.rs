@@ -6,11 +6,12 @@ use anyhow::{Context, Result, ensure};
 use odradek_client_tests::keyed::Worker;
 use odradek_client_tests::native;
 use odradek_harness::{Random, TIMEOUT, eventually};
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::consumer::Consumer;
 use rdkafka::message::Message;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 pub(super) const PARTITIONS: usize = 6;
@@ -60,7 +61,7 @@ impl Arrivals {
 }
 
 fn lock(arrivals: &Mutex<Arrivals>) -> MutexGuard<'_, Arrivals> {
-    arrivals.lock().unwrap_or_else(PoisonError::into_inner)
+    arrivals.lock()
 }
 
 fn join(bootstrap: &str, topic: &str, member: usize, arrivals: &Arc<Mutex<Arrivals>>) -> Result<Worker<()>> {

@@ -8,14 +8,15 @@
 use anyhow::{Context, Result, bail};
 use odradek_client_tests::native;
 use odradek_client_tests::transactional::TransactionalProducer;
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
 use rdkafka::message::{BorrowedMessage, Message};
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
+use std::sync::OnceLock;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -65,7 +66,7 @@ impl ConsumerContext for Member {
 
 impl Member {
     fn uncommitted(&self) -> MutexGuard<'_, Uncommitted> {
-        self.uncommitted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.uncommitted.lock()
     }
 
     fn process(&self, message: &BorrowedMessage<'_>) -> Result<()> {

@@ -10,12 +10,12 @@ use anyhow::{Context, Result, ensure};
 use odradek_client_tests::kills;
 use odradek_client_tests::native::{self, RecordingProducer};
 use odradek_harness::{BrokerStatus, DevCluster, Flavor, JavaTools, Random};
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 const TOPIC: &str = "failed-over";
@@ -45,7 +45,7 @@ struct GroupOfTwo {
 
 impl GroupOfTwo {
     fn progress(&self) -> MutexGuard<'_, GroupProgress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock()
     }
 
     /// Reads and commits as one member. A member continues at a committed offset, so an offset after `next` means

@@ -9,10 +9,10 @@ use super::plan;
 use super::trial::{Loss, Trial, Wound};
 use anyhow::{Context, Result, anyhow, ensure};
 use odradek_harness::{BrokerHost, TIMEOUT};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::str::FromStr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The value of an environment variable `ODRADEK_VOLUMES_<name>`, if it is set.
@@ -84,7 +84,7 @@ impl Sweep {
                 scope.spawn(|| while self.run_next(&progress, hosts).is_some() {});
             }
         });
-        let Progress { finished, damages, losses, failures, .. } = progress.into_inner()?;
+        let Progress { finished, damages, losses, failures, .. } = progress.into_inner();
         println!("{finished} cases with {damages} damaged files and directories in {:.0?}", begun.elapsed());
         println!("cases with an allowed loss, refusal or exception: {losses:?}");
         ensure!(
@@ -98,7 +98,7 @@ impl Sweep {
 
     /// Runs a waiting case. Returns `None` if there is none.
     fn run_next(&self, progress: &Mutex<Progress>, hosts: &[BrokerHost]) -> Option<()> {
-        let lock = || progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || progress.lock();
         let (case, number) = {
             let mut progress = lock();
             let case = progress.waiting.pop_front()?;
