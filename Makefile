@@ -19,8 +19,12 @@ run: setup-base ## Builds and starts a broker on this machine (odradek dev); end
 	@exec $(CARGO_TARGET_DIR)/debug/odradek dev $(ARGS)
 
 .PHONY: test
-test: setup-test ## All quick tests: unit, simulation, real clients, the console in Chromium, the operator on a real API server; ARGS=name.
+test: setup-base ## Unit tests, models, simulations, and real brokers with librdkafka; needs only what `make run` needs; ARGS=name.
 	tools/checks/test $(ARGS)
+
+.PHONY: test-all
+test-all: setup-test-all ## `make test`, and clients in other languages, Chromium, Prometheus and a real API server; installs them; ARGS=name.
+	tools/checks/test --all $(ARGS)
 
 ##@ Models, simulation and fuzzing
 
@@ -100,11 +104,11 @@ e2e-kind: setup-clients e2e-images ## The scenarios that kind can serve; lists t
 		--config 'target."cfg(unix)".runner = ["$(CURDIR)/tools/kind/as-root"]' -- $(ARGS)
 
 .PHONY: check-operator
-check-operator: setup-test ## 200 random histories of changes, deletions and restores against the operator; finds its planted bugs; SEEDS=0..20.
+check-operator: setup-test-all ## 200 random histories of changes, deletions and restores against the operator; finds its planted bugs; SEEDS=0..20.
 	tools/checks/run operator $(ARGS)
 
 .PHONY: check-outages
-check-outages: setup-test ## Brokers, API server and network fail in every way we know, while clients write; ARGS=name.
+check-outages: setup-test-all ## Brokers, API server and network fail in every way we know, while clients write; ARGS=name.
 	$(DIST_BUILD)
 	$(if $(ARGS),,$(BUILD) cargo_test --test e2e -- --ignored site::)
 	$(BUILD) use_programs dist && ODRADEK_CHECK_GOALS=1 cargo_test --test outages -- $(or $(ARGS),--include-ignored)
@@ -194,18 +198,18 @@ SCENARIOS_WITH_GOALS = default_clients_hardly_notice_killed_brokers a_repeatedly
 	the_status_says_what_is_lost failing_clusters_delay_no_other
 
 .PHONY: check-speed
-check-speed: setup-e2e images ## The goals for speed and memory that `make test` and `make e2e` do not enforce; needs an idle machine.
+check-speed: setup-e2e images ## The goals for speed and memory that `make test-all` and `make e2e` do not enforce; needs an idle machine.
 	$(BUILD) cargo_test_optimised --test assembly --test server -- --ignored --nocapture --test-threads=1
 	$(BUILD) use_programs dist && for scenario in $(SCENARIOS_WITH_GOALS); do \
 		ODRADEK_CHECK_GOALS=1 cargo_test --test scenarios -- $$scenario; \
 	done
 
 .PHONY: check-monitoring
-check-monitoring: setup-test ## A real Prometheus scrapes brokers and operator: dashboards, alerts with real faults, the cost of a scrape; ARGS=name.
+check-monitoring: setup-test-all ## A real Prometheus scrapes brokers and operator: dashboards, alerts with real faults, the cost of a scrape; ARGS=name.
 	tools/checks/run monitoring $(ARGS)
 
 .PHONY: check-gitops
-check-gitops: setup-test ## Argo CD's health script and Flux's kstatus judge eleven life cycles; the samples, Kustomize, kubectl diff; ARGS=name.
+check-gitops: setup-test-all ## Argo CD's health script and Flux's kstatus judge eleven life cycles; the samples, Kustomize, kubectl diff; ARGS=name.
 	tools/checks/run gitops $(ARGS)
 
 .PHONY: check-console
@@ -291,7 +295,7 @@ format: ## Formats the code.
 	cargo fmt --all
 
 # `make help` lists these targets first. Every other target with a `##` comment is listed under the `##@` heading above it.
-EVERYDAY_TARGETS = run test e2e lint format
+EVERYDAY_TARGETS = run test test-all e2e lint format
 
 .PHONY: help
 help: ## Lists these targets.
@@ -305,10 +309,10 @@ help: ## Lists these targets.
 		END { print "Every day"; for (i = 1; i <= count; i++) printf "%s", first[names[i]]; printf "%s", rest } \
 	' $(MAKEFILE_LIST)
 
-.PHONY: setup-base setup-test setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
+.PHONY: setup-base setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
 	@tools/setup/install base
-setup-test:
+setup-test-all:
 	@tools/setup/install base clients registry rest-proxy control-plane monitoring browser
 setup-clients:
 	@tools/setup/install base clients

@@ -40,6 +40,23 @@ cargo_nextest() {
   cargo nextest run --locked --workspace "$@"
 }
 
+# ignored_tests ARGUMENT...: a line `NAME REASON` for each ignored test that these arguments of `cargo test` select. `--list`
+# omits the reasons. With `--bench`, a test program prints them and runs no test.
+ignored_tests() {
+  cargo test --locked --workspace --quiet "$@" -- --ignored --bench --format pretty --color never |
+    sed -n 's/^test \([^ ]*\) .*\.\.\. ignored,\{0,1\}/\1/p'
+}
+
+# tests_with_tools ARGUMENT...: the names of the tests that `make test-all` adds to those of `make test`.
+tests_with_tools() {
+  ignored_tests "$@" | awk '/: make test-all$/ { print $1 }'
+}
+
+# long_tests ARGUMENT...: the names of the other ignored tests, which belong to targets such as `make check-groups`.
+long_tests() {
+  ignored_tests "$@" | awk '!/: make test-all$/ { print $1 }'
+}
+
 # build_dist NAME...: these programs in dist/, optimised as in a release.
 build_dist() {
   cargo build --locked --profile dist --features odradek/jemalloc -p odradek -p odradek-broker -p odradek-operator \

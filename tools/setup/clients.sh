@@ -81,6 +81,7 @@ install_clients() {
   need "openjdk-$java_minimum-jdk-headless" javac
   need kcat kcat
   need jq jq
+  need openssl openssl
   need_python
   [[ -d "$clients" && -d "$connect" ]] || need maven mvn
   packages_present

@@ -84,6 +84,7 @@ fn each_example_belongs_to_a_test() {
 }
 
 #[test]
+#[ignore = "needs jq: make test-all"]
 fn the_examples_for_clients_run() -> Result<()> {
     let dev = Dev::start(&[
         "--brokers=3",
@@ -134,6 +135,7 @@ fn the_examples_for_clients_run() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs jq: make test-all"]
 fn the_examples_of_dev_run() -> Result<()> {
     let (mut terminal, mut with_brokers) = (open_terminal()?, open_terminal()?);
     with_brokers.serve("odradek dev --brokers 3")?;

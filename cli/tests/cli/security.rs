@@ -120,6 +120,7 @@ pub(crate) fn failure(config: &Path) -> String {
 }
 
 #[test]
+#[ignore = "needs OpenSSL: make test-all"]
 fn the_files_of_users_work_unchanged() {
     let cluster = Secured::start();
     for user in ["alice", "carol"] {
@@ -153,6 +154,7 @@ fn the_files_of_users_work_unchanged() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL: make test-all"]
 fn the_older_formats_of_java_are_read_or_name_their_conversion() {
     let cluster = Secured::start();
     let folder = cluster.folder.path();

@@ -40,11 +40,13 @@ fn the_commands_of_the_readme_run() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs kcat: make test-all"]
 fn the_tutorial_for_a_laptop_runs() -> Result<()> {
     follow("docs/tutorials/laptop.md")
 }
 
 #[test]
+#[ignore = "needs curl: make test-all"]
 fn the_guide_to_schemas_runs() -> Result<()> {
     let (dev, mut terminal) = (Dev::start(&[]), Terminal::open()?);
     dev.bootstrap().clone_into(&mut terminal.bootstrap);
@@ -56,6 +58,7 @@ fn the_guide_to_schemas_runs() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs curl: make test-all"]
 fn the_guide_to_the_rest_proxy_runs() -> Result<()> {
     let (dev, mut terminal) = (DevBuilder::default().program(BINARY).start()?, Terminal::open()?);
     let address = format!("localhost:{}", dev.rest_proxy().address.port());
@@ -66,6 +69,7 @@ fn the_guide_to_the_rest_proxy_runs() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Python: make test-all"]
 fn the_guide_to_queues_runs() -> Result<()> {
     const PAGE: &str = "docs/guides/queues.md";
     let page = std::fs::read_to_string(checkout().join(PAGE))?;

@@ -20,6 +20,7 @@ fn config_map(name: &str) -> ConfigMap {
 }
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn data_survives_a_restart_of_the_api_server_and_the_folder_is_removed() {
     let started = Instant::now();
     let mut plane = ControlPlane::start().await.unwrap();
@@ -39,6 +40,7 @@ async fn data_survives_a_restart_of_the_api_server_and_the_folder_is_removed() {
 }
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn garbage_collection_follows_owner_references() {
     let options = ControlPlaneOptions::default().with_garbage_collection();
     let plane = ControlPlane::start_with(options).await.unwrap();

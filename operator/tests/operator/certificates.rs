@@ -20,6 +20,7 @@ use crate::scenario::scenario;
 use crate::support::{TestEnvironment, cluster_condition, install_definitions, key, small_cluster, until};
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn certificates() {
     let plane = ControlPlane::start_with(ControlPlaneOptions::default().with_garbage_collection()).await.unwrap();
     let client = plane.client().await.unwrap();

@@ -58,6 +58,7 @@ fn documents(yaml: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn the_plain_install_equals_the_rendered_chart() {
     let plain = std::fs::read_to_string(checkout().join("manifests/operator.yaml")).unwrap();
     let mut plain = documents(&plain);
@@ -66,11 +67,13 @@ fn the_plain_install_equals_the_rendered_chart() {
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn charts_pass_the_linter() {
     helm("helm", &LINT).unwrap();
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn helm_3_accepts_the_charts_and_renders_the_same_objects() {
     let version = helm("helm3", &["version", "--short"]).unwrap();
     assert!(version.starts_with("v3."), "{version}");
@@ -89,6 +92,7 @@ fn helm_3_accepts_the_charts_and_renders_the_same_objects() {
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn the_namespaced_mode_needs_no_cluster_role() {
     let objects = rendered(&["watchNamespaces={team-a,team-b}"]).unwrap();
     assert!(objects.iter().all(|object| !object["kind"].as_str().unwrap().starts_with("ClusterRole")));
@@ -107,6 +111,7 @@ fn the_namespaced_mode_needs_no_cluster_role() {
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn images_have_the_registry_and_the_tag_of_the_values() {
     let objects = rendered(&["image.registry=", "image.tag=x", "replicaCount=2"]).unwrap();
     let deployment = objects.iter().find(|object| object["kind"] == "Deployment").unwrap();
@@ -115,6 +120,7 @@ fn images_have_the_registry_and_the_tag_of_the_values() {
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn all_values_are_used() {
     let objects = rendered(&[
         "image.registry=registry.example/team",
@@ -163,6 +169,7 @@ fn all_values_are_used() {
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn the_permissions_for_secrets_are_the_documented_ones_and_there_are_no_wildcards() {
     let objects = rendered(&[]).unwrap();
     for rule in objects
@@ -183,6 +190,7 @@ fn the_permissions_for_secrets_are_the_documented_ones_and_there_are_no_wildcard
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn a_kind_that_is_switched_off_has_no_rights() {
     let kinds = [
         ("networkPolicies.enabled=false", "networkpolicies", "ODRADEK_NETWORK_POLICIES"),
@@ -202,6 +210,7 @@ fn a_kind_that_is_switched_off_has_no_rights() {
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn invalid_values_are_refused() {
     for (setting, word) in [
         ("logFormat=xml", "logFormat"),

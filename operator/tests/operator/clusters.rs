@@ -26,6 +26,7 @@ use crate::support::{
 use crate::{findings, volume_growth};
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn clusters() {
     let plane = ControlPlane::start_with(ControlPlaneOptions::default().with_garbage_collection()).await.unwrap();
     let client = plane.client().await.unwrap();

@@ -16,6 +16,7 @@ use tokio::process::Command;
 use crate::support::{PATIENCE, TestEnvironment, install_definitions};
 
 #[tokio::test]
+#[ignore = "needs an API server, Java and kcat: make test-all"]
 async fn the_commands_of_odradek_work_with_the_operator() {
     let controllers = ["statefulset-controller", "disruption-controller"].map(str::to_owned).to_vec();
     let plane =

@@ -24,6 +24,7 @@ const READY: &str = "Ready/Reconciled";
 
 // The controllers have a thread of their own, since the test's calls to the worker block.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs an API server and Java: make test-all"]
 async fn connectors() {
     let plane = ControlPlane::start().await.unwrap();
     let client = plane.client().await.unwrap();

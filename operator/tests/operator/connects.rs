@@ -26,6 +26,7 @@ const WORKER: &str = "etl-connect-0";
 const CANARY: &str = "etl-connect-canary";
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn connects() {
     let plane = ControlPlane::start().await.unwrap();
     let mut test = http_services::environment(&plane).await;

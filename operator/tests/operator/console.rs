@@ -20,6 +20,7 @@ const NAME: &str = "c-console";
 const OWN_RESOURCES: [&str; 2] = ["deployments", "users"];
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn console() {
     let plane = ControlPlane::start().await.unwrap();
     let test = http_services::environment(&plane).await;

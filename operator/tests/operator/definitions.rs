@@ -16,6 +16,7 @@ use crate::support::{
 };
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn definitions_are_accepted_and_bad_samples_refused() {
     let plane = ControlPlane::start().await.unwrap();
     let client = plane.client().await.unwrap();

@@ -24,6 +24,7 @@ const LETTERS: &str = "errors.deadletterqueue.topic.name";
 const READY: &str = "Ready/Reconciled";
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn groups() {
     let plane = ControlPlane::start().await.unwrap();
     let client = plane.client().await.unwrap();

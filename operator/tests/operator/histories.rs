@@ -30,7 +30,7 @@ use crate::support::install_definitions;
 const ACTIONS: usize = 30;
 /// Histories that run at the same time. They mostly wait, and this many keep two cores busy.
 const CONCURRENT: usize = 6;
-/// The histories of `make test`.
+/// The histories of `make test-all`.
 const SHORT_SEEDS: Range<u64> = 0..4;
 /// A failing run may take the timeout of the checks, so shortening could take hours.
 const SHORTENING_TIME: Duration = Duration::from_mins(10);
@@ -89,6 +89,7 @@ fn print(actions: &[Action]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an API server: make test-all"]
 async fn random_histories_are_clean() {
     let (_plane, client) = start_kubernetes().await;
     let seeds = chosen_seeds().unwrap_or(SHORT_SEEDS);

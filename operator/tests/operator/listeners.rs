@@ -22,6 +22,7 @@ const BROKER: &str = "c-web-0-external";
 const BOOTSTRAP: &str = "c-web-bootstrap-external";
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn listeners_outside_of_kubernetes() {
     let plane = ControlPlane::start_with(ControlPlaneOptions::default().with_garbage_collection()).await.unwrap();
     let client = plane.client().await.unwrap();

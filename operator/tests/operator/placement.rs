@@ -18,6 +18,7 @@ use crate::scenario::scenario;
 use crate::support::{TestEnvironment, cluster_condition, condition, install_definitions, small_cluster};
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn placement_of_brokers() {
     let plane = ControlPlane::start().await.unwrap();
     let client = plane.client().await.unwrap();

@@ -69,6 +69,7 @@ async fn a_user_waits_for_nothing_when_it_is_deleted(client: &Client) {
 }
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn the_binary_works_with_the_permissions_of_the_plain_install() {
     let plane = ControlPlane::start().await.unwrap();
     let client = plane.client().await.unwrap();
@@ -131,6 +132,7 @@ async fn the_binary_works_with_the_permissions_of_the_plain_install() {
 }
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn the_process_survives_outages_of_the_api_server() {
     let mut plane = ControlPlane::start().await.unwrap();
     let client = plane.client().await.unwrap();

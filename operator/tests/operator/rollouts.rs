@@ -148,18 +148,45 @@ fn start_operator(test: &TestEnvironment, config: &Config, stop: Option<Stop>) -
     (Arc::new(Context::new(client, kafka, settings, Metrics::default(), "test")), writes)
 }
 
-#[tokio::test]
-async fn an_operator_that_is_stopped_at_any_write_of_a_rollout_is_replaced_without_harm() {
+async fn start_kubernetes() -> (ControlPlane, Client, Config) {
     let plane = ControlPlane::start_with(nodes::control_plane_options()).await.unwrap();
     let mut config = odradek_e2e::kubeconfig::config(plane.kubeconfig()).await.unwrap();
     // As in the operator's `run`.
     config.default_retry = false;
     let client = Client::try_from(config.clone()).unwrap();
     install_definitions(&client).await;
+    (plane, client, config)
+}
 
+#[tokio::test]
+#[ignore = "needs an API server: make test-all"]
+async fn an_operator_that_is_stopped_before_any_write_of_a_rollout_is_replaced_without_harm() {
+    stop_at_each_write(Change::Setting, Stop::Before).await;
+}
+
+#[tokio::test]
+#[ignore = "needs an API server: make test-all"]
+async fn an_operator_that_is_stopped_after_any_write_of_a_rollout_is_replaced_without_harm() {
+    stop_at_each_write(Change::Setting, Stop::After).await;
+}
+
+#[tokio::test]
+#[ignore = "needs an API server: make test-all"]
+async fn an_operator_that_is_stopped_before_any_write_of_a_scale_in_is_replaced_without_harm() {
+    stop_at_each_write(Change::ScaleIn, Stop::Before).await;
+}
+
+#[tokio::test]
+#[ignore = "needs an API server: make test-all"]
+async fn an_operator_that_is_stopped_after_any_write_of_a_scale_in_is_replaced_without_harm() {
+    stop_at_each_write(Change::ScaleIn, Stop::After).await;
+}
+
+#[tokio::test]
+#[ignore = "needs an API server: make test-all"]
+async fn rebalances() {
+    let (_plane, client, config) = start_kubernetes().await;
     scenario::scenario!(a_rebalance_keeps_what_an_administrator_has_set(&client, &config));
-    stop_at_each_write(&client, &config, Change::Setting).await;
-    stop_at_each_write(&client, &config, Change::ScaleIn).await;
 }
 
 async fn a_rebalance_keeps_what_an_administrator_has_set(client: &Client, config: &Config) {
@@ -186,12 +213,13 @@ enum Change {
     ScaleIn,
 }
 
-async fn stop_at_each_write(client: &Client, config: &Config, change: Change) {
+async fn stop_at_each_write(change: Change, stop_at: fn(usize) -> Stop) {
+    let (_plane, client, config) = &start_kubernetes().await;
     let begun = Instant::now();
     let undisturbed = format!("{change:?}-undisturbed").to_lowercase();
     let expected = scenario::run(&undisturbed, Box::pin(rollout(client, config, &undisturbed, change, None))).await;
     println!("{} writes in {:.1?}:\n{}", expected.writes.len(), begun.elapsed(), expected.writes.join("\n"));
-    let stops = (1..=expected.writes.len()).flat_map(|number| [Stop::Before(number), Stop::After(number)]);
+    let stops = (1..=expected.writes.len()).map(stop_at);
     let rollouts = stops.map(|stop| {
         let expected = &expected;
         async move {

@@ -19,6 +19,7 @@ use crate::scenario::scenario;
 use crate::support::{TestEnvironment, cluster_condition, condition, install_definitions, small_cluster, until};
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn listeners_behind_a_gateway() {
     let plane = ControlPlane::start_with(ControlPlaneOptions::default().with_garbage_collection()).await.unwrap();
     let client = plane.client().await.unwrap();

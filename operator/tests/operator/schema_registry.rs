@@ -20,6 +20,7 @@ const CERTIFICATE: &str = "c-schema-registry-server-tls";
 const CONSOLE: &str = "c-console";
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn schema_registry() {
     let plane = ControlPlane::start().await.unwrap();
     let test = http_services::environment(&plane).await;

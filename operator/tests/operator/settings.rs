@@ -14,6 +14,7 @@ use crate::scenario::scenario;
 use crate::support::{TestEnvironment, cluster_condition, install_definitions, small_cluster};
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn settings() {
     let plane = ControlPlane::start_with(ControlPlaneOptions::default()).await.unwrap();
     let client = plane.client().await.unwrap();

@@ -25,6 +25,7 @@ use crate::support::{
 };
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn topics() {
     let plane = ControlPlane::start().await.unwrap();
     let client = plane.client().await.unwrap();

@@ -36,6 +36,7 @@ const AUTHORIZATION: &str = "  authorization: {type: simple}\n";
 const DONE: (&str, &str) = ("Ready", "True/Reconciled");
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn users() {
     let plane = ControlPlane::start().await.unwrap();
     let client = plane.client().await.unwrap();
@@ -59,6 +60,21 @@ async fn users() {
     scenario!(deletion_revokes_the_access(&test));
     scenario!(a_list_of_users_with_another_owner_is_not_used(&test));
     scenario!(a_deletion_does_not_wait_for_the_brokers(&test));
+    scenario!(a_user_can_be_deleted_after_its_cluster(&test));
+    controllers.abort();
+}
+
+#[tokio::test]
+#[ignore = "needs an API server: make test-all"]
+async fn many_users() {
+    let plane = ControlPlane::start().await.unwrap();
+    let client = plane.client().await.unwrap();
+    install_definitions(&client).await;
+    let test = TestEnvironment::new(&client, "users").await;
+    let controllers =
+        tokio::spawn(controllers::run(Scope::Namespace(test.namespace.clone()), Arc::clone(&test.context)));
+
+    scenario!(a_user_waits_for_its_cluster_and_is_then_created(&test));
     scenario!(a_thousand_users_are_created_at_once(&test));
     scenario!(a_user_can_be_deleted_after_its_cluster(&test));
     controllers.abort();
@@ -419,6 +435,7 @@ async fn a_user_can_be_deleted_after_its_cluster(test: &TestEnvironment) {
 
 /// Runs the operator for named namespaces, which has a cache for each of them.
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn other_namespaces_use_a_cluster_within_their_prefixes() {
     let plane = ControlPlane::start().await.unwrap();
     let client = plane.client().await.unwrap();

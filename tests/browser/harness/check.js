@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { launchBrowser } from "./browser.js";
 
-/** Whether this is the short form of a check, for `make test`. */
+/** Whether this is the short form of a check, for `make test-all`. */
 export const isShort = process.env.ODRADEK_CHECK_FORM === "short";
 /** Whether the brokers are Apache Kafka's. */
 export const isApacheKafka = process.env.ODRADEK_CHECK_AGAINST === "kafka";

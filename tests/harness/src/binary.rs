@@ -63,8 +63,13 @@ fn find_or_build(name: &str, variable: &str) -> Result<PathBuf> {
     };
     let target = folder.parent().context("a profile's folder is in a folder")?;
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    // The selection of `build_programs` in tools/checks/build.sh has the features of a plain `cargo test`, among them the
+    // planted bugs. So Cargo finds the program that it has just built, and compiles nothing again.
+    let selection: &[&str] = if profile == "dev" { &["--workspace", "--test", "tree"] } else { &["--package", name] };
     let output = Command::new(cargo)
-        .args(["build", "--quiet", "--package", name, "--bin", name, "--profile", profile, "--target-dir"])
+        .arg("build")
+        .args(selection)
+        .args(["--quiet", "--bin", name, "--profile", profile, "--target-dir"])
         .arg(target)
         .current_dir(checkout())
         .output()

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// The commands whose examples need an operator. `make e2e` runs their examples, and `make test` all others.
+/// The commands whose examples need an operator. `make e2e` runs their examples, and `make test-all` all others.
 pub const KUBERNETES_COMMANDS: [&str; 6] = ["status", "restart", "rebalance", "pause", "resume", "client-files"];
 
 /// A `console` block of a page.

@@ -45,6 +45,7 @@ impl<'a> Client<'a> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn the_samples_for_kubernetes_work_here_with_their_security() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data").display().to_string();

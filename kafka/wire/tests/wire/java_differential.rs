@@ -82,36 +82,46 @@ fn peer() -> MutexGuard<'static, Peer> {
     PEER.lock()
 }
 
-#[test]
-fn kafka_decodes_and_encodes_the_same_messages() {
+fn compare_random_messages(direction: &str) {
     let mut peer = peer();
     let mut covered = 0;
     for &key in ApiKey::ALL {
-        for direction in DIRECTIONS {
-            for version in versions(key) {
-                for value in 0..VALUES {
-                    let seed = value << 32 | (version as u64) << 16 | key.code() as u64;
-                    let body = Body::generate(&mut Source::new(seed), key, version, direction);
-                    let ours = body.encode(version);
-                    let what = format!("{} v{version} {direction}, seed {seed}", key.name());
-                    let command = format!("message {} {version} {direction} {}", key.code(), hex(&ours));
-                    let (theirs, text) = peer.ask_message(&command).unwrap_or_else(|error| panic!("{what}: {error}"));
-                    assert_eq!(hex(&theirs), hex(&ours), "{what}: encoded by Kafka");
-                    assert_eq!(text, body.print_like_kafka(), "{what}: printed by Kafka");
-                    assert_eq!(Body::decode(theirs.into(), key, version, direction), Ok(body), "{what}: decoded again");
-                }
-                covered += 1;
+        for version in versions(key) {
+            for value in 0..VALUES {
+                let seed = value << 32 | (version as u64) << 16 | key.code() as u64;
+                let body = Body::generate(&mut Source::new(seed), key, version, direction);
+                let ours = body.encode(version);
+                let what = format!("{} v{version} {direction}, seed {seed}", key.name());
+                let command = format!("message {} {version} {direction} {}", key.code(), hex(&ours));
+                let (theirs, text) = peer.ask_message(&command).unwrap_or_else(|error| panic!("{what}: {error}"));
+                assert_eq!(hex(&theirs), hex(&ours), "{what}: encoded by Kafka");
+                assert_eq!(text, body.print_like_kafka(), "{what}: printed by Kafka");
+                assert_eq!(Body::decode(theirs.into(), key, version, direction), Ok(body), "{what}: decoded again");
             }
-            let (first, last) = (key.min_version(), key.max_version());
-            println!("{:>2} {} {direction}: {first} to {last}", key.code(), key.name());
+            covered += 1;
         }
+        let (first, last) = (key.min_version(), key.max_version());
+        println!("{:>2} {} {direction}: {first} to {last}", key.code(), key.name());
     }
-    println!("{covered} pairs of (version, direction) compared with kafka-clients, {VALUES} values each");
-    let all: usize = ApiKey::ALL.iter().map(|&key| 2 * versions(key).count()).sum();
+    println!("{covered} versions of {direction}s compared with kafka-clients, {VALUES} values each");
+    let all: usize = ApiKey::ALL.iter().map(|&key| versions(key).count()).sum();
     assert_eq!(covered, all);
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
+fn kafka_decodes_and_encodes_the_same_requests() {
+    compare_random_messages("request");
+}
+
+#[test]
+#[ignore = "needs Java: make test-all"]
+fn kafka_decodes_and_encodes_the_same_responses() {
+    compare_random_messages("response");
+}
+
+#[test]
+#[ignore = "needs Java: make test-all"]
 fn default_values_match_kafka() {
     let mut peer = peer();
     let mut compared = 0;
@@ -139,6 +149,7 @@ fn default_values_match_kafka() {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn versions_and_headers_match_kafka() {
     let mut peer = peer();
     for &key in ApiKey::ALL {
@@ -160,6 +171,7 @@ fn versions_and_headers_match_kafka() {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn error_codes_match_kafka() {
     let ours: Vec<String> = ErrorCode::ALL
         .iter()

@@ -30,6 +30,7 @@ const TIMEOUT: Duration = Duration::from_mins(3);
 const HOST: &str = "etl-connect-0.etl-connect.shop.svc";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Java and curl: make test-all"]
 async fn a_worker_runs_with_the_files_of_its_pod() {
     let mut cluster = cluster();
     cluster.spec.replicas = 1;

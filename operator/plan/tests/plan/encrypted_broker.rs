@@ -70,6 +70,7 @@ async fn create_topic(address: SocketAddr, files: &TlsFiles, name: &str) -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Java: make test-all"]
 async fn a_broker_knows_the_operator_by_its_key_and_clients_by_their_certificates() {
     let broker = LocalBroker::start(CLUSTER, &[]).await;
     let (private, secrets) = (broker.private(), &broker.secrets);

@@ -141,6 +141,7 @@ fn send_with_librdkafka(files: &BTreeMap<&'static str, String>, topic: &str) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Java: make test-all"]
 async fn a_user_logs_in_and_may_do_what_its_rules_allow() {
     let broker = start_broker().await;
     let kafka = broker.operator();

@@ -42,6 +42,7 @@ fn each_kind_is_in_the_files_that_list_kinds() {
 }
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn each_kind_has_permissions_a_reconciler_and_a_status() {
     let plane = ControlPlane::start().await.unwrap();
     let (client, shell) = (plane.client().await.unwrap(), Shell::new(&plane, NAMESPACE));

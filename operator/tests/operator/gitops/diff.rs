@@ -53,6 +53,7 @@ fn the_manifest_with_all_fields_has_each_field_of_the_schemas() {
 }
 
 #[tokio::test]
+#[ignore = "needs an API server: make test-all"]
 async fn kubectl_diff_shows_nothing_after_a_reconciliation() {
     let plane = ControlPlane::start_with(nodes::control_plane_options()).await.unwrap();
     scenario::run("definitions", Box::pin(definitions(&plane))).await;

@@ -17,6 +17,7 @@ use crate::support::install_definitions;
 const RESOURCES: [&str; 3] = ["resources/cluster/production", "resources/topics-and-users", "resources/consumer"];
 
 #[tokio::test]
+#[ignore = "needs kubectl: make test-all"]
 async fn kustomize_merges_lists_by_their_keys_only_with_the_openapi_file() {
     let base = json!({"apiVersion": "odradek.dev/v1alpha1", "kind": "Cluster", "metadata": {"name": "c"}, "spec": {
         "listeners": [
@@ -59,6 +60,7 @@ async fn kustomize_merges_lists_by_their_keys_only_with_the_openapi_file() {
 }
 
 #[tokio::test]
+#[ignore = "needs kubectl: make test-all"]
 async fn the_patch_for_production_keeps_the_security_of_the_listener() {
     let built = kustomize(&gitops(RESOURCES[0])).await;
     let cluster = built.iter().find(|object| object["kind"] == "Cluster").unwrap();
@@ -83,6 +85,7 @@ async fn check_chart(name: &str, version: &Value, values: &Value) {
 }
 
 #[tokio::test]
+#[ignore = "needs kubectl and Helm: make test-all"]
 async fn the_waves_of_argo_cd_install_charts_and_folders_in_order() {
     let root = read(&gitops("argocd/root.yaml")).remove(0);
     let mut applications = kustomize(&gitops(root["spec"]["source"]["path"].as_str().unwrap())).await;
@@ -102,6 +105,7 @@ async fn the_waves_of_argo_cd_install_charts_and_folders_in_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs kubectl: make test-all"]
 async fn each_kustomization_of_flux_waits_for_the_previous_one() {
     let kustomizations = read(&gitops("flux/production/kustomizations.yaml"));
     for pair in kustomizations.windows(2) {

@@ -69,6 +69,7 @@ fn read(consumer: &BaseConsumer, count: usize) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn topics_get_partitions_and_settings() -> Result<()> {
     let mut tools = Tools::start()?;
     tools.run(TOPICS, &["--create", "--topic", "t", "--partitions", "2", "--config", "segment.ms=86400000"])?;
@@ -103,6 +104,7 @@ fn topics_get_partitions_and_settings() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn groups_are_listed_and_described_with_their_members() -> Result<()> {
     let mut tools = Tools::start()?;
     let bootstrap = tools.broker.bootstrap();
@@ -160,6 +162,7 @@ fn groups_are_listed_and_described_with_their_members() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn log_folders_are_described_and_reassignments_and_elections_find_nothing_to_do() -> Result<()> {
     let mut tools = Tools::start()?;
     let bootstrap = tools.broker.bootstrap();

@@ -21,6 +21,7 @@ fn rows(output: &str) -> Option<(u64, u64)> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn kafkas_compaction_tester_finds_the_last_value_of_each_key() -> Result<()> {
     let mut tools = JavaTools::start()?;
     let options = StartOptions { settings: SETTINGS, ..StartOptions::default() };

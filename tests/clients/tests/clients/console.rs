@@ -75,6 +75,7 @@ impl Console<'_> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn console_tools_round_trip_with_every_codec_and_a_restart_between() -> Result<()> {
     let mut tools = JavaTools::start()?;
     let mut broker = Broker::start()?;
@@ -103,6 +104,7 @@ fn console_tools_round_trip_with_every_codec_and_a_restart_between() -> Result<(
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn topics_are_created_described_and_deleted_and_groups_of_the_java_client_work() -> Result<()> {
     let mut tools = JavaTools::start()?;
     let broker = Broker::start()?;

@@ -58,6 +58,7 @@ fn number(line: &str, name: &str) -> Option<i64> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn kafkas_dump_tool_reads_every_file() -> Result<()> {
     let mut tools = JavaTools::start()?;
     let mut broker = Broker::start()?;

@@ -8,6 +8,7 @@ use odradek_harness::{Broker, kcat};
 const PARTITIONS: usize = 3;
 
 #[test]
+#[ignore = "needs kcat: make test-all"]
 fn kcat_round_trips_with_every_codec() -> Result<()> {
     let broker = Broker::start()?;
     let bootstrap = broker.bootstrap();
@@ -31,6 +32,7 @@ fn kcat_round_trips_with_every_codec() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs kcat: make test-all"]
 fn kcat_creates_a_topic_by_writing_to_it() -> Result<()> {
     let broker = Broker::start()?;
     let bootstrap = broker.bootstrap();

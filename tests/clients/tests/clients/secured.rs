@@ -93,6 +93,7 @@ impl SecuredBroker {
 }
 
 #[test]
+#[ignore = "needs Java and kcat: make test-all"]
 fn clients_connect_with_tls_and_mutual_tls() -> Result<()> {
     let mut tools = JavaTools::start()?;
     SecuredBroker::start(&["--security-protocol", "SSL"])?.check_both_clients(&mut tools)?;
@@ -118,6 +119,7 @@ pub(crate) fn renew_certificate(folder: &Path, number: u32) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs kcat and OpenSSL: make test-all"]
 fn a_certificate_is_replaced_without_an_error_of_a_client() -> Result<()> {
     let secured = SecuredBroker::start(&["--security-protocol", "SSL"])?;
     let folder = secured.properties.parent().context("a folder")?.to_owned();
@@ -145,6 +147,7 @@ fn a_certificate_is_replaced_without_an_error_of_a_client() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java and kcat: make test-all"]
 fn clients_authenticate_themselves_by_scram_and_plain() -> Result<()> {
     let mut tools = JavaTools::start()?;
     for (protocol, mechanism) in
@@ -170,6 +173,7 @@ fn clients_authenticate_themselves_by_scram_and_plain() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn clients_authenticate_themselves_again_on_the_same_connection() -> Result<()> {
     let mut tools = JavaTools::start()?;
     let arguments = ["--security-protocol", "SASL_SSL", "--set", "connections.max.reauth.ms=3000"];

@@ -44,11 +44,13 @@ impl TokenBroker {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn java_clients_authenticate_themselves_by_tokens() -> Result<()> {
     check_tokens(KeySource::File)
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn the_keys_for_tokens_are_fetched() -> Result<()> {
     check_tokens(KeySource::Url)
 }

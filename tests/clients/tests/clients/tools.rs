@@ -24,6 +24,7 @@ const TABLE_HEAD: &str = "| Step of the check | Words |";
 /// Runs the quick steps with one cluster. The other test shows that Apache Kafka fulfils the expectations of the
 /// steps too.
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn tools_work_with_several_brokers() -> Result<()> {
     let mut java = JavaTools::start()?;
     let cluster = Cluster::start(Flavor::from_environment()?)?;

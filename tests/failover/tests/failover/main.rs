@@ -4,6 +4,7 @@
 use std::process::Command;
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn clients_lose_no_record_when_a_broker_is_killed() {
     // The gaps are printed. Only the long form compares them with their goals.
     let arguments = ["--clients", "rust,java", "--kills", "2", "--longest", "inf"];

@@ -26,12 +26,14 @@ fn monitoring_objects(settings: &[&str]) -> Result<Vec<Value>> {
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn the_plain_manifest_equals_the_rendered_chart() -> Result<()> {
     assert_eq!(sources::objects(&sources::read("manifests/monitoring.yaml")?)?, monitoring_objects(&[ALL_ENABLED])?);
     Ok(())
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn the_chart_renders_only_what_is_enabled() -> Result<()> {
     assert_eq!(monitoring_objects(&[])?, [Value::Null; 0]);
     for (value, kind, count) in
@@ -52,6 +54,7 @@ fn the_chart_renders_only_what_is_enabled() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm: make test-all"]
 fn namespaces_and_the_address_of_the_instructions_come_from_the_values() -> Result<()> {
     let settings = [ALL_ENABLED, "watchNamespaces={a,b}", "monitoring.rules.runbookUrl=https://example.com/alerts"];
     let objects = monitoring_objects(&settings)?;

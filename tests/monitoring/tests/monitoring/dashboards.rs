@@ -63,6 +63,7 @@ fn show_load(bootstrap: &str, replicas: i32, job: &Value) -> Result<(Prometheus,
 }
 
 #[test]
+#[ignore = "needs Prometheus: make test-all"]
 fn our_dashboards_and_those_of_strimzi_show_three_brokers() -> Result<()> {
     let brokers = brokers::start(brokers::FAST_SETTINGS)?;
     let (prometheus, _clients) = show_load(&brokers.bootstrap(), 3, &brokers::job(&brokers)?)?;

@@ -189,6 +189,7 @@ fn durations_and_limits_in_seconds_are_divided() -> Result<()> {
 
 /// The short form. Its durations are longer, so that a busy machine raises no other alert.
 #[test]
+#[ignore = "needs Prometheus: make test-all"]
 fn a_partition_without_a_leader_is_the_first_alert_after_a_kill() -> Result<()> {
     let mut watched = Watched::start(brokers::start(brokers::FAST_SETTINGS)?, 5)?;
     watched.create_topic(1, &[])?;

@@ -18,6 +18,7 @@ fn alerts() -> Result<Vec<Value>> {
 }
 
 #[test]
+#[ignore = "needs Prometheus: make test-all"]
 fn promtool_accepts_the_rules_and_their_cases_pass() -> Result<()> {
     sources::run("promtool", &["check", "rules", "--lint-fatal", &sources::rules_path()])?;
     sources::run("promtool", &["test", "rules", RULE_CASES, "tests/monitoring/tests/autoscaling.yaml"]).map(drop)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks metrics, alerts and dashboards with a real Prometheus, real brokers and a real API server. `make test` runs the
-//! short checks, `make check-monitoring` all.
+//! Checks metrics, alerts and dashboards with a real Prometheus, real brokers and a real API server. `make test-all` runs
+//! the short checks, `make check-monitoring` all.
 //!
 //! * `ODRADEK_CHECK_PARTITIONS` sets the partitions of the checks in `scrapers` (default 10,000);
 //! * `ODRADEK_CHECK_SECONDS` sets the duration of each of their phases;

@@ -56,6 +56,7 @@ fn expect_conditions(prometheus: &Prometheus, labels: &str, names: &[&str]) -> R
 }
 
 #[test]
+#[ignore = "needs an API server and Prometheus: make test-all"]
 fn the_operator_reports_the_resources_that_exist() -> Result<()> {
     let mut kubernetes = Kubernetes::start()?;
     kubernetes.kubectl(&["create", "namespace", "shop"])?;

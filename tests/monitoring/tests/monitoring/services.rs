@@ -14,6 +14,7 @@ use crate::{PATIENCE, series};
 const ALERT: &str = r#"ALERTS{alertname="OdradekSchemaRegistryCannotWrite",namespace="shop",odradek_cluster="c"}"#;
 
 #[test]
+#[ignore = "needs Prometheus: make test-all"]
 fn the_dashboard_shows_a_registry_and_the_alert_notices_its_end() -> Result<()> {
     let dev = DevBuilder::default().args(["--no-console", "--no-registry"]).start()?;
     let registry = RegistryProcess::start(&["-b", &dev.bootstrap()])?;
@@ -31,6 +32,7 @@ fn the_dashboard_shows_a_registry_and_the_alert_notices_its_end() -> Result<()> 
 }
 
 #[test]
+#[ignore = "needs Prometheus: make test-all"]
 fn the_dashboard_shows_a_proxy() -> Result<()> {
     let dev = DevBuilder::default().args(["--no-console", "--no-registry", "--no-rest-proxy"]).start()?;
     odradek_client_tests::native::create_topic(&dev.bootstrap(), "clicks", 1, &[])?;

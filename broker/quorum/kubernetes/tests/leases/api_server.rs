@@ -171,6 +171,7 @@ fn is_view(seen: &LeaseWatchEvent, wanted: &LeaseView) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an API server: make test-all"]
 async fn a_write_conflicts_if_the_lease_has_changed() {
     let plane = ControlPlane::start().await.unwrap();
     let namespace = TestNamespace::new(&plane, "compete").await;
@@ -222,6 +223,7 @@ async fn a_write_conflicts_if_the_lease_has_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an API server: make test-all"]
 async fn a_watch_survives_a_deletion_and_an_outage_of_the_api_server() {
     let mut plane = ControlPlane::start().await.unwrap();
     let namespace = TestNamespace::new(&plane, "watch").await;
@@ -252,6 +254,7 @@ async fn a_watch_survives_a_deletion_and_an_outage_of_the_api_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an API server: make test-all"]
 async fn a_broker_holds_its_lease_until_it_sees_another_holder() {
     let plane = ControlPlane::start().await.unwrap();
     let namespace = TestNamespace::new(&plane, "broker").await;
@@ -277,6 +280,7 @@ async fn a_broker_holds_its_lease_until_it_sees_another_holder() {
 /// A rollback of etcd shows a holder from before the acquisition of the running process. That holder has ended, and the
 /// running process continues.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an API server: make test-all"]
 async fn a_rolled_back_lease_stops_no_running_process() {
     let plane = ControlPlane::start().await.unwrap();
     let namespace = TestNamespace::new(&plane, "rollback").await;
@@ -301,6 +305,7 @@ async fn a_rolled_back_lease_stops_no_running_process() {
 /// A container that restarts in its pod does not wait for an unavailable API server. Later it finds the Lease held
 /// by its earlier incarnation, which has ended.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an API server: make test-all"]
 async fn a_process_without_the_lease_acquires_it_only_from_an_earlier_incarnation_in_its_pod() {
     let plane = ControlPlane::start().await.unwrap();
     let namespace = TestNamespace::new(&plane, "without").await;

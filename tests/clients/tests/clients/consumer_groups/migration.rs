@@ -66,6 +66,7 @@ fn check_migration(members: &[Library], classic: Protocol) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn two_members_migrate_and_return() -> Result<()> {
     check_migration(&BOTH, Protocol::Range)
 }

@@ -39,6 +39,7 @@ fn wait_for_lines(worker: &mut ConnectWorker, file: &Path, expected: &str) -> Re
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn connect_copies_a_file_and_continues_after_a_restart() -> Result<()> {
     let options = StartOptions { has_small_heap: true, ..StartOptions::default() };
     let broker = Broker::start_with(Flavor::from_environment()?, options)?;

@@ -46,6 +46,7 @@ fn check_copiers(copy: &CopiedTopic) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn records_are_copied_once_although_a_copier_is_killed() -> Result<()> {
     let options = StartOptions { has_small_heap: true, ..StartOptions::default() };
     let broker = Broker::start_with(Flavor::from_environment()?, options)?;

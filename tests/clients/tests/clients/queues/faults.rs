@@ -82,6 +82,7 @@ fn check_faults(plan: &Plan) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java and Python: make test-all"]
 fn jobs_outlive_two_kills_of_workers_and_brokers() -> Result<()> {
     let clients = vec![Client::Java { threads: 2 }, Client::Python, Client::Python, Client::Python];
     // Four kills cannot use up five attempts.

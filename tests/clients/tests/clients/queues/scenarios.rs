@@ -198,6 +198,7 @@ fn check_scenarios(plan: &Plan) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Python: make test-all"]
 fn a_few_jobs_back_off_and_are_delayed() -> Result<()> {
     let client = Client::Python;
     check_scenarios(&Plan { client, backoff_ms: 250, following_jobs: 1_000, far_jobs: 5_000, asserts_speed: false })

@@ -139,6 +139,7 @@ fn compare_with_java(count: u64) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java: make test-all"]
 fn texts_verdicts_and_values_equal_those_of_java() -> Result<()> {
     compare_with_java(1_100)
 }

@@ -273,6 +273,7 @@ fn exchange_records(clients: &[Client]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Java, Python and kcat: make test-all"]
 fn java_python_and_odradek_read_each_other() -> Result<()> {
     exchange_records(&[Client::Java, Client::Python, Client::Odradek])
 }

@@ -31,6 +31,7 @@ fn compare_with_python(schemas: usize) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Python: make test-all"]
 fn values_are_valid_as_in_python() -> Result<()> {
     compare_with_python(500)
 }

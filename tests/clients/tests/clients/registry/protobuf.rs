@@ -66,6 +66,7 @@ fn compare_with_python(files: usize) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Python: make test-all"]
 fn descriptors_and_records_are_as_in_python() -> Result<()> {
     compare_with_python(30)
 }

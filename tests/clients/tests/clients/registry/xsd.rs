@@ -10,6 +10,7 @@ use super::python::run_script;
 
 /// The script checks the rows of the table. This test also compares each of their schemas with each other one.
 #[test]
+#[ignore = "needs Python: make test-all"]
 fn a_compatible_schema_accepts_the_old_documents() -> Result<()> {
     let mut schemas = Vec::new();
     for line in run_script("xsd_cases.py", &["services/registry/formats/tests/formats/xsd_changes.txt"])?.lines() {

@@ -30,6 +30,7 @@ fn to_json(record: &OwnedMessage) -> Value {
 }
 
 #[test]
+#[ignore = "needs Python: make test-all"]
 fn kafka_bridge_client_writes_reads_and_commits_in_both_dialects() -> Result<()> {
     let cluster = DevCluster::start(1, &[("auto.create.topics.enable", "false")])?;
     for (dialect, committed) in [("confluent", 4), ("strimzi", 3)] {
@@ -41,6 +42,7 @@ fn kafka_bridge_client_writes_reads_and_commits_in_both_dialects() -> Result<()>
 }
 
 #[test]
+#[ignore = "needs Python: make test-all"]
 fn the_cloudevents_sdk_reads_from_kafka_what_it_has_sent_over_http() -> Result<()> {
     let cluster = DevCluster::start(1, &[])?;
     native::create_topic(&cluster.bootstrap(), "events", 1, &[])?;
@@ -103,6 +105,7 @@ fn confluents_go_sdk_writes_and_administers() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium and Node.js: make test-all"]
 fn chromium_resumes_an_event_stream_and_other_origins_have_no_access() -> Result<()> {
     let mut results = tempfile::tempdir()?;
     let mut command = Command::new("node");
@@ -125,6 +128,7 @@ fn run_schemathesis(options: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Python: make test-all"]
 fn schemathesis_accepts_a_success_of_each_operation() -> Result<()> {
     run_schemathesis(&[])
 }

@@ -171,6 +171,7 @@ fn compare(expected: &[(&str, [&str; 2])]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs kcat: make test-all"]
 fn a_writer_and_a_reader_may_do_what_kcat_may() -> Result<()> {
     compare(&[("inbox", ["dw", "drb"])])
 }

@@ -229,6 +229,7 @@ fn a_queue_follows_its_topic_and_brokers_and_leaves_the_group_when_idle() -> Res
 }
 
 #[test]
+#[ignore = "needs curl: make test-all"]
 fn the_requests_of_the_guide_run() -> Result<()> {
     let dev = start(1, 60_000)?;
     let step = read_steps("docs/guides/queues.md")?.into_iter().find(|step| step.heading == "Work over HTTP").unwrap();

@@ -77,6 +77,7 @@ fn exchange_records(mut client: Command) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Python: make test-all"]
 fn the_proxy_and_confluents_python_serialisers_read_each_other() -> Result<()> {
     let mut python = Command::new(jars::registry_python()?);
     python.arg(checkout().join("tests/clients/python/registry_client.py"));

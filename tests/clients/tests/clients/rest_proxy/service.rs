@@ -201,6 +201,7 @@ fn a_request_is_forwarded_once_and_only_to_the_listed_replica_with_its_id() -> R
 }
 
 #[test]
+#[ignore = "needs curl: make test-all"]
 fn replicas_verify_each_others_certificates() -> Result<()> {
     let (folder, ca) = (tempfile::tempdir()?, Ca::new("test")?);
     let (certificate, key) = ca.sign("proxy", &["proxy.shop.svc"], Validity::Always)?.write(folder.path(), "proxy")?;

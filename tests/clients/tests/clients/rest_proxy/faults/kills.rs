@@ -227,6 +227,7 @@ fn run(kills: u32, interval: Duration) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs HAProxy: make test-all"]
 fn nothing_is_lost_when_two_proxies_and_a_broker_are_killed() -> Result<()> {
     run(3, Duration::from_secs(3))
 }
