@@ -349,15 +349,23 @@ fn records_with_wrong_outcome(log: &Log, committed_epoch: i16) -> Vec<Offset> {
 }
 
 #[test]
-fn no_corrupt_byte_changes_the_outcome_of_a_transaction_whichever_files_are_lost() {
+fn no_corrupt_byte_changes_the_outcome_of_a_transaction_if_the_first_epoch_commits() {
+    corrupt_each_byte_whichever_files_are_lost(1);
+}
+
+#[test]
+fn no_corrupt_byte_changes_the_outcome_of_a_transaction_if_the_second_epoch_commits() {
+    corrupt_each_byte_whichever_files_are_lost(2);
+}
+
+/// The committed `epoch` decides whether the aborts after it are in a sealed segment, or in the last one.
+fn corrupt_each_byte_whichever_files_are_lost(epoch: i16) {
     let lost_files: [&[&str]; 5] =
         [&[], &["snapshot"], &["index"], &["index", "snapshot"], &["index", "snapshot", "txnindex"]];
     let (_, intact) = log_of_transactions(Some(1));
     let size = |base| intact.reader().read(base, 1, 24, true).expect("intact").bytes.len() as u8;
     let mut failures = Vec::new();
-    let cases = (0..24).flat_map(|base| lost_files.map(|lost| (base, lost)));
-    // The aborts after the committed epoch are in a sealed segment, or in the last one.
-    for (base, lost, epoch) in cases.flat_map(|(base, lost)| [1, 2].map(|epoch| (base, lost, epoch))) {
+    for (base, lost) in (0..24).flat_map(|base| lost_files.map(|lost| (base, lost))) {
         // Each byte after the base offset, a length that ends exactly with the next batch, and the transactional flag.
         let flips = (8..size(base)).flat_map(|at| [0x01, 0x30, 0x80].map(|mask| (at, mask)));
         let length = size(base) - 12;

@@ -44,30 +44,48 @@ fn one_committed() -> Vec<Action> {
     [[Action::Append(leader)].as_slice(), &round, &round[..2]].concat()
 }
 
+/// The length of the histories with a mixed budget.
+fn mixed_length() -> u8 {
+    bound("ODRADEK_REPLICATION_LENGTH", 6) as u8
+}
+
+fn search(name: &str, setup: &Setup, prefix: &[Action], length: u8) {
+    report(name, &search_all(setup, prefix, length, bound("ODRADEK_REPLICATION_STEPS", 3_000_000)));
+}
+
 #[test]
-fn no_short_history_loses_or_hides_committed_records() {
-    let none = Budget::default();
-    let mixed = bound("ODRADEK_REPLICATION_LENGTH", 6) as u8;
-    let narrow = mixed + 5;
+fn no_short_history_with_all_kinds_of_faults_loses_or_hides_committed_records() {
     let (all, two, one) = (&[0, 1, 2][..], &[0, 1][..], &[0][..]);
     let committed = one_committed();
+    for (name, setup, prefix) in [
+        ("all in sync", setup(all, 2, MIXED), &[][..]),
+        ("one out of sync", setup(two, 2, MIXED), &[]),
+        ("leader alone", setup(one, 1, MIXED), &[]),
+        ("each commits alone", setup(all, 1, Budget { power_losses: 0, ..MIXED }), &[]),
+        ("committed, one out of sync", setup(two, 2, MIXED), &committed),
+        ("committed, all in sync", setup(all, 2, MIXED), &committed),
+        ("slow writes", setup(two, 2, Budget { slow_writes: 1, ..MIXED }), &committed),
+    ] {
+        search(name, &setup, prefix, mixed_length());
+    }
+}
+
+#[test]
+fn no_short_history_with_few_kinds_of_faults_loses_or_hides_committed_records() {
+    let none = Budget::default();
+    let narrow = mixed_length() + 5;
+    let (all, two) = (&[0, 1, 2][..], &[0, 1][..]);
+    let committed = one_committed();
     for (name, setup, prefix, length) in [
-        ("all in sync", setup(all, 2, MIXED), &[][..], mixed),
-        ("one out of sync", setup(two, 2, MIXED), &[], mixed),
-        ("leader alone", setup(one, 1, MIXED), &[], mixed),
-        ("each commits alone", setup(all, 1, Budget { power_losses: 0, ..MIXED }), &[], mixed),
-        ("committed, one out of sync", setup(two, 2, MIXED), &committed, mixed),
-        ("committed, all in sync", setup(all, 2, MIXED), &committed, mixed),
-        ("death", setup(two, 2, Budget { appends: 1, kills: 1, ..none }), &committed, narrow),
+        ("death", setup(two, 2, Budget { appends: 1, kills: 1, ..none }), &committed[..], narrow),
         ("moves", setup(all, 2, Budget { appends: 2, moves: 2, ..none }), &committed, narrow),
         ("lag", setup(all, 2, Budget { appends: 2, lags: 2, ..none }), &[], narrow),
         ("faults", setup(two, 2, Budget { appends: 1, fences: 1, faults: 2, ..none }), &[], narrow - 2),
-        ("slow writes", setup(two, 2, Budget { slow_writes: 1, ..MIXED }), &committed, mixed),
         ("slow writes, moves", setup(all, 2, Budget { appends: 3, moves: 1, slow_writes: 3, ..none }), &[], narrow - 2),
         ("slow writes, death", setup(two, 2, Budget { appends: 2, kills: 1, slow_writes: 2, ..none }), &[], narrow - 1),
         ("loss", setup(two, 2, Budget { appends: 1, kills: 1, power_losses: 1, ..none }), &committed, narrow),
     ] {
-        report(name, &search_all(&setup, prefix, length, bound("ODRADEK_REPLICATION_STEPS", 3_000_000)));
+        search(name, &setup, prefix, length);
     }
 }
 
