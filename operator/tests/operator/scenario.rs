@@ -9,8 +9,7 @@ use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 
 /// Ends a scenario in which a call hangs. Its waits have shorter timeouts, and better messages.
-/// A thousand Users take about 7 minutes while five other tests share two cores.
-const SCENARIO_TIMEOUT: Duration = Duration::from_mins(15);
+const SCENARIO_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Runs the call of an asynchronous function as a scenario with the name of that function.
 macro_rules! scenario {
