@@ -207,11 +207,12 @@ impl Acl {
     }
 }
 
-/// The address in the host of an ACL, and how many of its bits count. `None` for `*` and for host names.
-pub(crate) fn network(host: &str) -> Option<(std::net::IpAddr, u32)> {
-    match host.split_once('/') {
-        Some((address, bits)) => Some((address.parse().ok()?, bits.parse().ok()?)),
-        None => Some((host.parse().ok()?, u32::MAX)),
+/// The address in the host of an ACL, and how many of its bits count. `None` for `*`, for host names and
+/// for invalid networks.
+pub(crate) fn network(host: &str) -> Option<(std::net::IpAddr, u8)> {
+    match odradek_security::parse_cidr(host) {
+        Some(network) => Some((network.addr(), network.prefix_len())),
+        None => Some((host.parse().ok()?, u8::MAX)),
     }
 }
 

@@ -7,6 +7,7 @@
 
 pub mod acl;
 mod certificate;
+mod cidr;
 pub mod jks;
 pub mod principal_mapping;
 pub mod quota;
@@ -14,3 +15,4 @@ pub mod sasl;
 
 pub use certificate::normalized::NormalizedCertificate;
 pub use certificate::{Certificate, InvalidCertificate};
+pub use cidr::parse_cidr;

@@ -5,36 +5,19 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use axum::http::HeaderMap;
+use ipnet::IpNet;
+use odradek_security::parse_cidr;
 
 /// An IP address, or a network such as `10.1.0.0/16`.
 #[derive(Clone, Copy, Debug)]
-pub struct Network {
-    address: IpAddr,
-    /// The bits after the prefix.
-    host_bits: u32,
-}
-
-impl Network {
-    fn contains(self, address: IpAddr) -> bool {
-        let difference = match (self.address, address) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => u128::from(own.to_bits() ^ other.to_bits()),
-            (IpAddr::V6(own), IpAddr::V6(other)) => own.to_bits() ^ other.to_bits(),
-            _ => return false,
-        };
-        difference.checked_shr(self.host_bits).unwrap_or(0) == 0
-    }
-}
+pub struct Network(IpNet);
 
 impl FromStr for Network {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let expected = "expected an IP address, or a network such as 10.1.0.0/16";
-        let (address, prefix) = text.split_once('/').map_or((text, None), |(address, prefix)| (address, Some(prefix)));
-        let address: IpAddr = address.parse().map_err(|_| expected)?;
-        let bits: u32 = if address.is_ipv4() { 32 } else { 128 };
-        let prefix = prefix.map_or(Ok(bits), str::parse).map_err(|_| expected)?;
-        Ok(Self { address, host_bits: bits.checked_sub(prefix).ok_or(expected)? })
+        let network = parse_cidr(text).or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
+        network.map(Self).ok_or("expected an IP address, or a network such as 10.1.0.0/16")
     }
 }
 
@@ -43,7 +26,7 @@ pub(crate) fn caller_address(trusted: &[Network], mut address: IpAddr, headers: 
     // As bytes, so that a caller cannot make the entries after its own unreadable.
     let lines = headers.get_all("x-forwarded-for").into_iter().rev();
     let mut entries = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
-    while trusted.iter().any(|network| network.contains(address))
+    while trusted.iter().any(|Network(network)| network.contains(&address))
         && let Some(entry) = entries.next().and_then(|entry| str::from_utf8(entry.trim_ascii()).ok())
         && let Ok(previous) = entry.parse::<IpAddr>().or_else(|_| entry.parse().map(|socket: SocketAddr| socket.ip()))
     {

@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use super::WILDCARD;
+use crate::cidr::parse_cidr;
 
 /// Whether the host of an ACL covers the client's address. Kafka compares an address as text, so that it finds an IPv6
 /// address only in Java's notation; here each notation is found.
@@ -13,32 +14,15 @@ pub(super) fn covers(host: &str, client: IpAddr) -> bool {
     }
     // A listener for IPv6 may see IPv4 clients as ::ffff:a.b.c.d.
     let client = client.to_canonical();
-    match network(host) {
-        Some((network, bits)) => match (network, client) {
-            (IpAddr::V4(network), IpAddr::V4(client)) => {
-                (network.to_bits() ^ client.to_bits()).checked_shr(32 - bits).unwrap_or(0) == 0
-            }
-            (IpAddr::V6(network), IpAddr::V6(client)) => {
-                (network.to_bits() ^ client.to_bits()).checked_shr(128 - bits).unwrap_or(0) == 0
-            }
-            _ => false,
-        },
+    match parse_cidr(host) {
+        Some(network) => network.contains(&client),
         None => host.parse::<IpAddr>().is_ok_and(|address| address.to_canonical() == client),
     }
 }
 
 /// Whether the text is a host, a host name included: Kafka accepts names, although they match no client.
 pub(super) fn is_valid(host: &str) -> bool {
-    !host.is_empty() && (!host.contains('/') || network(host).is_some())
-}
-
-/// The address and the length of the prefix of a network, e.g. of `10.1.0.0/16`.
-fn network(host: &str) -> Option<(IpAddr, u32)> {
-    let (address, bits) = host.split_once('/')?;
-    let address: IpAddr = address.parse().ok()?;
-    let max = if address.is_ipv4() { 32 } else { 128 };
-    let bits = bits.parse().ok().filter(|bits| *bits <= max)?;
-    Some((address, bits))
+    !host.is_empty() && (!host.contains('/') || parse_cidr(host).is_some())
 }
 
 #[cfg(test)]
@@ -62,13 +46,19 @@ mod tests {
             ("2001:db8::/32", "2001:db8:1::1", true),
             ("::/0", "2001:db8::1", true),
             ("2001:db8::/127", "2001:db8::2", false),
+            ("10.1.0.0/016", "10.1.0.1", true),
+            ("10.1.0.0/+16", "10.1.0.1", true),
+            ("10.1.0.0/16", "::ffff:10.1.0.1", true),
+            ("::ffff:10.0.0.1", "10.0.0.1", true),
+            ("::ffff:10.1.0.0/112", "::ffff:10.1.0.1", false),
+            ("::/0", "10.0.0.1", false),
             ("localhost", "127.0.0.1", false),
         ] {
             let client = client.parse().expect("an address");
             assert_eq!(covers(host, client), expected, "{host} {client}");
             assert!(is_valid(host), "{host}");
         }
-        for invalid in ["", "10.0.0.0/33", "10.0.0.0/", "host/8", "::/129", "10.0.0.0/-1"] {
+        for invalid in ["", "10.0.0.0/33", "10.0.0.0/", "host/8", "::/129", "10.0.0.0/-1", "010.0.0.0/8"] {
             assert!(!is_valid(invalid), "{invalid}");
             assert!(!covers(invalid, "10.0.0.1".parse().expect("an address")), "{invalid}");
         }
