@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use odradek_http_server::{HeadLimits, accept, serve_connection};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
@@ -22,8 +21,7 @@ use crate::metrics::Metrics;
 
 /// Maximum number of connections. The kubelet's probes and a few scrapers need ten. Each may hold a response with all metrics.
 const MAX_CONNECTIONS: usize = 64;
-/// Timeout for the headers of a request.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+const HEAD_LIMITS: HeadLimits = HeadLimits { timeout: Duration::from_secs(5), max_bytes: 16 * 1024 };
 /// Maximum lifetime of a connection.
 const CONNECTION_TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -61,14 +59,7 @@ pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics) {
     // The oldest first.
     let mut connections: Vec<(IpAddr, JoinHandle<()>)> = Vec::new();
     loop {
-        let (stream, client) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                debug!(%error, "cannot accept an HTTP connection; retrying");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-        };
+        let (stream, client) = accept(&[&listener]).await;
         connections.retain(|(_, task)| !task.is_finished());
         if connections.len() == MAX_CONNECTIONS {
             let held = |at: &usize| connections.iter().filter(|(address, _)| *address == connections[*at].0).count();
@@ -81,11 +72,7 @@ pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics) {
                 let (health, metrics) = (health.clone(), Arc::clone(&metrics));
                 async move { Ok::<_, Infallible>(respond(&request, &health, metrics).await) }
             });
-            let connection = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEADER_TIMEOUT)
-                .max_buf_size(16 * 1024)
-                .serve_connection(TokioIo::new(stream), service);
+            let connection = serve_connection(stream, HEAD_LIMITS, service);
             if let Ok(Err(error)) = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await {
                 debug!(%error, "HTTP connection failed");
             }

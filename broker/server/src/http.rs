@@ -13,10 +13,9 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode, Uri};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use odradek_http_server::{HeadLimits, accept};
 use odradek_model::BrokerId;
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionPermit, ConnectionQuota};
 use odradek_net::eviction::Eviction;
@@ -34,8 +33,7 @@ use crate::broker::Broker;
 /// the others are for clients that send nothing, which another connection displaces ([`ConnectionQuota`]). Each has a
 /// buffer of at most 16 KiB.
 const MAX_CONNECTIONS: usize = 512;
-/// Time to receive the head of a request.
-const HEAD_TIME: Duration = Duration::from_secs(10);
+const HEAD_LIMITS: HeadLimits = HeadLimits { timeout: Duration::from_secs(10), max_bytes: 16 * 1024 };
 /// Maximum lifetime of a connection.
 const CONNECTION_TIME: Duration = Duration::from_mins(5);
 
@@ -56,15 +54,7 @@ pub async fn serve(
     stopped: CancellationToken,
 ) {
     let connections = ConnectionQuota::new(ConnectionMaxima::of(MAX_CONNECTIONS));
-    loop {
-        let accepted = tokio::select! {
-            accepted = socket.accept() => accepted,
-            () = stopped.cancelled() => return,
-        };
-        let Ok((stream, address)) = accepted else {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            continue;
-        };
+    while let Some((stream, address)) = stopped.run_until_cancelled(accept(&[socket])).await {
         let eviction = Arc::<Eviction>::default();
         let Ok(permit) = connections.admit(address.ip().to_canonical(), &eviction).await else { continue };
         let (health, state, stopped) = (Arc::clone(health), state.clone(), stopped.clone());
@@ -114,12 +104,7 @@ async fn serve_connection(
             Ok::<_, Infallible>(response.map(Full::new))
         }
     });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIME)
-        .max_buf_size(16 * 1024)
-        .serve_connection(TokioIo::new(stream), service);
-    let _ = connection.await;
+    let _ = odradek_http_server::serve_connection(stream, HEAD_LIMITS, service).await;
 }
 
 fn is_read(method: &Method) -> bool {

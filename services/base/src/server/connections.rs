@@ -3,10 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
@@ -15,15 +13,14 @@ use axum::response::Response;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use odradek_http_server::{HeadLimits, serve_connection};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::io::{AsyncRead, AsyncWrite, copy, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::bodies::MAX_HEAD;
@@ -39,8 +36,6 @@ const WRITE_TIMEOUT_MS: u32 = 120_000;
 /// How long input is discarded after the last response, as in nginx. A socket that is closed with the unread body of a
 /// refused request is reset, and the peer would not see the reason (RFC 9112, section 9.6).
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause after a failed `accept`, which usually means that no descriptor is free.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// What the connections of a port share.
 pub(super) struct Port {
@@ -61,34 +56,27 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 /// which end after their current request.
 pub(super) async fn accept(listeners: Vec<TcpListener>, port: Arc<Port>) -> JoinSet<()> {
     let (mut connections, mut peers) = (JoinSet::new(), HashMap::<Id, (Peer, AbortHandle)>::new());
+    let listeners: Vec<_> = listeners.iter().collect();
     loop {
         port.open_connections.set(peers.len() as i64);
-        let next = poll_fn(|context| {
-            listeners.iter().map(|listener| listener.poll_accept(context)).find(Poll::is_ready).unwrap_or(Poll::Pending)
-        });
+        let next = odradek_http_server::accept(&listeners);
         tokio::select! {
             () = port.stop.cancelled() => return connections,
             Some(ended) = connections.join_next_with_id() => {
                 peers.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
             }
             // A displaced connection counts until its task has ended.
-            accepted = next, if connections.len() <= port.max_connections => match accepted {
-                Ok((stream, address)) => {
-                    if peers.len() >= port.max_connections
-                        && let Some(id) = choose_displaced(peers.iter().map(|(id, (peer, _))| (*id, peer)))
-                        && let Some((_, task)) = peers.remove(&id)
-                    {
-                        task.abort();
-                    }
-                    let peer = Peer::new(address.ip());
-                    let task = connections.spawn(serve(stream, peer.clone(), Arc::clone(&port)));
-                    peers.insert(task.id(), (peer, task));
+            (stream, address) = next, if connections.len() <= port.max_connections => {
+                if peers.len() >= port.max_connections
+                    && let Some(id) = choose_displaced(peers.iter().map(|(id, (peer, _))| (*id, peer)))
+                    && let Some((_, task)) = peers.remove(&id)
+                {
+                    task.abort();
                 }
-                Err(error) => {
-                    tracing::debug!(%error, "cannot accept an HTTP connection; backing off");
-                    sleep(ACCEPT_BACKOFF).await;
-                }
-            },
+                let peer = Peer::new(address.ip());
+                let task = connections.spawn(serve(stream, peer.clone(), Arc::clone(&port)));
+                peers.insert(task.id(), (peer, task));
+            }
         }
     }
 }
@@ -131,9 +119,8 @@ async fn serve(stream: TcpStream, peer: Peer, port: Arc<Port>) {
         request.extensions_mut().insert(peer.clone());
         (port.respond)(request.map(Body::new)).map(Ok::<_, Infallible>)
     });
-    let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(port.head_timeout).max_buf_size(MAX_HEAD);
-    let mut connection = builder.serve_connection(TokioIo::new(stream), service);
+    let limits = HeadLimits { timeout: port.head_timeout, max_bytes: MAX_HEAD };
+    let mut connection = serve_connection(stream, limits, service);
     // The connection is polled first, so that a request that arrives together with the stop is read.
     let lingers = tokio::select! {
         biased;
