@@ -18,6 +18,7 @@ mod duration;
 mod error;
 pub mod group;
 mod invisible;
+pub mod json_scanner;
 pub mod overview;
 pub mod position;
 pub mod quota;

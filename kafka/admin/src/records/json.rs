@@ -5,10 +5,10 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use crate::json_scanner::JsonScanner;
+
 /// Maximum nesting of objects and arrays, as in `serde_json`. Bounds the recursion; deeper text counts as not JSON.
 const MAX_DEPTH: usize = 128;
-/// Most strings, such as the names of members, end within these bytes. For them a loop is faster than `memchr`.
-const SHORT_STRING_BYTES: usize = 16;
 
 /// What a path leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,120 +25,65 @@ pub(super) enum Found {
 /// in each of several members with the same name. Returns whether the whole text is JSON; if not, the calls mean
 /// nothing.
 pub(super) fn find(text: &[u8], path: &[String], mut visit: impl FnMut(Found, Range<usize>)) -> bool {
-    let mut scanner = Scanner { text, at: 0, visit: &mut visit };
-    scanner.value(Some(path), Found::Value, 0).is_some() && scanner.peek().is_none()
+    let Ok(text) = str::from_utf8(text) else { return false };
+    let mut search = Search { scanner: JsonScanner::new(text), visit: &mut visit };
+    search.value(Some(path), Found::Value, 0).is_some() && search.scanner.peek().is_none()
 }
 
-struct Scanner<'a, F> {
-    text: &'a [u8],
-    at: usize,
-    visit: &'a mut F,
+/// Enters all objects and arrays, even outside the path, so that [`MAX_DEPTH`] bounds the memory for any record.
+struct Search<'a> {
+    scanner: JsonScanner<'a>,
+    visit: &'a mut dyn FnMut(Found, Range<usize>),
 }
 
-impl<F: FnMut(Found, Range<usize>)> Scanner<'_, F> {
-    /// Skips white space, and returns the next byte.
-    fn peek(&mut self) -> Option<u8> {
-        while matches!(self.text.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
-        }
-        self.text.get(self.at).copied()
-    }
-
-    /// Skips this byte if it is the next one after white space.
-    fn skip(&mut self, byte: u8) -> bool {
-        let is_next = self.peek() == Some(byte);
-        self.at += usize::from(is_next);
-        is_next
-    }
-
+impl Search<'_> {
     /// Reads a value. `path` is the rest of the path, or `None` outside of it.
     fn value(&mut self, path: Option<&[String]>, role: Found, depth: usize) -> Option<()> {
-        let first = self.peek()?;
-        let start = self.at;
+        let first = self.scanner.peek()?;
+        let start = self.scanner.position();
         match first {
             b'{' | b'[' if depth == MAX_DEPTH => return None,
             b'{' => self.object(path, depth + 1)?,
             b'[' => self.array(path, depth + 1)?,
-            b'"' => self.at = string_end(self.text, start)?,
-            b'-' | b'0'..=b'9' => self.at = number_end(self.text, start)?,
-            _ => {
-                let words = [&b"null"[..], b"true", b"false"];
-                self.at += words.iter().find(|word| self.text[start..].starts_with(word))?.len();
-            }
+            _ => self.scanner.value().map(drop).ok()?,
         }
+        let place = start..self.scanner.position();
         match path {
             // An array in an array is not reported: the reported bytes stay linear in the size of the text.
             Some([]) if role == Found::Element && first == b'[' => {}
-            Some([]) => (self.visit)(role, start..self.at),
-            Some(_) if matches!(first, b'"' | b'-' | b'0'..=b'9') => (self.visit)(Found::Scalar, start..self.at),
+            Some([]) => (self.visit)(role, place),
+            Some(_) if matches!(first, b'"' | b'-' | b'0'..=b'9') => (self.visit)(Found::Scalar, place),
             _ => {}
         }
         Some(())
     }
 
     fn object(&mut self, path: Option<&[String]>, depth: usize) -> Option<()> {
-        self.at += 1;
-        if self.skip(b'}') {
-            return Some(());
-        }
-        loop {
-            (self.peek()? == b'"').then_some(())?;
-            let start = self.at;
-            self.at = string_end(self.text, start)?;
+        let mut member = self.scanner.first_member().ok()?;
+        while let Some(quoted) = member {
             let rest = match path {
-                Some([name, rest @ ..]) if *unquote(&self.text[start..self.at]) == *name.as_bytes() => Some(rest),
+                Some([name, rest @ ..]) if *unquote(quoted.as_bytes()) == *name.as_bytes() => Some(rest),
                 _ => None,
             };
-            self.skip(b':').then_some(())?;
             self.value(rest, Found::Value, depth)?;
-            if !self.skip(b',') {
-                return self.skip(b'}').then_some(());
-            }
+            member = self.scanner.next_member().ok()?;
         }
+        Some(())
     }
 
     fn array(&mut self, path: Option<&[String]>, depth: usize) -> Option<()> {
-        self.at += 1;
-        if self.skip(b']') {
-            return Some(());
-        }
-        loop {
+        let mut has_element = self.scanner.first_element().ok()?;
+        while has_element {
             self.value(path, Found::Element, depth)?;
-            if !self.skip(b',') {
-                return self.skip(b']').then_some(());
-            }
+            has_element = self.scanner.next_element().ok()?;
         }
+        Some(())
     }
 }
 
 /// The position behind the string whose opening quotation mark is at `start`.
-fn string_end(text: &[u8], start: usize) -> Option<usize> {
-    let mut at = start + 1;
-    loop {
-        let rest = text.get(at..)?;
-        let near = rest.iter().take(SHORT_STRING_BYTES).position(|byte| matches!(byte, b'"' | b'\\'));
-        at += near.or_else(|| memchr::memchr2(b'"', b'\\', rest))?;
-        if text[at] == b'"' {
-            return Some(at + 1);
-        }
-        at += 2;
-    }
-}
-
-/// The position behind the number at `start`.
-fn number_end(text: &[u8], start: usize) -> Option<usize> {
-    let digits = |at: usize| {
-        let count = text[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-        (count > 0).then_some(at + count)
-    };
-    let mut at = digits(start + usize::from(text[start] == b'-'))?;
-    if text.get(at) == Some(&b'.') {
-        at = digits(at + 1)?;
-    }
-    if matches!(text.get(at), Some(b'e' | b'E')) {
-        at = digits(at + 1 + usize::from(matches!(text.get(at + 1), Some(b'+' | b'-'))))?;
-    }
-    Some(at)
+fn string_end(text: &str, start: usize) -> Option<usize> {
+    JsonScanner::new(&text[start..]).value().ok().map(|string| start + string.len())
 }
 
 /// The content of a string, with its escapes resolved. Any other value stays as it is.
@@ -161,7 +106,7 @@ pub fn indent(text: &str, bytes_max: usize) -> Option<String> {
     }
     let (mut out, mut at, mut depth, mut previous) = (String::new(), 0, 0, b' ');
     while let Some(&byte) = bytes.get(at) {
-        let end = if byte == b'"' { string_end(bytes, at)? } else { at + 1 };
+        let end = if byte == b'"' { string_end(text, at)? } else { at + 1 };
         if !byte.is_ascii_whitespace() {
             let (opened, closes) = (matches!(previous, b'{' | b'['), matches!(byte, b'}' | b']'));
             depth = depth + usize::from(opened) - usize::from(closes);
@@ -200,7 +145,7 @@ pub fn tokens(mut text: &str) -> impl Iterator<Item = (Token, &str)> {
     std::iter::from_fn(move || {
         let (token, end) = match text.chars().next()? {
             '"' => {
-                let end = string_end(text.as_bytes(), 0);
+                let end = string_end(text, 0);
                 (if end.is_some_and(|end| text[end..].starts_with(':')) { Token::Name } else { Token::String }, end)
             }
             first if is_punctuation(first) => (Token::Punctuation, text.find(|next| !is_punctuation(next))),
@@ -214,6 +159,11 @@ pub fn tokens(mut text: &str) -> impl Iterator<Item = (Token, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::{Index, select};
+    use serde::de::IgnoredAny;
+    use serde_json::{Value, json};
+
     use super::*;
 
     fn found<'a>(text: &'a str, path: &str) -> Option<Vec<&'a str>> {
@@ -242,6 +192,81 @@ mod tests {
             assert_eq!(found(wrong, "a"), None, "{wrong}");
         }
         assert_eq!(found(&("[".repeat(100_000) + &"]".repeat(100_000)), "a"), None);
+    }
+
+    #[test]
+    fn strings_and_numbers_follow_the_grammar_of_rfc_8259() {
+        let is_json = |text: &[u8]| find(text, &[], |_, _| {});
+        for wrong in [&b"[01]"[..], b"[-01]", br#"["\x"]"#, br#"["\u12"]"#, b"[\"\n\"]", b"[\"\xff\"]", b"{1:2}"] {
+            assert!(!is_json(wrong), "{}", wrong.escape_ascii());
+        }
+        // The grammar limits neither the size of a number nor the code points that escapes name.
+        for value in ["1e999", "-0.10", "123456789012345678901234567890", r#""\ud800""#] {
+            assert_eq!(found(&format!(r#"{{"a": {value} }}"#), "a").unwrap(), [value]);
+        }
+        let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
+        assert!(is_json(nested(MAX_DEPTH).as_bytes()) && !is_json(nested(MAX_DEPTH + 1).as_bytes()));
+    }
+
+    /// Small documents, with few names so that a path often leads somewhere.
+    fn documents() -> impl Strategy<Value = Value> {
+        let scalars = prop_oneof![
+            select(vec![json!(null), json!(true), json!(false), json!(0), json!(-0.5), json!(1e30), json!(u64::MAX)]),
+            "[a\"\\\\\n\u{1}é😀{,: ]{0,4}".prop_map(Value::from),
+        ];
+        scalars.prop_recursive(4, 24, 3, |inner| {
+            prop_oneof![
+                prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
+                prop::collection::vec(("[a\"]", inner), 0..4).prop_map(Value::from_iter),
+            ]
+        })
+    }
+
+    /// The reference for [`find`]: the values of a parsed tree that a path leads to.
+    fn find_in_tree(value: &Value, path: &[String]) -> Vec<Value> {
+        match (value, path) {
+            (_, []) => vec![value.clone()],
+            (Value::Array(elements), _) => elements.iter().flat_map(|element| find_in_tree(element, path)).collect(),
+            (_, [name, rest @ ..]) => value.get(name).map(|member| find_in_tree(member, rest)).unwrap_or_default(),
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2000))]
+
+        #[test]
+        fn an_edited_document_is_json_exactly_if_serde_json_accepts_it(
+            document in documents(),
+            edits in prop::collection::vec(
+                (any::<Index>(), 0..2_usize, prop::option::of(select(&b"{}[],:\"\\01-+.eu \n\x0c\xff"[..]))),
+                0..3,
+            ),
+        ) {
+            let mut text = document.to_string().into_bytes();
+            for (index, removed, inserted) in edits {
+                let start = index.index(text.len() + 1);
+                text.splice(start..text.len().min(start + removed), inserted);
+            }
+            let expected = str::from_utf8(&text).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
+            prop_assert_eq!(find(&text, &[], |_, _| {}), expected, "{}", text.escape_ascii());
+        }
+
+        #[test]
+        fn paths_and_indentation_agree_with_serde_json(
+            document in documents(),
+            path in prop::collection::vec("[a\"]", 0..3),
+        ) {
+            let pretty = format!("{document:#}");
+            for text in [&document.to_string(), &pretty] {
+                let mut values: Vec<Value> = Vec::new();
+                let is_json = find(text.as_bytes(), &path, |role, place| {
+                    values.extend((role == Found::Value).then(|| text[place].parse::<Value>().unwrap()));
+                });
+                prop_assert!(is_json);
+                prop_assert_eq!(values, find_in_tree(&text.parse().unwrap(), &path));
+                prop_assert_eq!(indent(text, usize::MAX), pretty.starts_with(['{', '[']).then(|| pretty.clone()));
+            }
+        }
     }
 
     #[test]

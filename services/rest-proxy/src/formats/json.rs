@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads JSON without building a tree, so that the keys and values of records keep their exact bytes.
 //!
-//! Values are skipped with `serde_json`. The scanner in `odradek_admin` is too lenient for this, because it accepts
-//! invalid escapes and numbers such as `01`. One such value in a response would make all of its records unreadable.
+//! The syntax is left to [`JsonScanner`]. This module adds the types, and the errors that the proxy responds with.
 
+use odradek_admin::json_scanner::{Expected, JsonScanner};
 use serde::de::IgnoredAny;
 
 use crate::error::ApiError;
@@ -47,10 +47,9 @@ pub(crate) fn read_json<'a>(
     bytes: &'a [u8],
     read: &mut dyn FnMut(&mut JsonReader<'a>) -> Result<(), ApiError>,
 ) -> Result<(), ApiError> {
-    let mut reader = JsonReader { rest: as_text(bytes)? };
+    let mut reader = JsonReader { scanner: JsonScanner::new(as_text(bytes)?) };
     let result = read(&mut reader);
-    reader.skip_space();
-    if result.is_err() || !reader.rest.is_empty() {
+    if result.is_err() || reader.scanner.peek().is_some() {
         check_json(bytes)?;
     }
     result
@@ -61,35 +60,23 @@ type ReadMember<'a, 'f> = &'f mut dyn FnMut(&str, &mut JsonReader<'a>) -> Result
 
 /// A position in a text. Each method reads one value; another type is the error 422, with the path to the value.
 pub(crate) struct JsonReader<'a> {
-    rest: &'a str,
+    scanner: JsonScanner<'a>,
 }
 
 fn expected(what: &str) -> ApiError {
     ApiError::new(422, format!("expected {what}"))
 }
 
+impl From<Expected> for ApiError {
+    fn from(error: Expected) -> Self {
+        Self::new(422, error.to_string())
+    }
+}
+
 impl<'a> JsonReader<'a> {
-    fn skip_space(&mut self) {
-        self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
-    }
-
-    fn accept(&mut self, token: &str) -> bool {
-        self.skip_space();
-        self.rest.strip_prefix(token).map(|rest| self.rest = rest).is_some()
-    }
-
-    fn require(&mut self, token: &str, what: &str) -> Result<(), ApiError> {
-        if self.accept(token) { Ok(()) } else { Err(expected(what)) }
-    }
-
     /// The text of any value, without the white space around it.
     pub(crate) fn raw(&mut self) -> Result<&'a str, ApiError> {
-        self.skip_space();
-        let mut values = serde_json::Deserializer::from_str(self.rest).into_iter::<IgnoredAny>();
-        values.next().and_then(Result::ok).ok_or_else(|| expected("a value"))?;
-        let value;
-        (value, self.rest) = self.rest.split_at(values.byte_offset());
-        Ok(value)
+        Ok(self.scanner.value()?)
     }
 
     pub(crate) fn skip(&mut self) -> Result<(), ApiError> {
@@ -98,7 +85,7 @@ impl<'a> JsonReader<'a> {
 
     /// Reads nothing unless the value is null.
     pub(crate) fn skip_null(&mut self) -> bool {
-        self.accept("null")
+        self.scanner.peek() == Some(b'n') && self.scanner.value().is_ok()
     }
 
     /// A string, or null.
@@ -119,18 +106,13 @@ impl<'a> JsonReader<'a> {
     }
 
     pub(crate) fn object(&mut self, read: ReadMember<'a, '_>) -> Result<(), ApiError> {
-        self.require("{", "an object")?;
-        if self.accept("}") {
-            return Ok(());
-        }
-        loop {
-            let name = self.string()?.ok_or_else(|| expected("a name"))?;
-            self.require(":", "a colon")?;
+        let mut member = self.scanner.first_member()?;
+        while let Some(quoted) = member {
+            let name: String = serde_json::from_str(quoted).map_err(|_| expected("a string"))?;
             read(&name, self).map_err(|error| error.context(format!("{name:.MAX_NAME_CHARACTERS$}")))?;
-            if !self.accept(",") {
-                return self.require("}", "a comma");
-            }
+            member = self.scanner.next_member()?;
         }
+        Ok(())
     }
 
     /// Null is an empty array. Errors name an item by `noun` and its index from 0.
@@ -142,13 +124,10 @@ impl<'a> JsonReader<'a> {
         if self.skip_null() {
             return Ok(());
         }
-        self.require("[", "an array")?;
-        let mut index = 0;
-        while !self.accept("]") {
-            if index > 0 {
-                self.require(",", "a comma")?;
-            }
+        let (mut has_element, mut index) = (self.scanner.first_element()?, 0);
+        while has_element {
             read(self).map_err(|error| error.context(format!("{noun} {index}")))?;
+            has_element = self.scanner.next_element()?;
             index += 1;
         }
         Ok(())
