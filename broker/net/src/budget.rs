@@ -352,8 +352,10 @@ impl Budget {
         Poll::Ready(())
     }
 
-    /// Closes connections that hold much more memory than they receive in a few seconds, the worst first, until a quarter
-    /// of the budget is free. To be called while a request waits; does nothing if progress was measured a moment ago.
+    /// Closes connections that hold much more memory than they receive in a few seconds, the worst first. One call stops
+    /// once the connections that it has closed hold more than a quarter of the budget. The free memory does not matter,
+    /// because a request may also be waiting for its flow's share, or for the large request to end. To be called while a
+    /// request waits; does nothing if progress was measured a moment ago.
     ///
     /// Connections that wait for memory, or from which the broker does not read, are not slow.
     fn close_slow_connections(&self) {
