@@ -33,6 +33,12 @@ pub struct EpochEntry {
     pub start_offset: Offset,
 }
 
+/// Whether a single flipped bit explains why a batch has the epoch `found` where the file has `stored`. No checksum
+/// covers the epoch of a batch, so one such batch alone does not prove that the file is wrong.
+pub(crate) fn may_be_bit_flip(stored: LeaderEpoch, found: LeaderEpoch) -> bool {
+    (stored ^ found).count_ones() == 1
+}
+
 /// The leader epochs of a log, in order. Clones share the entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LeaderEpochs(Arc<[EpochEntry]>);

@@ -11,7 +11,6 @@ use crate::partition_files::replace_indexes;
 use crate::planted::PlantedBug;
 use crate::recovery::Integrity;
 use crate::seals::{SegmentSeal, StoredSeals};
-use crate::truncation_marker::{mark_truncation, unmark_truncation};
 use crate::verification::{VerificationStep, VerifiedSegment};
 use odradek_disk::DiskError;
 use std::sync::Arc;
@@ -140,9 +139,7 @@ impl Log {
     /// The marker makes the next start fsync the directory if this process is killed before it has done that.
     fn discard_seals_outside_truncation(&mut self) -> Result<(), DiskError> {
         if self.seals.entries().is_some() {
-            mark_truncation(&*self.disk, &self.dir)?;
-            self.discard_seals()?;
-            unmark_truncation(&*self.disk, &self.dir);
+            self.with_truncation_marker(Self::discard_seals)??;
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use crate::salvage::visit_batches;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
-use odradek_disk::{DiskFile, OpenMode, mark_failed_sync, remove_if_exists};
+use odradek_disk::{DiskError, DiskFile, OpenMode, mark_failed_sync, remove_if_exists};
 use odradek_model::{Offset, Timestamp};
 use odradek_records::BatchHeader;
 use std::sync::Arc;
@@ -267,12 +267,25 @@ impl Log {
 
     fn run_truncation<T>(&mut self, truncate: impl FnOnce(&mut Self) -> Result<T, LogError>) -> Result<T, LogError> {
         self.check_free_files(TRUNCATION_FILES)?;
+        let outcome = self.with_truncation_marker(truncate)?;
+        self.fail_on_error(outcome)
+    }
+
+    /// Runs `change` while the truncation marker exists, and returns its outcome. The marker stays if `change` fails,
+    /// so that the next start performs the missing fsyncs.
+    ///
+    /// # Errors
+    /// The outer error means that the marker could not be created, and that `change` has not run.
+    pub(super) fn with_truncation_marker<T, E>(
+        &mut self,
+        change: impl FnOnce(&mut Self) -> Result<T, E>,
+    ) -> Result<Result<T, E>, DiskError> {
         mark_truncation(&*self.disk, &self.dir)?;
-        let outcome = truncate(self);
+        let outcome = change(self);
         if outcome.is_ok() {
             unmark_truncation(&*self.disk, &self.dir);
         }
-        self.fail_on_error(outcome)
+        Ok(outcome)
     }
 
     fn truncate_segments(&mut self, offset: Offset, now_ms: Timestamp) -> Result<Offset, LogError> {

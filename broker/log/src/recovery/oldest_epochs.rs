@@ -4,7 +4,7 @@
 //! The leader epoch file omits the epochs below the log start offset. Those epochs are needed again if a crash loses
 //! the new log start offset, or brings deleted segments back.
 
-use crate::epochs::{EpochEntry, LeaderEpochCache};
+use crate::epochs::{EpochEntry, LeaderEpochCache, may_be_bit_flip};
 use crate::file_names::FileKind;
 use crate::planted::PlantedBug;
 use crate::recovery::LogLoader;
@@ -38,11 +38,12 @@ impl LogLoader<'_> {
             return Ok(false);
         }
         let EarlierBatches { epochs: earlier, count, end } = self.find_earlier_batches(segments, known.first())?;
-        // No checksum covers the epoch of a batch, so one batch that differs in one bit does not prove the file wrong.
-        let may_be_flipped =
-            |(found, stored): (&EpochEntry, &EpochEntry)| (found.epoch ^ stored.epoch).count_ones() == 1;
-        let is_damage =
-            start <= log_start && count == 1 && earlier.first().zip(known.first()).is_some_and(may_be_flipped);
+        let is_damage = start <= log_start
+            && count == 1
+            && known
+                .first()
+                .zip(earlier.first())
+                .is_some_and(|(stored, found)| may_be_bit_flip(stored.epoch, found.epoch));
         if earlier.is_empty() || is_damage {
             return Ok(false);
         }

@@ -4,7 +4,7 @@
 
 use crate::aborted::AbortedTransaction;
 use crate::batch_order::BatchOrder;
-use crate::epochs::{LeaderEpochCache, LeaderEpochs};
+use crate::epochs::{LeaderEpochCache, LeaderEpochs, may_be_bit_flip};
 use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::partition_files::{read_indexes, read_producer_snapshot, write_producer_snapshot};
@@ -48,11 +48,11 @@ impl ReplayedState {
         bases[after.saturating_sub(1)]
     }
 
-    /// Whether the file of the epochs has to be rebuilt, because it is an older copy or corrupt. No checksum covers the epoch of
-    /// a batch either, so a single batch that differs in one bit does not prove that.
+    /// Whether the file of the epochs has to be rebuilt, because it is an older copy or corrupt. A difference that
+    /// [`may_be_bit_flip`] explains counts only if the previous batch confirms it.
     pub(super) fn contradicts_epochs(&self) -> bool {
         let [previous, Some((stored, epoch))] = self.last_epochs else { return false };
-        let is_confirmed = previous.is_some_and(|(_, previous)| previous == epoch) || (stored ^ epoch).count_ones() > 1;
+        let is_confirmed = previous.is_some_and(|(_, previous)| previous == epoch) || !may_be_bit_flip(stored, epoch);
         epoch >= 0 && stored != epoch && is_confirmed
     }
 
