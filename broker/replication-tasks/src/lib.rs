@@ -13,7 +13,6 @@
 //!
 //! This crate must not depend on sockets or on clients' requests. It reaches other brokers through traits.
 pub mod folder;
-mod follower_watch;
 mod log_cleaner;
 mod metadata_cache;
 pub mod metrics;
@@ -28,7 +27,6 @@ pub mod replication;
 mod scrubber;
 mod worklists;
 
-pub use follower_watch::ChangeList;
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use odradek_replication::RepairState;
 pub use repair::{DamagedReplica, ReplaceLog};

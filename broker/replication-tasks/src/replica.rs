@@ -34,12 +34,11 @@ use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::failure::FatalFailure;
 use odradek_records::ProduceError;
-use odradek_replication::LeadershipCheck;
+use odradek_replication::{LeadershipCheck, Watchers};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, oneshot};
 
 use crate::folder::ReplicaOffsets;
-use crate::follower_watch::Watchers;
 use crate::metrics::{ReplicaMetrics, TopicMetrics};
 use crate::worklists::{Membership, PeriodicTask};
 

@@ -10,6 +10,9 @@
 //! - [`FetcherManager`] starts and stops fetchers, and assigns the followed partitions to them.
 //! - [`Fetcher`] builds the Fetch requests to one leader on one [`Lane`], which is one of the separate connections to
 //!   that leader.
+//! - [`FetchSessions`] is the leader's side of fetch sessions: it selects the partitions that a request reads, and
+//!   the partitions that its response includes.
+//! - [`Watchers`] tells the followers' sessions which replicas have changed, so that idle replicas are not read.
 //! - [`Throttle`] limits the bytes per second that are fetched for replicas that a reassignment adds.
 //! - [`LeadershipConfirmations`] asks other replicas whether this broker is still the leader, before a read that must
 //!   be up to date.
@@ -35,10 +38,12 @@ mod alter_partition_batch;
 mod alter_partition_manager;
 #[cfg(test)]
 mod cost_tests;
+mod fetch_sessions;
 mod fetcher;
 mod fetcher_manager;
 #[cfg(test)]
 mod fetcher_tests;
+mod follower_watch;
 mod lane;
 mod leadership_confirmations;
 mod metadata_delta;
@@ -52,8 +57,13 @@ mod throttle;
 pub use alter_partition_manager::{
     AlterPartitionBatch, AlterPartitionItem, AlterPartitionManager, MAX_BATCH_ITEMS, RETRY_BACKOFF_MS,
 };
+pub use fetch_sessions::{
+    FetchContext, FetchPosition, FetchSessions, IncludedPartitions, PartitionWatch, ReadStatus, ReadSummary,
+    RequestedPartition, Revisit, SessionCounts, SessionHost, SessionOutcome, SessionRequest, StartedFetch,
+};
 pub use fetcher::{FetchSettings, Fetcher, FetcherRequest, FetcherStep, PartitionFetchOutcome, PartitionRequest};
 pub use fetcher_manager::{FetcherChange, FetcherManager, ResponseLoad};
+pub use follower_watch::{ChangeList, Watcher, Watchers};
 pub use lane::{FetcherId, Lane, fetcher_of};
 pub use leadership_confirmations::{
     ConfirmationActions, ConfirmationRequest, LeadershipCheck, LeadershipConfirmations, READ_WAIT_MS, ReadToken,
@@ -64,5 +74,5 @@ pub use metadata_delta::{
 pub use repair::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
 pub use replica_log::replica_log;
 pub use scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};
-pub use session::{FetchMetadata, SessionResponse};
+pub use session::{FetchMetadata, SessionError, SessionResponse};
 pub use throttle::Throttle;

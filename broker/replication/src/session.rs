@@ -23,6 +23,17 @@ impl FetchMetadata {
     }
 }
 
+/// Why a leader rejects a request of a session.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SessionError {
+    /// The session was closed or evicted, or has never existed.
+    NotFound,
+    /// The request is not the next one of its session, or a later one has arrived while it waited.
+    InvalidEpoch,
+    /// The request identifies topics by id and its session by name, or the other way round.
+    TopicIdMismatch,
+}
+
 /// The leader's response as to the session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SessionResponse {

@@ -12,6 +12,7 @@ use odradek_partition::{
 };
 use odradek_peers::controller::ControllerError;
 use odradek_records::ProduceError;
+use odradek_replication::SessionError;
 use odradek_security::quota::InvalidQuotaFilter;
 use odradek_share::ShareError;
 use odradek_share_state::StateError;
@@ -357,6 +358,15 @@ pub(crate) fn follower_fetch_code(error: &FollowerFetchError) -> ErrorCode {
         FollowerFetchError::NotAReplica { .. } => ErrorCode::UnknownLeaderEpoch,
         FollowerFetchError::StaleBrokerEpoch { .. } => ErrorCode::NotLeaderOrFollower,
         FollowerFetchError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+    }
+}
+
+/// The code of a Fetch request that its session rejects.
+pub(crate) fn fetch_session_code(error: SessionError) -> ErrorCode {
+    match error {
+        SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
+        SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
+        SessionError::TopicIdMismatch => ErrorCode::FetchSessionTopicIdError,
     }
 }
 

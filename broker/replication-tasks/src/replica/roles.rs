@@ -5,18 +5,17 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use odradek_log::LogError;
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicSettings};
+use odradek_model::{BrokerId, LeaderEpoch, Offset, TopicSettings};
 use odradek_partition::{
     CheckpointTicket, DeleteOutcome, DeleteRecordsError, FetchPlan, FollowError, FollowerFetch, FollowerFetchError,
     FollowerFetchOutcome, FollowerJob, FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse,
     LeaderOffsets, LeadershipError, OffsetsPlan, PartitionView, ReadError, ReadQuorum, RefusedTruncation, RoleChange,
     WaitError, Waiting,
 };
-use odradek_replication::LeadershipCheck;
+use odradek_replication::{LeadershipCheck, Watcher};
 use tokio::sync::{Notify, oneshot};
 
 use super::{Replica, RequestWait, Waiter};
-use crate::follower_watch::{ChangeList, Watcher};
 
 /// The records that a consumer may read.
 #[derive(Debug, Clone)]
@@ -311,14 +310,8 @@ impl Replica {
             && self.lock().leadership().is_some_and(|led| !led.in_sync.contains(&follower))
     }
 
-    /// Adds `slot` to the list of a follower's session with each later change of this replica.
-    pub fn watch(
-        self: &Arc<Self>,
-        follower: (BrokerId, BrokerEpoch),
-        list: &Arc<ChangeList>,
-        slot: usize,
-    ) -> ReplicaWatch {
-        let watcher = Watcher { follower, list: Arc::clone(list), slot };
+    /// Adds the watcher's slot to the list of a follower's session with each later change of this replica.
+    pub fn watch(self: &Arc<Self>, watcher: Watcher) -> ReplicaWatch {
         self.watchers.add(&self.lock(), watcher.clone());
         ReplicaWatch { replica: Arc::downgrade(self), watcher }
     }

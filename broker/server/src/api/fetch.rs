@@ -19,6 +19,7 @@ use std::time::Duration;
 use odradek_model::{BrokerId, TopicId};
 use odradek_net::direct_wake::wake_directly;
 use odradek_partition::WaitError;
+use odradek_replication::IncludedPartitions;
 use odradek_replication_tasks::RequestWait;
 use odradek_wire::messages::{FetchRequest, FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData};
 use odradek_wire::{ErrorCode, Records};
@@ -35,8 +36,9 @@ use self::resolved::{FetchClient, ResolvedFetch};
 use super::current_leader;
 use crate::authorization::Authorize;
 use crate::broker::Broker;
+use crate::error_table::fetch_session_code;
 use crate::fetch_limits::WaitPermit;
-use crate::fetch_sessions::{IncludedPartitions, SessionRequest};
+use crate::fetch_sessions::{begin_request, session_of, summary_of};
 use crate::metrics::GaugeGuard;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 use crate::request_threads::FEW_PARTITIONS;
@@ -62,7 +64,7 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<FetchResponse> {
     let replica_id = if context.version >= 15 { request.replica_state.replica_id } else { request.replica_id };
     let follower = context.connection.auth.follower(replica_id);
-    if follower.is_some() || broker.fetch_sessions.partitions_of(&request) <= FEW_PARTITIONS {
+    if follower.is_some() || broker.fetch_sessions.partitions_of(session_of(&request)) <= FEW_PARTITIONS {
         return start(broker, context, &request, follower);
     }
     // The request is short, but it costs as much as one that names all partitions of its session.
@@ -82,11 +84,12 @@ fn start(
     request: &FetchRequest,
     follower: Option<BrokerId>,
 ) -> HandlerOutcome<FetchResponse> {
-    let session_request = SessionRequest { version: context.version, request, is_follower: follower.is_some() };
-    let requested = match broker.fetch_sessions.begin(&session_request, broker.clock.monotonic()) {
+    let now = broker.clock.monotonic();
+    let requested = match begin_request(&broker.fetch_sessions, request, context.version, follower.is_some(), now) {
         Ok(requested) => requested,
-        Err(code) => {
-            return HandlerOutcome::ready(FetchResponse { error_code: code.code(), ..FetchResponse::default() });
+        Err(error) => {
+            let error_code = fetch_session_code(error).code();
+            return HandlerOutcome::ready(FetchResponse { error_code, ..FetchResponse::default() });
         }
     };
     let fetch = ResolvedFetch::new(broker, context, request, follower, requested);
@@ -146,7 +149,7 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
             }
         }
     }
-    let read = fetch.partitions.iter().map(|partition| &partition.requested).zip(&partitions);
+    let read = fetch.partitions.iter().map(|partition| &partition.requested).zip(partitions.iter().map(summary_of));
     let now = broker.clock.monotonic();
     let outcome = broker.fetch_sessions.end(&fetch.session, read, now, || broker.random.number());
     if outcome.evicted > 0 {
@@ -160,7 +163,7 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
     }
     let response = FetchResponse {
         throttle_time_ms: fetch.account.throttle.time_ms(),
-        error_code: outcome.error.code(),
+        error_code: outcome.error.map_or(ErrorCode::None, fetch_session_code).code(),
         session_id: outcome.session_id,
         responses: by_topic(fetch, partitions, &outcome.included),
         node_endpoints: endpoints,
@@ -173,7 +176,8 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
 fn without_partitions(fetch: &ResolvedFetch) -> PreparedResponse<FetchResponse> {
     let (error, session_id) = fetch.session.throttled();
     let throttle_time_ms = fetch.account.throttle.time_ms();
-    FetchResponse { throttle_time_ms, error_code: error.code(), session_id, ..FetchResponse::default() }.into()
+    let error_code = error.map_or(ErrorCode::None, fetch_session_code).code();
+    FetchResponse { throttle_time_ms, error_code, session_id, ..FetchResponse::default() }.into()
 }
 
 fn count(fetch: &ResolvedFetch, partitions: &[PartitionData]) {
@@ -198,12 +202,7 @@ fn by_topic(
 ) -> Vec<FetchableTopicResponse> {
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     for (place, (partition, data)) in fetch.partitions.iter().zip(partitions).enumerate() {
-        let is_included = match included {
-            IncludedPartitions::All => true,
-            IncludedPartitions::Selected(selected) => selected[place],
-            IncludedPartitions::None => false,
-        };
-        if !is_included {
+        if !included.contains(place) {
             continue;
         }
         let topic = &partition.requested.topic;
@@ -244,7 +243,7 @@ async fn wait_and_read(
     };
     let _counted = GaugeGuard::new(broker.metrics.waiting_fetches.clone());
     if changes.is_none() {
-        fetch.session.notify_when_superseded(&notify);
+        fetch.session.wake_when_superseded(Arc::clone(&notify));
     }
     let (mut waited, mut pause, mut woken_at) = (Duration::ZERO, Duration::ZERO, None);
     loop {

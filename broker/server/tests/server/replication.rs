@@ -14,7 +14,7 @@ use odradek_metadata::{AlterReassignments, BrokerState, ControllerCommand, Reass
 use odradek_model::{BrokerId, MonotonicTime, TopicId, TopicIdPartition};
 use odradek_partition::{Followership, RoleChange};
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_replication_tasks::ChangeList;
+use odradek_replication::{ChangeList, Watcher};
 use odradek_wire::messages::{
     FetchRequest, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, ProduceRequest, ReplicaState,
 };
@@ -204,7 +204,8 @@ async fn only_an_append_ends_the_wait_of_a_session_and_idle_replicas_are_not_lis
     let given = [("replica.fetch.wait.max.ms", "10"), ("replica.lag.time.max.ms", "600000")];
     let cluster = Cluster::with(&[0, 1, 2], &given, &[]);
     let list = Arc::new(ChangeList::new(MonotonicTime(0)));
-    let watch = cluster.broker(0).replicas.replica(KEY).unwrap().watch((BrokerId(9), 0), &list, 5);
+    let watcher = Watcher { follower: (BrokerId(9), 0), list: Arc::clone(&list), slot: 5 };
+    let watch = cluster.broker(0).replicas.replica(KEY).unwrap().watch(watcher);
     let take = || (list.poll_urgent(&Context::from_waker(Waker::noop())).is_ready(), list.take());
     cluster.isolate(2);
     assert_eq!(cluster.produce(0, "a", 1).await, 0);

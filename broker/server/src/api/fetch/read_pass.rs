@@ -16,6 +16,7 @@ use odradek_model::{BrokerId, LeaderEpoch, Offset};
 use odradek_net::budget::Charge;
 use odradek_partition::{FollowerFetchOutcome, Isolation, Located, PartitionView};
 use odradek_platform::threads::on_blocking_thread;
+use odradek_replication::Revisit;
 use odradek_replication_tasks::{ConsumerView, Replica};
 use odradek_wire::messages::{self, FetchEpochEndOffset, PartitionData};
 use odradek_wire::{ErrorCode, Records};
@@ -23,7 +24,6 @@ use odradek_wire::{ErrorCode, Records};
 use super::resolved::{FetchClient, ResolvedFetch, ResolvedPartition};
 use crate::broker::Broker;
 use crate::error_table::{follower_fetch_code, leadership_code, read_code};
-use crate::fetch_sessions::Revisit;
 
 /// The result of a read pass.
 #[derive(Default)]
@@ -85,7 +85,7 @@ pub(super) fn find_sources(broker: &Broker, fetch: &ResolvedFetch, pass: ReadPas
         let replica = partition.replica.as_ref().map_err(|code| *code)?;
         match &fetch.client {
             FetchClient::Follower { id, epoch } => {
-                let request = partition.to_follower_fetch(*id, *epoch);
+                let request = partition.requested.position.to_follower_fetch(*id, *epoch);
                 let fetched = match pass {
                     ReadPass::First => replica.follower_fetch(&request),
                     ReadPass::Repeated => replica.follower_view(&request),
@@ -255,12 +255,9 @@ pub(super) fn try_read(
 
 fn revisit(fetch: &ResolvedFetch, partition: &ResolvedPartition, source: &PartitionSource) -> Option<Revisit> {
     let Ok(ReadSource::Local(view) | ReadSource::Throttled(view, _)) = source else { return None };
-    if matches!(fetch.client, FetchClient::Consumer { .. }) || view.is_follower_settled() {
-        None
-    } else if partition.offset < view.log_end_offset() || view.awaits_log_start() {
-        Some(Revisit::NextRequest)
-    } else {
-        Some(Revisit::NextScan)
+    match fetch.client {
+        FetchClient::Consumer { .. } => None,
+        FetchClient::Follower { .. } => Revisit::after_read(view, partition.offset),
     }
 }
 

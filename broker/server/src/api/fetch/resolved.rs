@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId};
-use odradek_partition::{FollowerFetch, Isolation, PartitionView};
+use odradek_partition::{Isolation, PartitionView};
 use odradek_replication_tasks::{Replica, TopicReplicas};
 use odradek_security::acl::Operation;
 use odradek_wire::messages::FetchRequest;
@@ -132,7 +132,8 @@ impl ResolvedFetch {
         self.session.with_watch(|watch| {
             for partition in &self.partitions[before..] {
                 if let Ok(replica) = &partition.replica {
-                    watch.add(partition.requested.slot, replica, *id);
+                    let slot = partition.requested.slot;
+                    watch.add(slot, *id, |current| current.is_of(replica), |watcher| replica.watch(watcher));
                 }
             }
         });
@@ -182,19 +183,6 @@ impl ResolvedFetch {
         match &self.client {
             FetchClient::Consumer { isolation, .. } => view.visible_end(*isolation),
             FetchClient::Follower { .. } => view.log_end_offset(),
-        }
-    }
-}
-
-impl ResolvedPartition {
-    pub(super) fn to_follower_fetch(&self, replica: BrokerId, broker_epoch: BrokerEpoch) -> FollowerFetch {
-        FollowerFetch {
-            replica,
-            broker_epoch,
-            leader_epoch: self.current_epoch.unwrap_or(-1),
-            fetch_offset: self.offset,
-            last_fetched_epoch: self.last_epoch,
-            log_start_offset: self.requested.position.log_start_offset,
         }
     }
 }

@@ -6,17 +6,17 @@
 //! the change must not get lost when a response is discarded.
 use std::collections::{BTreeMap, HashMap};
 
-use bytes::Bytes;
 use odradek_model::{BrokerId, TopicId, TopicIdPartition};
 use odradek_partition::{FetchPlan, FollowerStep, RequestNumber};
-use odradek_replication::{
-    FetchMetadata, FetchSettings, Fetcher, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome,
-    PartitionRequest, SessionResponse,
-};
-use odradek_wire::Records;
 use proptest::prelude::*;
+use uuid::Uuid;
 
+use super::tests::FetchSessions;
 use super::*;
+use crate::{
+    FetchSettings, Fetcher, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome, PartitionRequest,
+    SessionResponse,
+};
 
 const PARTITIONS: i32 = 4;
 
@@ -98,14 +98,14 @@ struct World {
     /// The list and the slot of each watched partition.
     watchers: BTreeMap<i32, (Arc<ChangeList>, usize)>,
     /// The request in flight and its response.
-    in_flight: Option<(FetcherRequest, Result<LeaderResponse, ErrorCode>)>,
+    in_flight: Option<(FetcherRequest, Result<LeaderResponse, SessionError>)>,
     /// The responses that wait for a thread, and that the fetcher takes for applied.
-    slow: Vec<(PartitionRequest<FetchPlan>, PartitionData)>,
+    slow: Vec<(PartitionRequest<FetchPlan>, ReadSummary)>,
 }
 
 struct LeaderResponse {
     session_id: i32,
-    partitions: Vec<(i32, PartitionData)>,
+    partitions: Vec<(i32, ReadSummary)>,
 }
 
 impl World {
@@ -178,42 +178,26 @@ impl World {
     }
 
     /// Handles a request on the leader.
-    fn handle_request(&mut self, fetch: &FetcherRequest) -> Result<LeaderResponse, ErrorCode> {
-        let topic_id = Uuid::from_u128(1);
-        let partition = |request: &PartitionRequest<FetchPlan>| FetchPartition {
-            partition: request.key.partition,
-            current_leader_epoch: request.plan.leader_epoch,
-            fetch_offset: request.plan.fetch_offset,
-            partition_max_bytes: 100,
-            ..FetchPartition::default()
+    fn handle_request(&mut self, fetch: &FetcherRequest) -> Result<LeaderResponse, SessionError> {
+        let position = |plan: FetchPlan| FetchPosition {
+            fetch_offset: plan.fetch_offset,
+            max_bytes: 100,
+            leader_epoch: plan.leader_epoch,
+            last_fetched_epoch: -1,
+            log_start_offset: -1,
         };
-        let named = fetch.named.iter().map(partition).collect();
-        let forgotten = fetch.forgotten.iter().map(|key| key.partition).collect();
-        let request = FetchRequest {
-            session_id: fetch.session.id,
-            session_epoch: fetch.session.epoch,
-            topics: vec![FetchTopic { topic_id, partitions: named, ..FetchTopic::default() }],
-            forgotten_topics_data: vec![odradek_wire::messages::ForgottenTopic {
-                topic_id,
-                partitions: forgotten,
-                ..odradek_wire::messages::ForgottenTopic::default()
-            }],
-            ..FetchRequest::default()
-        };
+        let named = fetch.named.iter().map(|request| ((), [(request.key.partition, position(request.plan))]));
+        let forgotten = fetch.forgotten.iter().map(|key| ((), key.partition));
         let now = MonotonicTime(self.now);
-        let session_request = SessionRequest { version: 17, request: &request, is_follower: true };
-        let (requested, context) = self.sessions.begin(&session_request, now)?;
-        let read = |requested: &RequestedPartition| {
+        let request = SessionRequest { session: fetch.session, by_id: true, follower_epoch: Some(0) };
+        let (requested, context) = self.sessions.begin(request, named, forgotten, now)?;
+        let read = |requested: &RequestedPartition<()>| {
             let led = self.led[&requested.partition];
-            let has_records = requested.position.fetch_offset < led.end;
-            PartitionData {
-                partition_index: requested.partition,
-                high_watermark: led.high_watermark,
-                records: Some(if has_records { Bytes::from_static(b"record") } else { Bytes::new() }.into()),
-                ..PartitionData::default()
-            }
+            let status =
+                if requested.position.fetch_offset < led.end { ReadStatus::Records } else { ReadStatus::Empty };
+            ReadSummary { status, high_watermark: led.high_watermark, log_start_offset: -1 }
         };
-        let data: Vec<PartitionData> = requested.iter().map(read).collect();
+        let data: Vec<ReadSummary> = requested.iter().map(read).collect();
         if let Some(changes) = context.changes() {
             self.watchers.extend(requested.iter().map(|at| (at.partition, (Arc::clone(&changes), at.slot))));
         }
@@ -222,21 +206,16 @@ impl World {
             number += 1;
             number
         };
-        let outcome = self.sessions.end(&context, requested.iter().zip(&data), now, random);
-        assert_eq!(outcome.error, ErrorCode::None);
-        let is_included = |place: usize| match &outcome.included {
-            IncludedPartitions::All => true,
-            IncludedPartitions::Selected(selected) => selected[place],
-            IncludedPartitions::None => false,
-        };
-        let all = data.into_iter().enumerate().filter(|(place, _)| is_included(*place));
-        let partitions = all.map(|(_, data)| (data.partition_index, data)).collect();
+        let outcome = self.sessions.end(&context, requested.iter().zip(data.iter().copied()), now, random);
+        assert_eq!(outcome.error, None);
+        let all = requested.iter().map(|at| at.partition).zip(data).enumerate();
+        let partitions = all.filter(|(place, _)| outcome.included.contains(*place)).map(|(_, read)| read).collect();
         Ok(LeaderResponse { session_id: outcome.session_id, partitions })
     }
 
     /// Applies a response to a replica.
-    fn take(&mut self, request: &PartitionRequest<FetchPlan>, data: &PartitionData) -> PartitionFetchOutcome {
-        let bytes = data.records.as_ref().map_or(0, Records::len);
+    fn take(&mut self, request: &PartitionRequest<FetchPlan>, data: &ReadSummary) -> PartitionFetchOutcome {
+        let bytes = usize::from(data.status == ReadStatus::Records);
         let replica = self.replica(request.key.partition);
         if replica.request != Some(request.plan) {
             return PartitionFetchOutcome::Stale { bytes };
@@ -252,7 +231,7 @@ impl World {
         let Some((fetch, response)) = self.in_flight.take() else { return };
         let now = MonotonicTime(self.now);
         match response {
-            Err(ErrorCode::FetchSessionIdNotFound) => self.fetcher.handle_session_response(SessionResponse::NotFound),
+            Err(SessionError::NotFound) => self.fetcher.handle_session_response(SessionResponse::NotFound),
             Err(_) => self.fetcher.handle_session_response(SessionResponse::Refused),
             Ok(response) => {
                 let requests: Vec<_> =
@@ -260,8 +239,8 @@ impl World {
                 for (request, (_, data)) in requests.into_iter().zip(&response.partitions) {
                     let Some(request) = request else { continue };
                     let outcome = if slow == Some(request.key.partition) {
-                        self.slow.push((request, data.clone()));
-                        PartitionFetchOutcome::Applied { bytes: data.records.as_ref().map_or(0, Records::len) }
+                        self.slow.push((request, *data));
+                        PartitionFetchOutcome::Applied { bytes: usize::from(data.status == ReadStatus::Records) }
                     } else {
                         self.take(&request, data)
                     };

@@ -3,57 +3,45 @@
 //! the same data as a client without one.
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use odradek_wire::messages::ForgottenTopic;
 use proptest::prelude::*;
 
 use super::cache::MIN_EVICTION_MS;
 use super::*;
 
-const V_NAMES: i16 = 12;
-const V_IDS: i16 = 17;
+const BY_NAME: bool = false;
+const BY_ID: bool = true;
+
+/// There is only one topic, and no request waits.
+#[derive(Debug)]
+pub(super) struct Host;
+
+impl SessionHost for Host {
+    type Topic = ();
+    type Waiter = ();
+    type Watch = ();
+
+    fn wake((): ()) {}
+}
+
+pub(super) type FetchSessions = super::FetchSessions<Host>;
 
 fn position(fetch_offset: i64) -> FetchPosition {
     FetchPosition { fetch_offset, max_bytes: 100, leader_epoch: 1, last_fetched_epoch: -1, log_start_offset: -1 }
 }
 
-/// A client of one topic, which it requests by name or by id, depending on the version.
+/// A client of one topic, which it requests by name or by id.
 #[derive(Clone)]
 struct Client {
-    version: i16,
+    by_id: bool,
     is_follower: bool,
+    broker_epoch: BrokerEpoch,
     id: i32,
     epoch: i32,
-    topic: u128,
 }
 
 impl Client {
-    fn new(version: i16) -> Self {
-        Self { version, is_follower: false, id: 0, epoch: 0, topic: 1 }
-    }
-
-    fn topic(&self) -> (Text, Uuid) {
-        if self.version >= BY_ID { (Text::default(), Uuid::from_u128(self.topic)) } else { ("t".into(), Uuid::nil()) }
-    }
-
-    fn request(&self, named: &[(i32, i64)], forgotten: &[i32]) -> FetchRequest {
-        let (topic, topic_id) = self.topic();
-        let partition = |(partition, offset): &(i32, i64)| FetchPartition {
-            partition: *partition,
-            fetch_offset: *offset,
-            partition_max_bytes: 100,
-            current_leader_epoch: 1,
-            ..FetchPartition::default()
-        };
-        let partitions: Vec<_> = named.iter().map(partition).collect();
-        let mut request = FetchRequest { session_id: self.id, session_epoch: self.epoch, ..FetchRequest::default() };
-        if !named.is_empty() {
-            request.topics.push(FetchTopic { topic: topic.clone(), topic_id, partitions });
-        }
-        if !forgotten.is_empty() {
-            request.forgotten_topics_data.push(ForgottenTopic { topic, topic_id, partitions: forgotten.to_vec() });
-        }
-        request
+    fn new(by_id: bool) -> Self {
+        Self { by_id, is_follower: false, broker_epoch: 0, id: 0, epoch: 0 }
     }
 
     fn begin(
@@ -62,10 +50,12 @@ impl Client {
         named: &[(i32, i64)],
         forgotten: &[i32],
         now: i64,
-    ) -> Result<(Vec<RequestedPartition>, FetchContext), ErrorCode> {
-        let request = self.request(named, forgotten);
-        let request = SessionRequest { version: self.version, request: &request, is_follower: self.is_follower };
-        sessions.begin(&request, MonotonicTime(now))
+    ) -> Result<StartedFetch<Host>, SessionError> {
+        let (session, by_id) = (FetchMetadata { id: self.id, epoch: self.epoch }, self.by_id);
+        let request = SessionRequest { session, by_id, follower_epoch: self.is_follower.then_some(self.broker_epoch) };
+        let named = named.iter().map(|(partition, offset)| (*partition, position(*offset)));
+        let forgotten = forgotten.iter().map(|partition| ((), *partition));
+        sessions.begin(request, std::iter::once(((), named)), forgotten, MonotonicTime(now))
     }
 
     /// A request and its response, with `read` as the data of each partition. Returns the read partitions and those
@@ -76,14 +66,14 @@ impl Client {
         named: &[(i32, i64)],
         forgotten: &[i32],
         now: i64,
-        read: impl Fn(i32) -> PartitionData,
-    ) -> Result<(Vec<i32>, Vec<i32>), ErrorCode> {
+        read: impl Fn(i32) -> ReadSummary,
+    ) -> Result<(Vec<i32>, Vec<i32>), SessionError> {
         let (requested, context) = self.begin(sessions, named, forgotten, now)?;
         let read_partitions: Vec<i32> = requested.iter().map(|at| at.partition).collect();
-        let data: Vec<PartitionData> = read_partitions.iter().map(|partition| read(*partition)).collect();
-        let outcome = sessions.end(&context, requested.iter().zip(&data), MonotonicTime(now), random());
-        if outcome.error != ErrorCode::None {
-            return Err(outcome.error);
+        let data: Vec<ReadSummary> = read_partitions.iter().map(|partition| read(*partition)).collect();
+        let outcome = sessions.end(&context, requested.iter().zip(data), MonotonicTime(now), random());
+        if let Some(error) = outcome.error {
+            return Err(error);
         }
         self.id = outcome.session_id;
         self.epoch = if outcome.session_id == NO_SESSION { OPEN } else { self.epoch + 1 };
@@ -108,23 +98,23 @@ fn random() -> impl FnMut() -> u64 {
     || NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-fn data(high_watermark: i64, log_start_offset: i64) -> PartitionData {
-    PartitionData { high_watermark, log_start_offset, records: Some(Bytes::new().into()), ..PartitionData::default() }
+fn data(high_watermark: i64, log_start_offset: i64) -> ReadSummary {
+    ReadSummary { status: ReadStatus::Empty, high_watermark, log_start_offset }
 }
 
-fn with_records(data: PartitionData) -> PartitionData {
-    PartitionData { records: Some(Bytes::from_static(b"records").into()), ..data }
+fn with_records(data: ReadSummary) -> ReadSummary {
+    ReadSummary { status: ReadStatus::Records, ..data }
 }
 
-fn failed(code: ErrorCode) -> PartitionData {
-    PartitionData { error_code: code.code(), ..data(-1, -1) }
+fn failed() -> ReadSummary {
+    ReadSummary { status: ReadStatus::Failed, ..data(-1, -1) }
 }
 
 #[test]
 fn responses_in_a_session_have_only_changed_partitions() {
     let sessions = FetchSessions::new(10, 30_000);
-    for version in [V_NAMES, V_IDS] {
-        let mut client = Client::new(version);
+    for by_id in [BY_NAME, BY_ID] {
+        let mut client = Client::new(by_id);
         let first = client.fetch(&sessions, &[(0, 5), (1, 6), (2, 7)], &[], 0, |_| data(10, 0));
         assert_eq!(first, Ok((vec![0, 1, 2], vec![0, 1, 2])), "the first response has all partitions");
         assert!(client.id > 0);
@@ -151,15 +141,12 @@ fn responses_in_a_session_have_only_changed_partitions() {
 #[test]
 fn errors_diverging_epochs_and_preferred_replicas_are_always_included() {
     let sessions = FetchSessions::new(10, 30_000);
-    let mut client = Client::new(V_IDS);
+    let mut client = Client::new(BY_ID);
     client.fetch(&sessions, &[(0, 0), (1, 0), (2, 0)], &[], 0, |_| data(10, 0)).expect("opened");
     let bad = |partition| match partition {
-        0 => failed(ErrorCode::NotLeaderOrFollower),
-        1 => PartitionData { preferred_read_replica: 2, ..data(10, 0) },
-        _ => PartitionData {
-            diverging_epoch: odradek_wire::messages::FetchEpochEndOffset { epoch: 1, end_offset: 5 },
-            ..data(10, 0)
-        },
+        0 => failed(),
+        1 => ReadSummary { status: ReadStatus::Redirected, ..data(10, 0) },
+        _ => ReadSummary { status: ReadStatus::Diverging, ..data(10, 0) },
     };
     for now in 1..3 {
         assert_eq!(client.fetch(&sessions, &[], &[], now, bad), Ok((vec![0, 1, 2], vec![0, 1, 2])));
@@ -170,24 +157,17 @@ fn errors_diverging_epochs_and_preferred_replicas_are_always_included() {
 }
 
 /// Starts a request in a follower's session. Returns the partitions to read.
-fn begin(
-    sessions: &FetchSessions,
-    client: &mut Client,
-    named: &[(i32, i64)],
-    now: i64,
-) -> (Vec<RequestedPartition>, FetchContext) {
+fn begin(sessions: &FetchSessions, client: &mut Client, named: &[(i32, i64)], now: i64) -> StartedFetch<Host> {
     let (requested, context) = client.begin(sessions, named, &[], now).expect("in turn");
     client.epoch += 1;
     (requested, context)
 }
 
-fn end(sessions: &FetchSessions, (requested, context): &(Vec<RequestedPartition>, FetchContext), now: i64) {
-    let read: Vec<_> =
-        requested.iter().map(|at| PartitionData { partition_index: at.partition, ..data(5, 0) }).collect();
-    sessions.end(context, requested.iter().zip(&read), MonotonicTime(now), random());
+fn end(sessions: &FetchSessions, (requested, context): &StartedFetch<Host>, now: i64) {
+    sessions.end(context, requested.iter().map(|at| (at, data(5, 0))), MonotonicTime(now), random());
 }
 
-fn partitions((requested, _): &(Vec<RequestedPartition>, FetchContext)) -> Vec<i32> {
+fn partitions((requested, _): &StartedFetch<Host>) -> Vec<i32> {
     requested.iter().map(|at| at.partition).collect()
 }
 
@@ -221,10 +201,8 @@ fn a_followers_request_reads_only_named_and_changed_partitions() {
     assert_eq!(partitions(&newer), [0, 1, 2, 3], "without the watch all partitions are read");
     end(&sessions, &none, 530);
     end(&sessions, &newer, 530);
-    let mut request = follower.request(&[], &[]);
-    request.replica_state.replica_epoch = 7;
-    let request = SessionRequest { version: follower.version, request: &request, is_follower: true };
-    let all = sessions.begin(&request, MonotonicTime(540)).expect("in turn");
+    follower.broker_epoch = 7;
+    let all = begin(&sessions, &mut follower, &[], 540);
     assert_eq!(partitions(&all), [0, 1, 2, 3], "the follower has registered again");
 }
 
@@ -234,8 +212,8 @@ fn failed_partitions_are_read_at_once_and_unsettled_ones_with_the_next_scan() {
     let mut follower = opened(&sessions, true, 2, 0).expect("there is room");
     let all = begin(&sessions, &mut follower, &[], 10);
     all.1.with_watch(|watch| watch.revisit(1, Revisit::NextScan));
-    let read = [failed(ErrorCode::NotLeaderOrFollower), data(5, 0)];
-    sessions.end(&all.1, all.0.iter().zip(&read), MonotonicTime(10), random());
+    let read = [failed(), data(5, 0)];
+    sessions.end(&all.1, all.0.iter().zip(read), MonotonicTime(10), random());
     let some = begin(&sessions, &mut follower, &[], 109);
     assert_eq!(partitions(&some), [0]);
     end(&sessions, &some, 109);
@@ -247,7 +225,7 @@ fn failed_partitions_are_read_at_once_and_unsettled_ones_with_the_next_scan() {
 #[test]
 fn partitions_with_records_are_read_last_the_next_time() {
     let sessions = FetchSessions::new(10, 30_000);
-    let mut client = Client::new(V_IDS);
+    let mut client = Client::new(BY_ID);
     let first = |partition| if partition == 0 { with_records(data(10, 0)) } else { data(10, 0) };
     client.fetch(&sessions, &[(0, 0), (1, 0), (2, 0)], &[], 0, first).expect("opened");
     let second = |partition| if partition == 1 { with_records(data(10, 0)) } else { data(10, 0) };
@@ -273,7 +251,7 @@ proptest! {
                 let (size, before) = (sizes[partition as usize], total.get());
                 let bytes = if before == 0 || (size <= 100 && before + size <= 250) { size } else { 0 };
                 total.set(before + bytes);
-                PartitionData { records: Some(Bytes::from(vec![0; bytes]).into()), ..data(1, 0) }
+                if bytes > 0 { with_records(data(1, 0)) } else { data(1, 0) }
             };
             let (_, sent) = client.fetch(&sessions, &all, &[], 1, read).expect("in turn");
             waiting.retain(|partition| !sent.contains(partition));
@@ -285,17 +263,17 @@ proptest! {
 #[test]
 fn wrong_epochs_ids_and_versions_are_refused() {
     let sessions = FetchSessions::new(10, 30_000);
-    let mut client = Client::new(V_IDS);
+    let mut client = Client::new(BY_ID);
     client.fetch(&sessions, &[(0, 0)], &[], 0, |_| data(1, 0)).expect("opened");
     let refused = |client: &Client| client.begin(&sessions, &[], &[], 1).map(|_| ()).expect_err("refused");
-    assert_eq!(refused(&Client { epoch: 2, ..client.clone() }), ErrorCode::InvalidFetchSessionEpoch);
-    assert_eq!(refused(&Client { id: client.id + 1_000_000, ..client.clone() }), ErrorCode::FetchSessionIdNotFound);
-    assert_eq!(refused(&Client { id: 0, ..client.clone() }), ErrorCode::FetchSessionIdNotFound);
-    assert_eq!(refused(&Client { version: V_NAMES, ..client.clone() }), ErrorCode::FetchSessionTopicIdError);
-    assert_eq!(refused(&Client { is_follower: true, ..client.clone() }), ErrorCode::FetchSessionIdNotFound);
-    let mut named = Client::new(V_NAMES);
+    assert_eq!(refused(&Client { epoch: 2, ..client.clone() }), SessionError::InvalidEpoch);
+    assert_eq!(refused(&Client { id: client.id + 1_000_000, ..client.clone() }), SessionError::NotFound);
+    assert_eq!(refused(&Client { id: 0, ..client.clone() }), SessionError::NotFound);
+    assert_eq!(refused(&Client { by_id: BY_NAME, ..client.clone() }), SessionError::TopicIdMismatch);
+    assert_eq!(refused(&Client { is_follower: true, ..client.clone() }), SessionError::NotFound);
+    let mut named = Client::new(BY_NAME);
     named.fetch(&sessions, &[(0, 0)], &[], 0, |_| data(1, 0)).expect("opened");
-    assert_eq!(refused(&Client { version: V_IDS, ..named.clone() }), ErrorCode::FetchSessionTopicIdError);
+    assert_eq!(refused(&Client { by_id: BY_ID, ..named.clone() }), SessionError::TopicIdMismatch);
     // The refused requests did not change the session.
     assert_eq!(client.fetch(&sessions, &[], &[], 2, |_| data(1, 0)), Ok((vec![0], vec![])));
 }
@@ -303,14 +281,14 @@ fn wrong_epochs_ids_and_versions_are_refused() {
 #[test]
 fn response_after_a_later_request_is_refused() {
     let sessions = FetchSessions::new(10, 30_000);
-    let mut client = Client::new(V_IDS);
+    let mut client = Client::new(BY_ID);
     client.fetch(&sessions, &[(0, 0)], &[], 0, |_| data(1, 0)).expect("opened");
     let (requested, late) = client.begin(&sessions, &[], &[], 1).expect("in turn");
     client.epoch += 1;
     client.fetch(&sessions, &[], &[], 2, |_| data(1, 0)).expect("the next request arrives before the first response");
     let read = [data(2, 0)];
-    let outcome = sessions.end(&late, requested.iter().zip(&read), MonotonicTime(3), random());
-    assert_eq!((outcome.error, outcome.session_id), (ErrorCode::InvalidFetchSessionEpoch, client.id));
+    let outcome = sessions.end(&late, requested.iter().zip(read), MonotonicTime(3), random());
+    assert_eq!((outcome.error, outcome.session_id), (Some(SessionError::InvalidEpoch), client.id));
     assert_eq!(outcome.included, IncludedPartitions::None);
 }
 
@@ -318,7 +296,7 @@ fn response_after_a_later_request_is_refused() {
 fn a_full_request_closes_its_session() {
     let sessions = FetchSessions::new(10, 30_000);
     for epoch in [OPEN, CLOSE] {
-        let mut client = Client::new(V_IDS);
+        let mut client = Client::new(BY_ID);
         client.fetch(&sessions, &[(0, 0)], &[], 0, |_| data(1, 0)).expect("opened");
         let old = client.id;
         client.epoch = epoch;
@@ -327,19 +305,19 @@ fn a_full_request_closes_its_session() {
         assert_ne!(client.id, old);
         assert_eq!(client.id == NO_SESSION, epoch == CLOSE);
         let gone = Client { id: old, epoch: 1, ..client.clone() };
-        assert_eq!(gone.begin(&sessions, &[], &[], 2).map(|_| ()), Err(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(gone.begin(&sessions, &[], &[], 2).map(|_| ()), Err(SessionError::NotFound));
     }
     // A consumer cannot close the session of a follower.
-    let mut replica = Client { is_follower: true, ..Client::new(V_IDS) };
+    let mut replica = Client { is_follower: true, ..Client::new(BY_ID) };
     replica.fetch(&sessions, &[(0, 0)], &[], 0, |_| data(1, 0)).expect("opened");
-    Client { id: replica.id, ..Client::new(V_IDS) }.begin(&sessions, &[(0, 0)], &[], 0).expect("full");
+    Client { id: replica.id, ..Client::new(BY_ID) }.begin(&sessions, &[(0, 0)], &[], 0).expect("full");
     replica.fetch(&sessions, &[], &[], 1, |_| data(1, 0)).expect("the session still exists");
 }
 
 #[test]
 fn a_session_without_partitions_is_closed() {
     let sessions = FetchSessions::new(10, 30_000);
-    let mut client = Client::new(V_IDS);
+    let mut client = Client::new(BY_ID);
     client.fetch(&sessions, &[(0, 0), (1, 0)], &[], 0, |_| data(1, 0)).expect("opened");
     assert_eq!(sessions.counts(), SessionCounts { sessions: 1, partitions: 2 });
     client.fetch(&sessions, &[], &[0], 1, |_| data(1, 0)).expect("one is left");
@@ -351,14 +329,14 @@ fn a_session_without_partitions_is_closed() {
 
 #[test]
 fn the_epoch_wraps_around_to_one() {
-    let mut session = Session::from_first_response(true, [].into_iter());
+    let mut session = Session::<Host>::from_first_response(true, [].into_iter());
     assert_eq!(session.epoch(), 1);
     assert_eq!(session.advance_epoch(), 2);
     let sessions = FetchSessions::new(10, 30_000);
-    let mut client = Client::new(V_IDS);
+    let mut client = Client::new(BY_ID);
     client.fetch(&sessions, &[(0, 0)], &[], 0, |_| data(1, 0)).expect("opened");
     let (_, context) = client.begin(&sessions, &[], &[], 1).expect("in turn");
-    let FetchContext::Incremental { session, .. } = context else { panic!("expected an incremental request") };
+    let Relation::Incremental { session, .. } = context.0 else { panic!("expected an incremental request") };
     lock(&session).set_epoch(i32::MAX);
     client.epoch = i32::MAX;
     client.begin(&sessions, &[], &[], 2).expect("in turn");
@@ -369,7 +347,7 @@ fn the_epoch_wraps_around_to_one() {
 #[test]
 fn a_repeated_partition_is_read_once_at_its_first_position() {
     let sessions = FetchSessions::new(10, 30_000);
-    let client = Client::new(V_IDS);
+    let client = Client::new(BY_ID);
     let (requested, _) = client.begin(&sessions, &[(0, 1), (1, 1), (0, 9)], &[], 0).expect("full");
     let at: Vec<_> = requested.iter().map(|at| (at.partition, at.position.fetch_offset)).collect();
     assert_eq!(at, [(0, 9), (1, 1)]);
@@ -378,12 +356,12 @@ fn a_repeated_partition_is_read_once_at_its_first_position() {
 #[test]
 fn the_session_remembers_resolved_topic_names() {
     let sessions = FetchSessions::new(10, 30_000);
-    let mut client = Client::new(V_IDS);
+    let mut client = Client::new(BY_ID);
     let (mut requested, context) = client.begin(&sessions, &[(0, 0)], &[], 0).expect("full");
     assert_eq!(requested[0].resolved, None);
     requested[0].resolved = TopicName::new("t").ok();
     let read = [data(1, 0)];
-    client.id = sessions.end(&context, requested.iter().zip(&read), MonotonicTime(0), random()).session_id;
+    client.id = sessions.end(&context, requested.iter().zip(read), MonotonicTime(0), random()).session_id;
     client.epoch = 1;
     let (requested, _) = client.begin(&sessions, &[], &[], 1).expect("in turn");
     assert_eq!(requested[0].resolved.as_deref(), Some("t"));
@@ -392,7 +370,7 @@ fn the_session_remembers_resolved_topic_names() {
 // === eviction ===
 
 fn opened(sessions: &FetchSessions, is_follower: bool, partitions: i32, now: i64) -> Option<Client> {
-    let mut client = Client { is_follower, ..Client::new(V_IDS) };
+    let mut client = Client { is_follower, ..Client::new(BY_ID) };
     let named: Vec<_> = (0..partitions).map(|partition| (partition, 0)).collect();
     client.fetch(sessions, &named, &[], now, |_| data(1, 0)).expect("answered");
     Some(client).filter(|client| client.id != NO_SESSION)
@@ -479,7 +457,7 @@ fn memory_of_sessions_is_bounded() {
     // A session that grows beyond the limit is closed. The client's next full request gets no session.
     let many: Vec<_> = (0..100_000).map(|partition| (partition, 0)).collect();
     let refused = first.fetch(&sessions, &many, &[], 1, |_| data(1, 0));
-    assert_eq!(refused, Err(ErrorCode::FetchSessionIdNotFound));
+    assert_eq!(refused, Err(SessionError::NotFound));
     assert_eq!(sessions.counts().sessions, kept);
     assert!(opened(&sessions, true, 4_000, 1).is_some(), "followers evict consumers to get memory");
     assert_eq!(sessions.counts().sessions, kept);
@@ -503,8 +481,8 @@ fn a_waiting_request_fails_if_a_later_one_ends_its_session() {
         drop(client.begin(&sessions, named, forgotten, 2));
         assert_eq!(sessions.counts().sessions, 0);
         let read = [with_records(data(1, 0)), with_records(data(1, 0))];
-        let outcome = sessions.end(&waiting, requested.iter().zip(&read), MonotonicTime(3), random());
-        assert_eq!((outcome.error, outcome.included), (ErrorCode::InvalidFetchSessionEpoch, IncludedPartitions::None));
+        let outcome = sessions.end(&waiting, requested.iter().zip(read), MonotonicTime(3), random());
+        assert_eq!((outcome.error, outcome.included), (Some(SessionError::InvalidEpoch), IncludedPartitions::None));
     }
 }
 
@@ -545,30 +523,30 @@ struct Truth {
 }
 
 impl Truth {
-    fn read(self, offset: i64) -> PartitionData {
+    fn read(self, offset: i64) -> ReadSummary {
         if self.fails {
-            return failed(ErrorCode::KafkaStorageError);
+            return failed();
         }
         let answer = data(self.end, self.start);
         if offset < self.end { with_records(answer) } else { answer }
     }
 }
 
-/// A client's data of a partition: high watermark, log start offset, error code.
-type ClientData = (i64, i64, i16);
+/// A client's data of a partition: high watermark, log start offset, and whether it has an error.
+type ClientData = (i64, i64, bool);
 
-fn client_data(data: &PartitionData) -> ClientData {
-    (data.high_watermark, data.log_start_offset, data.error_code)
+fn client_data(data: ReadSummary) -> ClientData {
+    (data.high_watermark, data.log_start_offset, data.status == ReadStatus::Failed)
 }
 
 proptest! {
     #[test]
     fn a_client_has_the_same_data_as_without_a_session(
         steps in proptest::collection::vec(step(), 1..120),
-        version in prop_oneof![Just(V_NAMES), Just(V_IDS)],
+        by_id in prop_oneof![Just(BY_NAME), Just(BY_ID)],
     ) {
         let sessions = FetchSessions::new(1, 30_000);
-        let mut client = Client::new(version);
+        let mut client = Client::new(by_id);
         let mut truth = [Truth::default(); 6];
         // The client's partitions and fetch offsets, and those that it has sent to the broker.
         let mut wanted: BTreeMap<i32, i64> = BTreeMap::new();
@@ -598,13 +576,13 @@ proptest! {
                     match client.fetch(&sessions, &named, &forgotten, now as i64, read) {
                         Err(error) => {
                             prop_assert!(!is_full, "{error:?}");
-                            client = Client::new(version);
+                            client = Client::new(by_id);
                         }
                         Ok(_) if answer_is_lost => {
                             // The client repeats the request, fails because of its epoch, and opens a new session.
                             if !is_full && client.id != NO_SESSION {
                                 let refused = before.begin(&sessions, &[], &[], now as i64).map(|_| ());
-                                prop_assert_eq!(refused, Err(ErrorCode::InvalidFetchSessionEpoch));
+                                prop_assert_eq!(refused, Err(SessionError::InvalidEpoch));
                             }
                             client = Client { id: client.id, epoch: OPEN, ..client };
                         }
@@ -615,12 +593,12 @@ proptest! {
                             known.retain(|partition, _| wanted.contains_key(partition));
                             for partition in &included {
                                 let data = truth[*partition as usize].read(wanted[partition]);
-                                known.insert(*partition, client_data(&data));
+                                known.insert(*partition, client_data(data));
                             }
                             sent = wanted.clone();
                             for (partition, offset) in &mut wanted {
                                 let now = truth[*partition as usize];
-                                let data = client_data(&now.read(*offset));
+                                let data = client_data(now.read(*offset));
                                 prop_assert_eq!(known[partition], data, "partition {}", partition);
                                 let has_records = !now.fails && *offset < now.end;
                                 prop_assert!(!has_records || included.contains(partition), "records are not lost");

@@ -6,8 +6,9 @@
 //! sessions last saw. So no change can be missed.
 //!
 //! Locks are taken in this order: the partition, [`Watchers`], [`ChangeList`].
+use std::ops::DerefMut;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use odradek_model::{BrokerEpoch, BrokerId, MonotonicTime, Offset};
@@ -51,12 +52,12 @@ impl ChangeList {
     }
 
     /// Records a request. It counts as a fetch of each watched replica whose log end the follower has.
-    pub fn record_request(&self, now: MonotonicTime) {
+    pub(crate) fn record_request(&self, now: MonotonicTime) {
         self.last_request.store(now.0, Ordering::Relaxed);
     }
 
     /// Lists a slot for the next response.
-    pub fn add(&self, slot: usize) {
+    pub(crate) fn add(&self, slot: usize) {
         self.changes.lock().add(slot);
     }
 
@@ -91,10 +92,10 @@ impl ChangeList {
 
 /// A session that has a replica in one of its slots.
 #[derive(Debug, Clone)]
-pub(crate) struct Watcher {
-    pub(crate) follower: (BrokerId, BrokerEpoch),
-    pub(crate) list: Arc<ChangeList>,
-    pub(crate) slot: usize,
+pub struct Watcher {
+    pub follower: (BrokerId, BrokerEpoch),
+    pub list: Arc<ChangeList>,
+    pub slot: usize,
 }
 
 impl Watcher {
@@ -110,14 +111,15 @@ impl Watcher {
 /// The sessions that watch a replica: usually one for each follower, and at most those of the session cache. Changes only
 /// under the partition's lock.
 #[derive(Debug, Default)]
-pub(crate) struct Watchers {
+pub struct Watchers {
     has_any: AtomicBool,
     /// The state that they know of, and the sessions.
     watched: Mutex<(FetchedState, Vec<Watcher>)>,
 }
 
 impl Watchers {
-    pub(crate) fn add(&self, partition: &Partition, watcher: Watcher) {
+    /// Lists each later change of the partition for the watcher's session.
+    pub fn add(&self, partition: &Partition, watcher: Watcher) {
         let (known, watchers) = &mut *self.watched.lock();
         if !self.has_any.swap(true, Ordering::Relaxed) {
             *known = partition.fetched_state();
@@ -126,15 +128,16 @@ impl Watchers {
         watchers.push(watcher);
     }
 
-    pub(crate) fn remove(&self, partition: &mut Partition, removed: &Watcher) {
+    /// Ends a watch. The last request of its session still counts as a fetch of the partition.
+    pub fn remove(&self, partition: &mut Partition, removed: &Watcher) {
         let (known, watchers) = &mut *self.watched.lock();
         removed.record_idle_fetch(partition, known.log_end);
         watchers.retain(|watcher| watcher.slot != removed.slot || !Arc::ptr_eq(&watcher.list, &removed.list));
         self.has_any.store(!watchers.is_empty(), Ordering::Relaxed);
     }
 
-    /// Unlocks the partition, and reports its changes.
-    pub(crate) fn publish(&self, mut partition: MutexGuard<'_, Partition>) {
+    /// Reports the changes of the partition. Drops `partition`, which may be the guard of a lock, before it wakes requests.
+    pub fn publish(&self, mut partition: impl DerefMut<Target = Partition>) {
         if !self.has_any.load(Ordering::Relaxed) {
             return;
         }

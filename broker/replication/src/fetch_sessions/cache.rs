@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
 use super::session::Session;
-use super::{NO_SESSION, SessionCounts};
+use super::{NO_SESSION, SessionCounts, SessionHost};
 use odradek_model::MonotonicTime;
 
 /// Minimum time without use, or since creation, before a session can be evicted
@@ -24,8 +24,8 @@ pub(super) const MAX_BYTES: usize = 64 << 20;
 type EvictableKey = (bool, usize, i32);
 
 #[derive(Debug)]
-struct CachedSession {
-    session: Arc<Mutex<Session>>,
+struct CachedSession<H: SessionHost> {
+    session: Arc<Mutex<Session<H>>>,
     is_follower: bool,
     opened: MonotonicTime,
     used: MonotonicTime,
@@ -36,9 +36,9 @@ struct CachedSession {
 
 /// The cache of fetch sessions.
 #[derive(Debug)]
-pub(super) struct SessionCache {
+pub(super) struct SessionCache<H: SessionHost> {
     max_sessions: usize,
-    sessions: HashMap<i32, CachedSession>,
+    sessions: HashMap<i32, CachedSession<H>>,
     by_last_use: BTreeSet<(MonotonicTime, i32)>,
     /// Sessions that a new session of a consumer can evict.
     evictable_by_all: BTreeSet<EvictableKey>,
@@ -49,7 +49,7 @@ pub(super) struct SessionCache {
     evictions: u64,
 }
 
-impl SessionCache {
+impl<H: SessionHost> SessionCache<H> {
     pub(super) fn new(max_sessions: usize) -> Self {
         Self {
             max_sessions,
@@ -73,7 +73,7 @@ impl SessionCache {
     }
 
     /// Finds a session. Consumers cannot access sessions of followers, whose ids they could guess.
-    pub(super) fn get(&self, id: i32, is_follower: bool) -> Option<Arc<Mutex<Session>>> {
+    pub(super) fn get(&self, id: i32, is_follower: bool) -> Option<Arc<Mutex<Session<H>>>> {
         self.sessions
             .get(&id)
             .filter(|cached| cached.is_follower == is_follower)
@@ -88,7 +88,7 @@ impl SessionCache {
     /// Adds a session if there is space or another one can be evicted. Returns its id.
     pub(super) fn insert(
         &mut self,
-        session: Session,
+        session: Session<H>,
         is_follower: bool,
         now: MonotonicTime,
         mut random: impl FnMut() -> u64,
@@ -162,7 +162,7 @@ impl SessionCache {
 
     /// Removes the sessions of followers that are unused for [`MIN_EVICTION_MS`]. Each stopped fetcher leaves one, and each
     /// append has to notify it.
-    pub(super) fn take_abandoned(&mut self, now: MonotonicTime) -> Vec<Arc<Mutex<Session>>> {
+    pub(super) fn take_abandoned(&mut self, now: MonotonicTime) -> Vec<Arc<Mutex<Session<H>>>> {
         let unused = self.by_last_use.iter().take_while(|(used, _)| now.millis_since(*used) > MIN_EVICTION_MS);
         let (ids, sessions): (Vec<_>, _) = unused.filter_map(|(_, id)| Some((*id, self.get(*id, true)?))).unzip();
         for id in ids {
