@@ -220,10 +220,9 @@ impl Replication {
     fn apply(&self, fetchers: &mut Fetchers, changes: Vec<FetcherChange>, now: MonotonicTime) {
         for change in changes {
             match change {
-                FetcherChange::Start { id, key, rate } => {
-                    let throttle = rate.map(|rate| Throttle::new(rate, now));
-                    let mut fetcher = Fetcher::new(id, self.settings, throttle);
-                    fetcher.add(key);
+                FetcherChange::Start { id, .. } => {
+                    let mut fetcher = Fetcher::new(id, self.settings, None);
+                    change.apply_to(&mut fetcher, now);
                     let fetcher = Arc::new(SharedFetcher {
                         fetcher: Mutex::new(fetcher),
                         wake: Notify::new(),
@@ -234,14 +233,11 @@ impl Replication {
                         self.spawn_fetcher(context, &fetcher);
                     }
                 }
-                FetcherChange::Add { id, key } => fetchers.update(id, |fetcher| fetcher.add(key)),
-                FetcherChange::ExpectMoves(id) => fetchers.update(id, Fetcher::expect_moves),
-                FetcherChange::Remove { id, key } => fetchers.update(id, |fetcher| fetcher.remove(key)),
-                FetcherChange::Throttle { id, rate } => fetchers.update(id, |fetcher| fetcher.set_throttle(rate, now)),
                 // The tasks of a fetcher end when it has no partitions.
                 FetcherChange::Stop(id) => {
                     fetchers.by_id.remove(&id);
                 }
+                _ => fetchers.update(change.fetcher(), |fetcher| change.apply_to(fetcher, now)),
             }
         }
     }

@@ -12,11 +12,12 @@
 //! applied, the fetcher either removes the partition from the session and adds it again, or restarts the session.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Deref;
 
 use odradek_model::{BrokerId, MonotonicTime, TopicIdPartition};
 use odradek_partition::{FetchPlan, FollowerStep, OffsetsPlan, RequestNumber};
 
-use crate::session::{FetchMetadata, Session, SessionResponse};
+use crate::session::{FetchMetadata, Session, SessionError, SessionResponse};
 use crate::throttle::Throttle;
 use crate::{FetcherId, Lane};
 
@@ -98,6 +99,24 @@ pub struct FetcherRequest {
     pub request_bytes: usize,
 }
 
+impl FetcherRequest {
+    /// Finds the request that each partition of the response answers; `None` for a partition whose data is to be ignored.
+    /// `fetcher` is called only for a request of the session, so the caller needs no lock for a supplementary one.
+    pub fn requests_of<F: Deref<Target = Fetcher>>(
+        &self,
+        answered: impl Iterator<Item = TopicIdPartition>,
+        fetcher: impl FnOnce() -> F,
+    ) -> Vec<Option<PartitionRequest<FetchPlan>>> {
+        if self.session == FetchMetadata::NONE {
+            let named: HashMap<TopicIdPartition, &PartitionRequest<FetchPlan>> =
+                self.named.iter().map(|request| (request.key, request)).collect();
+            return answered.map(|key| named.get(&key).copied().copied()).collect();
+        }
+        let fetcher = fetcher();
+        answered.map(|key| fetcher.current_request(key)).collect()
+    }
+}
+
 /// What to do next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FetcherStep {
@@ -134,6 +153,16 @@ pub enum PartitionFetchOutcome {
 }
 
 impl PartitionFetchOutcome {
+    /// The outcome of a response with `bytes` of records that was passed to the replica. `applied` says whether the replica
+    /// was still waiting for it.
+    pub fn of_response<E>(applied: &Result<bool, E>, bytes: usize) -> Self {
+        match applied {
+            Ok(true) => Self::Applied { bytes },
+            Ok(false) => Self::Stale { bytes },
+            Err(_) => Self::Failed { bytes },
+        }
+    }
+
     /// Record bytes in the response.
     fn bytes(self) -> usize {
         match self {
@@ -484,21 +513,72 @@ impl Fetcher {
     }
 
     /// Whether the outcome of this request is still unknown.
-    pub fn is_awaiting(&self, request: &PartitionRequest<FetchPlan>) -> bool {
+    pub(crate) fn is_awaiting(&self, request: &PartitionRequest<FetchPlan>) -> bool {
         self.partitions
             .get(&request.key)
             .is_some_and(|partition| partition.state == State::InFlight(request.plan.number))
     }
 
+    /// Ends a fetch that the leader has answered. `outcomes` contains the partitions of the response.
+    pub fn complete_fetch(
+        &mut self,
+        fetch: &FetcherRequest,
+        session_id: i32,
+        outcomes: &[(PartitionRequest<FetchPlan>, PartitionFetchOutcome)],
+        now: MonotonicTime,
+    ) {
+        for (request, outcome) in outcomes {
+            self.complete_request(request.key, request.plan.number, *outcome, now);
+        }
+        if fetch.session.is_full() {
+            // In a full request the leader has to answer for each partition.
+            for request in &fetch.named {
+                if self.is_awaiting(request) {
+                    self.complete_request(
+                        request.key,
+                        request.plan.number,
+                        PartitionFetchOutcome::Failed { bytes: 0 },
+                        now,
+                    );
+                }
+            }
+        }
+        if fetch.session != FetchMetadata::NONE {
+            self.handle_session_response(SessionResponse::Continues(session_id));
+        }
+    }
+
+    /// Ends a fetch that the leader's session has rejected. The next request opens a new session at once. If this request
+    /// was a full one already, its partitions back off first.
+    pub fn reject_fetch(&mut self, fetch: &FetcherRequest, error: SessionError, now: MonotonicTime) {
+        if fetch.session.is_full() {
+            return self.fail_fetch(fetch, now);
+        }
+        self.handle_session_response(match error {
+            SessionError::NotFound => SessionResponse::NotFound,
+            SessionError::InvalidEpoch | SessionError::TopicIdMismatch => SessionResponse::Refused,
+        });
+    }
+
+    /// Ends a fetch that got no response, or an error for the whole request. Its partitions back off.
+    pub fn fail_fetch(&mut self, fetch: &FetcherRequest, now: MonotonicTime) {
+        if fetch.session != FetchMetadata::NONE {
+            return self.fail_request(now);
+        }
+        for request in &fetch.named {
+            self.complete_request(request.key, request.plan.number, PartitionFetchOutcome::Failed { bytes: 0 }, now);
+        }
+    }
+
     /// Handles the session part of the response to the last [`Self::next_request`].
-    pub fn handle_session_response(&mut self, response: SessionResponse) {
+    pub(crate) fn handle_session_response(&mut self, response: SessionResponse) {
         if !self.session.handle_response(response) {
             self.restart_session();
         }
     }
 
     /// The last [`Self::next_request`] got no response: all of its partitions back off.
-    pub fn fail_request(&mut self, now: MonotonicTime) {
+    pub(crate) fn fail_request(&mut self, now: MonotonicTime) {
         let until = delay_until(now, self.settings.backoff_ms);
         for partition in self.partitions.values_mut().filter(|partition| partition.is_covered_by_session()) {
             partition.state = State::Delayed(until);

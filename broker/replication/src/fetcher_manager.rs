@@ -2,7 +2,7 @@
 //! Assigns the partitions that this broker follows to fetchers (`ReplicaFetcherManager`).
 //!
 //! A fetcher starts when it gets its first partition, and stops when it loses its last one. All throttled fetchers
-//! share one rate limit. This module must not depend on what a [`crate::Fetcher`] does.
+//! share one rate limit. This module must not depend on how a [`Fetcher`] builds requests.
 //!
 //! Before a new record can be committed, the follower has to apply both the response that is already in flight and the
 //! response that contains the record. Large responses therefore delay commits. For this reason, busy partitions move to
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use odradek_model::{MonotonicTime, TopicIdPartition};
 
-use crate::{FetchSettings, FetcherId, Lane, PartitionFetchOutcome};
+use crate::{FetchSettings, Fetcher, FetcherId, Lane, PartitionFetchOutcome};
 
 /// A response is large from this part of its maximum size on: by default 640 KiB, which take about a millisecond.
 const LARGE_RESPONSE_DIVISOR: usize = 16;
@@ -29,7 +29,7 @@ pub struct ResponseLoad {
 }
 
 impl ResponseLoad {
-    /// From the outcomes of a response to [`crate::Fetcher::next_request`]. `None` for a small one, which delays
+    /// From the outcomes of a response to [`Fetcher::next_request`]. `None` for a small one, which delays
     /// its partitions less than a move would.
     pub fn new(
         id: FetcherId,
@@ -60,31 +60,60 @@ pub enum FetcherChange {
         /// Bytes per second, if limited.
         rate: Option<u64>,
     },
-    /// [`crate::Fetcher::add`]
+    /// [`Fetcher::add`]
     Add {
         /// The fetcher.
         id: FetcherId,
         /// The partition.
         key: TopicIdPartition,
     },
-    /// [`crate::Fetcher::remove`]
+    /// [`Fetcher::remove`]
     Remove {
         /// The fetcher.
         id: FetcherId,
         /// The partition.
         key: TopicIdPartition,
     },
-    /// [`crate::Fetcher::expect_moves`], if the fetcher runs.
+    /// [`Fetcher::expect_moves`], if the fetcher runs.
     ExpectMoves(FetcherId),
     /// Stop a fetcher without partitions. A new one with the same id may start later.
     Stop(FetcherId),
-    /// [`crate::Fetcher::set_throttle`]
+    /// [`Fetcher::set_throttle`]
     Throttle {
         /// The fetcher.
         id: FetcherId,
         /// Bytes per second, if limited.
         rate: Option<u64>,
     },
+}
+
+impl FetcherChange {
+    /// The fetcher that changes.
+    pub fn fetcher(self) -> FetcherId {
+        let (Self::Start { id, .. }
+        | Self::Add { id, .. }
+        | Self::Remove { id, .. }
+        | Self::Throttle { id, .. }
+        | Self::ExpectMoves(id)
+        | Self::Stop(id)) = self;
+        id
+    }
+
+    /// Carries out the change. The caller creates the fetcher before [`Self::Start`], drops it for [`Self::Stop`], and
+    /// asks it for its next request after any other change.
+    pub fn apply_to(self, fetcher: &mut Fetcher, now: MonotonicTime) {
+        match self {
+            Self::Start { key, rate, .. } => {
+                fetcher.set_throttle(rate, now);
+                fetcher.add(key);
+            }
+            Self::Add { key, .. } => fetcher.add(key),
+            Self::Remove { key, .. } => fetcher.remove(key),
+            Self::ExpectMoves(_) => fetcher.expect_moves(),
+            Self::Throttle { rate, .. } => fetcher.set_throttle(rate, now),
+            Self::Stop(_) => {}
+        }
+    }
 }
 
 /// The fetcher of each followed partition.

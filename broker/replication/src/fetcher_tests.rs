@@ -7,9 +7,10 @@ use odradek_model::{BrokerId, MonotonicTime, TopicId, TopicIdPartition};
 use odradek_partition::{FetchPlan, FollowerStep, OffsetsPlan, RequestNumber};
 use uuid::Uuid;
 
+use crate::session::SessionResponse;
 use crate::{
     FetchMetadata, FetchSettings, Fetcher, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome,
-    PartitionRequest, SessionResponse, Throttle,
+    PartitionRequest, Throttle,
 };
 
 pub(crate) fn key(topic: u128, partition: i32) -> TopicIdPartition {

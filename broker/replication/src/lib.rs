@@ -23,11 +23,11 @@
 //! # How to drive a fetcher
 //! 1. Call [`Fetcher::next_request`] and send the requests that it returns, ListOffsets before Fetch. If there is
 //!    nothing to send, wait until the time that it returns, or until [`Fetcher::add`] or [`Fetcher::resume`] is called.
-//! 2. For each partition in the response, look up its request with [`Fetcher::current_request`], pass the data to the
-//!    replica, and report the outcome to [`Fetcher::complete_request`]. If the request named all partitions, any that
-//!    are missing from the response have [failed](PartitionFetchOutcome::Failed).
-//! 3. Pass the session fields of the response to [`Fetcher::handle_session_response`]. Without this call, every request
-//!    names all partitions. If no response arrived at all, call [`Fetcher::fail_request`] instead.
+//! 2. Find the request for each partition in the response with [`FetcherRequest::requests_of`], and pass the data to the
+//!    replica.
+//! 3. Report the outcomes to [`Fetcher::complete_fetch`]. Call [`Fetcher::reject_fetch`] instead if the response contains
+//!    an error of the session, and [`Fetcher::fail_fetch`] if no response arrived. The outcomes of ListOffsets go to
+//!    [`Fetcher::complete_request`].
 //!
 //! A partition may be added or resumed while a request is in flight. To fetch such partitions without delay, run a
 //! second loop with the same steps, using [`Fetcher::next_supplementary_request`].
@@ -74,5 +74,5 @@ pub use metadata_delta::{
 pub use repair::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
 pub use replica_log::replica_log;
 pub use scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};
-pub use session::{FetchMetadata, SessionError, SessionResponse};
+pub use session::{FetchMetadata, SessionError};
 pub use throttle::Throttle;

@@ -36,7 +36,7 @@ pub enum SessionError {
 
 /// The leader's response as to the session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SessionResponse {
+pub(crate) enum SessionResponse {
     /// The session continues or was opened, with this id; 0 if the leader opened none.
     Continues(i32),
     /// FETCH_SESSION_ID_NOT_FOUND 70.

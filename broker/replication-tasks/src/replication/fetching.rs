@@ -10,8 +10,8 @@ use odradek_model::{BrokerEpoch, TopicId, TopicIdPartition};
 use odradek_partition::{FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan};
 use odradek_platform::threads::finished;
 use odradek_replication::{
-    FetchMetadata, FetchSettings, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome,
-    PartitionRequest, ResponseLoad, SessionResponse,
+    FetchSettings, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome, PartitionRequest, ResponseLoad,
+    SessionError,
 };
 use odradek_wire::messages::{
     EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, LATEST_TIMESTAMP,
@@ -165,7 +165,11 @@ impl FetchRound<'_> {
             Ok(FetchResponse { error_code, .. }) => return self.handle_error(&fetch, error_code),
             Err(error) => return self.handle_failure(&fetch, &error),
         };
-        let requests = self.requests_of(&fetch, &response);
+        let answered = response.responses.iter().flat_map(|topic| {
+            let id = TopicId(topic.topic_id);
+            topic.partitions.iter().map(move |data| TopicIdPartition { topic: id, partition: data.partition_index })
+        });
+        let requests = fetch.requests_of(answered, || self.fetcher.lock());
         let session_id = response.session_id;
         let mut outcomes = Vec::with_capacity(requests.len());
         let mut responses = Vec::with_capacity(requests.len());
@@ -183,27 +187,7 @@ impl FetchRound<'_> {
         let by_key = outcomes.iter().map(|(request, outcome)| (request.key, *outcome));
         let load = ResponseLoad::new(self.id, &self.settings, by_key);
         let now = self.replicas.clock.monotonic();
-        let mut fetcher = self.fetcher.lock();
-        for (request, outcome) in outcomes {
-            fetcher.complete_request(request.key, request.plan.number, outcome, now);
-        }
-        if fetch.session.is_full() {
-            // In a full request the leader has to answer for each partition.
-            for request in &fetch.named {
-                if fetcher.is_awaiting(request) {
-                    fetcher.complete_request(
-                        request.key,
-                        request.plan.number,
-                        PartitionFetchOutcome::Failed { bytes: 0 },
-                        now,
-                    );
-                }
-            }
-        }
-        if fetch.session != FetchMetadata::NONE {
-            fetcher.handle_session_response(SessionResponse::Continues(session_id));
-        }
-        drop(fetcher);
+        self.fetcher.lock().complete_fetch(&fetch, session_id, &outcomes, now);
         if let Some(load) = load
             && let Some(replication) = self.context.replication.upgrade()
         {
@@ -211,54 +195,27 @@ impl FetchRound<'_> {
         }
     }
 
-    /// The partition requests that the response answers, in its order.
-    fn requests_of(
-        &self,
-        fetch: &FetcherRequest,
-        response: &FetchResponse,
-    ) -> Vec<Option<PartitionRequest<FetchPlan>>> {
-        let keys = response.responses.iter().flat_map(|topic| {
-            let id = TopicId(topic.topic_id);
-            topic.partitions.iter().map(move |data| TopicIdPartition { topic: id, partition: data.partition_index })
-        });
-        if fetch.session == FetchMetadata::NONE {
-            let named: HashMap<TopicIdPartition, &PartitionRequest<FetchPlan>> =
-                fetch.named.iter().map(|request| (request.key, request)).collect();
-            return keys.map(|key| named.get(&key).copied().copied()).collect();
-        }
-        let fetcher = self.fetcher.lock();
-        keys.map(|key| fetcher.current_request(key)).collect()
-    }
-
     /// Handles an error of the session, or of the whole request.
     fn handle_error(&self, fetch: &FetcherRequest, code: i16) {
-        let response = match ErrorCode::from_code(code) {
-            Some(ErrorCode::FetchSessionIdNotFound) => SessionResponse::NotFound,
-            Some(ErrorCode::InvalidFetchSessionEpoch | ErrorCode::FetchSessionTopicIdError) => SessionResponse::Refused,
+        let error = match ErrorCode::from_code(code) {
+            Some(ErrorCode::FetchSessionIdNotFound) => SessionError::NotFound,
+            Some(ErrorCode::InvalidFetchSessionEpoch) => SessionError::InvalidEpoch,
+            Some(ErrorCode::FetchSessionTopicIdError) => SessionError::TopicIdMismatch,
             _ => {
                 return self
                     .handle_failure(fetch, &ReplicaClientError(format!("the leader responded with error {code}")));
             }
         };
-        if fetch.session.is_full() {
-            return self
-                .handle_failure(fetch, &ReplicaClientError(format!("the leader responded with session error {code}")));
-        }
         tracing::debug!(leader = %self.id.leader, code, "fetch session rejected; starting a new one");
-        self.fetcher.lock().handle_session_response(response);
+        let now = self.replicas.clock.monotonic();
+        self.fetcher.lock().reject_fetch(fetch, error, now);
     }
 
     fn handle_failure(&self, fetch: &FetcherRequest, error: &ReplicaClientError) {
         let (leader, named, forgotten) = (self.id.leader, fetch.named.len(), fetch.forgotten.len());
         tracing::info!(%leader, named, forgotten, %error, "replica fetch failed; backing off");
         let now = self.replicas.clock.monotonic();
-        let mut fetcher = self.fetcher.lock();
-        if fetch.session != FetchMetadata::NONE {
-            return fetcher.fail_request(now);
-        }
-        for request in &fetch.named {
-            fetcher.complete_request(request.key, request.plan.number, PartitionFetchOutcome::Failed { bytes: 0 }, now);
-        }
+        self.fetcher.lock().fail_fetch(fetch, now);
     }
 
     fn request(&self, fetch: &FetcherRequest, epoch: BrokerEpoch) -> FetchRequest {
@@ -466,18 +423,13 @@ impl ReplicaResponse {
         let Self { replica, request, response, bytes } = self;
         let started = replica.start_fetch_response(&request.plan, response);
         (started.may_block(), move || {
-            let outcome = match replica.finish_fetch_response(&request.plan, started) {
-                Ok(true) => PartitionFetchOutcome::Applied { bytes },
-                Ok(false) => PartitionFetchOutcome::Stale { bytes },
-                Err(error) => {
-                    tracing::warn!(
-                        topic = %replica.topic, partition = replica.index, %error,
-                        "cannot apply the leader's response; backing off"
-                    );
-                    PartitionFetchOutcome::Failed { bytes }
-                }
-            };
-            (request, outcome)
+            let applied = replica.finish_fetch_response(&request.plan, started).inspect_err(|error| {
+                tracing::warn!(
+                    topic = %replica.topic, partition = replica.index, %error,
+                    "cannot apply the leader's response; backing off"
+                );
+            });
+            (request, PartitionFetchOutcome::of_response(&applied, bytes))
         })
     }
 }

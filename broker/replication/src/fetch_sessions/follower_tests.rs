@@ -15,7 +15,6 @@ use super::tests::FetchSessions;
 use super::*;
 use crate::{
     FetchSettings, Fetcher, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome, PartitionRequest,
-    SessionResponse,
 };
 
 const PARTITIONS: i32 = 4;
@@ -231,11 +230,10 @@ impl World {
         let Some((fetch, response)) = self.in_flight.take() else { return };
         let now = MonotonicTime(self.now);
         match response {
-            Err(SessionError::NotFound) => self.fetcher.handle_session_response(SessionResponse::NotFound),
-            Err(_) => self.fetcher.handle_session_response(SessionResponse::Refused),
+            Err(error) => self.fetcher.reject_fetch(&fetch, error, now),
             Ok(response) => {
-                let requests: Vec<_> =
-                    response.partitions.iter().map(|(at, _)| self.fetcher.current_request(key(*at))).collect();
+                let requests = fetch.requests_of(response.partitions.iter().map(|(at, _)| key(*at)), || &self.fetcher);
+                let mut outcomes = Vec::new();
                 for (request, (_, data)) in requests.into_iter().zip(&response.partitions) {
                     let Some(request) = request else { continue };
                     let outcome = if slow == Some(request.key.partition) {
@@ -244,10 +242,10 @@ impl World {
                     } else {
                         self.take(&request, data)
                     };
-                    self.fetcher.complete_request(request.key, request.plan.number, outcome, now);
+                    outcomes.push((request, outcome));
                 }
                 assert!(!fetch.session.is_full() || response.partitions.len() == fetch.named.len());
-                self.fetcher.handle_session_response(SessionResponse::Continues(response.session_id));
+                self.fetcher.complete_fetch(&fetch, response.session_id, &outcomes, now);
             }
         }
         for partition in 0..PARTITIONS {
@@ -333,8 +331,8 @@ impl World {
                 }
             }
             Event::Lose => {
-                if self.in_flight.take().is_some() {
-                    self.fetcher.fail_request(MonotonicTime(self.now));
+                if let Some((fetch, _)) = self.in_flight.take() {
+                    self.fetcher.fail_fetch(&fetch, MonotonicTime(self.now));
                 }
             }
             Event::Supplementary => self.send_supplementary(),
