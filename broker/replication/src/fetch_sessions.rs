@@ -35,6 +35,7 @@ use self::cache::SessionCache;
 use self::session::Session;
 pub use self::watch::{PartitionWatch, Revisit};
 use crate::follower_watch::ChangeList;
+use crate::planted::{Planted, PlantedBug};
 use crate::session::{FetchMetadata, SessionError};
 
 /// The id for no session (`FetchMetadata.INVALID_SESSION_ID`).
@@ -259,6 +260,7 @@ pub struct FetchSessions<H: SessionHost> {
     cache: parking_lot::Mutex<SessionCache<H>>,
     /// Interval between scans ([`Revisit::NextScan`]).
     scan_interval_ms: i64,
+    planted: Planted,
 }
 
 /// Maximum interval between scans ([`Revisit::NextScan`]). The requests of an idle follower have the same interval
@@ -270,7 +272,13 @@ impl<H: SessionHost> FetchSessions<H> {
     /// are frequent enough that no follower seems to lag for `lag_time_max_ms` (`replica.lag.time.max.ms`).
     pub fn new(slots: usize, lag_time_max_ms: i64) -> Self {
         let scan_interval_ms = MAX_SCAN_INTERVAL_MS.min(lag_time_max_ms / 4);
-        Self { cache: parking_lot::Mutex::new(SessionCache::new(slots)), scan_interval_ms }
+        Self { cache: parking_lot::Mutex::new(SessionCache::new(slots)), scan_interval_ms, planted: Planted::default() }
+    }
+
+    /// Switches a planted bug on.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, bug: PlantedBug) {
+        self.planted.bug = Some(bug);
     }
 
     /// The number of sessions and of their partitions.
@@ -309,6 +317,7 @@ impl<H: SessionHost> FetchSessions<H> {
         let session = cache.get(id, is_follower).filter(|session| !session.is_poisoned());
         let session = session.ok_or(SessionError::NotFound)?;
         let mut locked = lock(&session);
+        let epoch = if self.planted.has(PlantedBug::SessionEpochUnchecked) { locked.epoch() } else { epoch };
         if locked.epoch() != epoch {
             return Err(SessionError::InvalidEpoch);
         }

@@ -17,6 +17,7 @@ use std::ops::Deref;
 use odradek_model::{BrokerId, MonotonicTime, TopicIdPartition};
 use odradek_partition::{FetchPlan, FollowerStep, OffsetsPlan, RequestNumber};
 
+use crate::planted::{Planted, PlantedBug};
 use crate::session::{FetchMetadata, Session, SessionError, SessionResponse};
 use crate::throttle::Throttle;
 use crate::{FetcherId, Lane};
@@ -234,6 +235,7 @@ pub struct Fetcher {
     in_flight_since: Option<MonotonicTime>,
     /// How often [`FetchSettings::request_bytes`] is halved, since responses were slow.
     halvings: u32,
+    planted: Planted,
 }
 
 impl Fetcher {
@@ -252,7 +254,14 @@ impl Fetcher {
             expects_moves: false,
             in_flight_since: None,
             halvings: 0,
+            planted: Planted::default(),
         }
+    }
+
+    /// Switches a planted bug on.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, bug: PlantedBug) {
+        self.planted.bug = Some(bug);
     }
 
     /// Leader and lane.
@@ -374,6 +383,9 @@ impl Fetcher {
     /// Keeps responses so small that they arrive well within the timeout. A retry of the same size would time out again,
     /// and the replicas would never catch up over a slow link.
     fn adapt_size(&mut self, response_ms: i64) {
+        if self.planted.has(PlantedBug::SlowFetchesRepeated) {
+            return;
+        }
         if response_ms > self.settings.timeout_ms / 2 {
             self.halvings = (self.halvings + 2).min(MAX_HALVINGS);
         } else if response_ms < self.settings.timeout_ms / 8 {

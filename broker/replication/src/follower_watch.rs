@@ -15,6 +15,8 @@ use odradek_model::{BrokerEpoch, BrokerId, MonotonicTime, Offset};
 use odradek_partition::{FetchedState, Partition};
 use parking_lot::Mutex;
 
+use crate::planted::{Planted, PlantedBug};
+
 /// The changed partitions of a follower's session. The session numbers its partitions with *slots* from 0, and each slot is
 /// listed at most once.
 #[derive(Debug)]
@@ -115,9 +117,16 @@ pub struct Watchers {
     has_any: AtomicBool,
     /// The state that they know of, and the sessions.
     watched: Mutex<(FetchedState, Vec<Watcher>)>,
+    planted: Planted,
 }
 
 impl Watchers {
+    /// Switches a planted bug on.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, bug: PlantedBug) {
+        self.planted.bug = Some(bug);
+    }
+
     /// Lists each later change of the partition for the watcher's session.
     pub fn add(&self, partition: &Partition, watcher: Watcher) {
         let (known, watchers) = &mut *self.watched.lock();
@@ -148,10 +157,16 @@ impl Watchers {
         }
         if known.log_end != before.log_end {
             for watcher in &*watchers {
+                if self.planted.has(PlantedBug::IdleFetchesNotCounted) {
+                    continue;
+                }
                 watcher.record_idle_fetch(&mut partition, before.log_end);
             }
         }
         drop(partition);
+        if self.planted.has(PlantedBug::OnlyUrgentChangesListed) && !known.is_urgent_since(&before) {
+            return;
+        }
         for Watcher { list, slot, .. } in &*watchers {
             if known.is_urgent_since(&before) {
                 list.add_urgent(*slot);

@@ -71,6 +71,8 @@ pub use leadership_confirmations::{
 pub use metadata_delta::{
     CheckpointReason, LocalReplica, MetadataApplier, MetadataDelta, PartitionDelta, ReplicaAction, role_change,
 };
+#[cfg(any(test, feature = "planted-bugs"))]
+pub use planted::PlantedBug;
 pub use repair::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
 pub use replica_log::replica_log;
 pub use scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Random histories of whole clusters, in which time, the network, the disks and the API server are simulated.
 //!
-//! The metadata node, the broker lifecycle, the partitions with their logs, the fetchers and the ISR proposals are the
-//! real code. A run creates a cluster and its topics, goes through a period with faults, and ends with a period without
-//! faults. The faults and changes are:
+//! The metadata node, the broker lifecycle, the partitions with their logs, the fetchers, the fetch sessions with their
+//! watch of idle replicas, and the ISR proposals are the real code. A run creates a cluster and its topics, goes through a
+//! period with faults, and ends with a period without faults. The faults and changes are:
 //!
 //! - Processes are killed, paused and stopped, individually and in rolling restarts.
 //! - One machine or all machines lose power, and machines lose their data directories.
 //! - Disks fill up, and crash in the middle of a call. Logs are damaged while their broker is down, and volumes are
 //!   restored from snapshots.
 //! - Links are slow, or cut in one or both directions. Messages are lost or delayed, and leaders read fetch requests
-//!   long after the followers have abandoned them.
+//!   long after the followers have abandoned them. Fetch requests arrive twice, and leaders lose their fetch sessions.
 //! - The API server is unreachable, throttles requests, loses responses and applies writes late. The Lease is deleted,
 //!   restored from a backup, and overwritten by other software.
 //! - Clocks jump.

@@ -135,6 +135,10 @@ happenings! {
         LeaderMovedAndBack,
         /// A leader read a follower's fetch long after the follower had given it up.
         StaleFetch,
+        /// A follower's fetch arrived twice.
+        RepeatedFetch,
+        /// A leader lost its fetch sessions, as if they were evicted.
+        FetchSessionsEvicted,
         /// A follower gave up a fetch whose response was on a slow link.
         SlowFetchTimedOut,
         /// The cluster recovered while all its links were slow.

@@ -13,7 +13,7 @@ use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicIdPartition
 use odradek_partition::{Acks, FetchPlan, Isolation, LeaderFetchResponse, LeaderOffsets, OffsetsPlan};
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_records::TransactionMarker;
-use odradek_replication::PartitionRequest;
+use odradek_replication::{FetcherRequest, PartitionFetchOutcome, PartitionRequest, SessionError};
 use odradek_replication_tasks::repair_steps::ReadReplicaResponse;
 use odradek_transactions::{Answer, MarkerResponse, TopicPartitions, TransactionRequest, TransactionResponse};
 
@@ -40,10 +40,14 @@ pub(super) enum Message {
 pub(super) struct ReplicaFetch {
     pub(super) from: BrokerId,
     pub(super) broker_epoch: BrokerEpoch,
-    pub(super) wait_ms: i64,
-    pub(super) request_bytes: usize,
+    pub(super) request: FetcherRequest,
+    /// All partitions that the follower fetches with this request, including the ones that only its session covers. A real
+    /// request lacks this list, so it serves only for faults and checks.
     pub(super) partitions: Vec<PartitionRequest<FetchPlan>>,
 }
+
+/// The leader's response for one partition, or the outcome that its error has for the fetcher.
+pub(super) type PartitionResponse = Result<LeaderFetchResponse, PartitionFetchOutcome>;
 
 /// A fetch of a consumer.
 #[derive(Clone, Copy, Debug)]
@@ -176,7 +180,8 @@ pub(super) enum Response {
     Heartbeat(Result<HeartbeatResult, ControllerError>),
     /// `None` if no controller is known to have executed the command.
     Admin(Option<ControllerReply>),
-    ReplicaFetch(Vec<(PartitionRequest<FetchPlan>, Option<LeaderFetchResponse>)>),
+    /// The session id, and the partitions that the session includes.
+    ReplicaFetch(Result<i32, SessionError>, Vec<(PartitionRequest<FetchPlan>, PartitionResponse)>),
     LeaderOffsets(Vec<(PartitionRequest<OffsetsPlan>, Option<LeaderOffsets>)>),
     /// `None` from a broker that does not serve clients.
     Metadata(Option<Vec<PartitionMetadata>>),

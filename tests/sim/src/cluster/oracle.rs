@@ -17,7 +17,8 @@
 //! - `progress`: transactions neither fail nor stall without a cause.
 //! - `successors`: a transaction coordinator that has been replaced acknowledges nothing.
 //! - `proposals`: a partition has at most one ISR proposal in flight.
-//! - `fetches`: the high watermark and the ISR are derived only from fetches in the current leader epoch.
+//! - `fetches`: the high watermark and the ISR are derived only from fetches in the current leader epoch. A
+//!   follower that fetches at the log end stays in the ISR.
 
 mod fetches;
 mod groups;
@@ -77,6 +78,13 @@ impl Oracle {
             ProcessObservation::Image(image) => self.metadata.check_image(broker, incarnation, image),
             ProcessObservation::Proposed(key, change) => self.proposals.check(broker, incarnation, *key, change),
             ProcessObservation::FetchAccepted(accepted) => self.fetches.check(broker, accepted),
+            ProcessObservation::CaughtUp { key, fetch, until } => {
+                self.fetches.note_caught_up(broker, *key, fetch, *until);
+                Ok(())
+            }
+            ProcessObservation::IsrShrinks { key, epochs, leaving, at } => {
+                self.fetches.check_shrink(broker, *key, *epochs, leaving, *at)
+            }
             ProcessObservation::Refused(key, change) => {
                 self.proposals.remove(broker, incarnation, *key, change);
                 Ok(())

@@ -15,7 +15,8 @@
 //! - `markers`: the markers that end transactions.
 //! - `read_barrier`: the read barrier of the coordinators.
 //! - `repairing`: the scrubber, and the repair of damaged logs.
-//! - `serving`: requests from other brokers and from clients.
+//! - `replica_fetches`: the fetches of other brokers' followers, and their sessions.
+//! - `serving`: the other requests from other brokers and from clients.
 
 mod cleaning;
 mod control;
@@ -27,6 +28,7 @@ mod log_jobs;
 mod markers;
 mod read_barrier;
 mod repairing;
+mod replica_fetches;
 mod replicas;
 mod serving;
 mod transactions;
@@ -45,8 +47,8 @@ use odradek_metadata::{
     SESSION_TIMEOUT_MS, SUPPORTED_FEATURE_LEVEL,
 };
 use odradek_model::{
-    BrokerId, BrokerIncarnation, ClusterId, LeaderEpoch, MonotonicTime, Offset, ProbeOutcome, ProducerEpoch, Timestamp,
-    TopicIdPartition, Voter,
+    BrokerId, BrokerIncarnation, ClusterId, LeaderEpoch, MonotonicTime, Offset, PartitionEpoch, ProbeOutcome,
+    ProducerEpoch, Timestamp, TopicIdPartition, Voter,
 };
 use odradek_partition::{BrokerStatus, Brokers, FollowerFetch, Isolation, IsrChange, LocalBroker, WaitToken};
 use odradek_quorum::quorum::{self, KnownBroker, LeaseCallId, QuorumInput, QuorumSettings, VoterSets};
@@ -64,6 +66,7 @@ use self::fetching::RunningFetcher;
 use self::markers::Markers;
 use self::read_barrier::ReadBarrier;
 use self::repairing::Repairs;
+use self::replica_fetches::ReplicaFetches;
 use self::replicas::Replica;
 use self::serving::DelayedOperation;
 use self::transactions::Verifications;
@@ -107,6 +110,8 @@ pub(super) enum Input {
     FinishFlush(TopicIdPartition),
     Checkpoint,
     OperationExpired(u64),
+    /// Drops all fetch sessions. A real eviction needs minutes without requests, which is longer than a run.
+    EvictFetchSessions,
     /// The response to this request with markers waits no longer.
     MarkersExpired(u64),
     /// The response to this request with verifications waits no longer.
@@ -174,6 +179,19 @@ pub(super) enum ProcessObservation {
     /// An ISR proposal that the controller has certainly refused.
     Refused(TopicIdPartition, IsrChange),
     FetchAccepted(AcceptedFetch),
+    /// A request has arrived from a follower that is at the log end. It does not lag before the time `until`.
+    CaughtUp {
+        key: TopicIdPartition,
+        fetch: FollowerFetch,
+        until: u64,
+    },
+    /// A leader has decided to remove followers from the ISR.
+    IsrShrinks {
+        key: TopicIdPartition,
+        epochs: (LeaderEpoch, PartitionEpoch),
+        leaving: Vec<BrokerId>,
+        at: u64,
+    },
     BecameController,
     /// Retention has deleted the beginning of a log.
     LogStartRaised {
@@ -223,6 +241,7 @@ impl ProcessObservation {
     pub(super) fn line(&self) -> String {
         match self {
             Self::FetchAccepted(accepted) => format!("{accepted:?}"),
+            Self::CaughtUp { .. } | Self::IsrShrinks { .. } => format!("{self:?}"),
             Self::Image(image) => format!("publishes metadata up to {}", image.end_offset()),
             Self::Proposed(key, change) => {
                 let in_sync: Vec<_> = change.in_sync.iter().map(|member| member.broker.0).collect();
@@ -332,6 +351,7 @@ pub(super) struct Process {
     fetchers: BTreeMap<FetcherId, RunningFetcher>,
     fetcher_manager: FetcherManager,
     fetch_settings: FetchSettings,
+    replica_fetches: ReplicaFetches,
     proposals: AlterPartitionManager,
     cleaner: LogCleaner,
     repairs: Repairs,
@@ -420,7 +440,6 @@ impl Process {
         };
         let cleaner = LogCleaner::new(&mut random, now);
         let applied_brokers = Arc::new(AppliedBrokers::default());
-        let brokers = Arc::clone(&applied_brokers) as Arc<dyn Brokers>;
         Ok(Self {
             id,
             now,
@@ -441,12 +460,13 @@ impl Process {
             is_serving: false,
             is_stopping: false,
             has_ended: false,
-            local: LocalBroker { id, replica_lag_time_max_ms: profile.lag_ms, brokers },
+            local: LocalBroker { id, replica_lag_time_max_ms: profile.lag_ms, brokers: applied_brokers.clone() },
             applied_brokers,
             replicas: BTreeMap::new(),
             fetchers: BTreeMap::new(),
             fetcher_manager: FetcherManager::default(),
             fetch_settings: fetching::settings(profile),
+            replica_fetches: ReplicaFetches::new(seed, profile),
             proposals: AlterPartitionManager::default(),
             cleaner,
             repairs: Repairs::new(now),
@@ -512,6 +532,7 @@ impl Process {
             Input::FinishFlush(key) => self.finish_flush(key),
             Input::Checkpoint => self.checkpoint_truncations(),
             Input::OperationExpired(operation) => self.expire_operation(operation),
+            Input::EvictFetchSessions => self.evict_fetch_sessions(),
             Input::MarkersExpired(request) => self.expire_markers(request),
             Input::VerificationsExpired(request) => self.expire_verifications(request),
             Input::DeletionExpired(key, token) => self.expire_deletion(key, token),
@@ -629,7 +650,8 @@ impl Process {
                 self.wake(operation);
                 continue;
             }
-            let has_sent = self.send_fetches()
+            let has_sent = self.publish_changes()
+                | self.send_fetches()
                 | self.propose_isr_changes()
                 | self.run_read_barrier()
                 | self.send_markers()

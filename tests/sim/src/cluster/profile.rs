@@ -8,6 +8,7 @@ use odradek_metadata::PlantedBug as ControllerBug;
 use odradek_model::ProducerEpoch;
 use odradek_partition::PlantedBug as PartitionBug;
 use odradek_quorum::quorum::PlantedBug as QuorumBug;
+use odradek_replication::PlantedBug as ReplicationBug;
 use odradek_transactions::PlantedBug as TransactionBug;
 
 use crate::Random;
@@ -36,10 +37,10 @@ pub enum Planted {
     Transactions(TransactionBug),
     /// In logs.
     Log(LogBug),
+    /// In the state machines of replication.
+    Replication(ReplicationBug),
     /// A start does not complete the replacement of segments by a compacted one, which a crash has interrupted.
     ReplacementForgotten,
-    /// A follower asks for as many bytes after a timeout as before.
-    SlowFetchesRepeated,
     /// A broker does not report damaged logs to the controller.
     DamageNotReported,
     /// The next start takes a damaged log for intact, though the damage was not reported to the controller.
@@ -175,7 +176,8 @@ pub struct Profile {
     pub delay: u64,
     /// Shortest and longest latency of the others.
     pub latency_ms: (u64, u64),
-    /// Chance that the connection of a follower's fetch breaks, and the leader still reads the fetch later.
+    /// Chance that the connection of a follower's fetch breaks, and the leader still reads the fetch later. It is also
+    /// the chance, up to 10, that a fetch arrives twice, and that the leader loses its fetch sessions.
     pub stale_fetches: u64,
     /// Chances that a batch of a transaction and that a marker is late, in addition to [`Self::delay`].
     pub late_transaction_writes: (u64, u64),

@@ -331,7 +331,7 @@ impl World {
 
     fn observe_process(&mut self, id: usize, observation: &ProcessObservation) {
         // Fetches would be most lines of a trace.
-        if !matches!(observation, ProcessObservation::FetchAccepted(_)) {
+        if !matches!(observation, ProcessObservation::FetchAccepted(_) | ProcessObservation::CaughtUp { .. }) {
             self.sim.trace(|| format!("{id} {}", observation.line()));
         }
         match observation {

@@ -11,6 +11,7 @@ use odradek_log::PlantedBug as LogBug;
 use odradek_metadata::PlantedBug as ControllerBug;
 use odradek_partition::PlantedBug as PartitionBug;
 use odradek_quorum::quorum::PlantedBug as QuorumBug;
+use odradek_replication::PlantedBug as ReplicationBug;
 use odradek_sim::Happening;
 use odradek_sim::cluster::{Emphasis, Planted, Profile, run};
 use odradek_sim::groups::Profile as GroupProfile;
@@ -145,8 +146,19 @@ fn every_mistake_about_links_is_found() {
         QuorumBug::StalledBrokerNotFenced,
         QuorumBug::AnnouncementRenewsContact,
     ];
-    let all = quorum.map(Planted::Quorum).into_iter().chain([Planted::SlowFetchesRepeated]);
+    let all =
+        quorum.map(Planted::Quorum).into_iter().chain([Planted::Replication(ReplicationBug::SlowFetchesRepeated)]);
     find_mistakes(all.map(|planted| (planted, Emphasis::Links)));
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_fetch_sessions_is_found() {
+    find_mistakes([
+        (Planted::Replication(ReplicationBug::SessionEpochUnchecked), Emphasis::Stale),
+        (Planted::Replication(ReplicationBug::OnlyUrgentChangesListed), Emphasis::Calm),
+        (Planted::Replication(ReplicationBug::IdleFetchesNotCounted), Emphasis::Elections),
+    ]);
 }
 
 #[test]

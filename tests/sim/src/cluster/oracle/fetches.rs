@@ -6,10 +6,13 @@
 //!
 //! A wrong conclusion loses records only if further faults follow at just the right moment, which happens in one of
 //! thousands of histories. The checker therefore reports the wrong conclusion itself, without waiting for a loss.
+//!
+//! A follower that has fetched at the log end stays in the ISR for `replica.lag.time.max.ms`. That holds even if the
+//! leader did not read the partition for that request, because it was idle in the follower's fetch session.
 
 use std::collections::BTreeMap;
 
-use odradek_model::{BrokerId, TopicIdPartition};
+use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, TopicIdPartition};
 use odradek_partition::FollowerFetch;
 
 use super::{Violation, name};
@@ -19,6 +22,10 @@ use crate::cluster::process::AcceptedFetch;
 pub(super) struct Fetches {
     /// Of the accepted fetches the one that was sent last, by partition, leader and follower. They may arrive in any order.
     last: BTreeMap<(TopicIdPartition, BrokerId, BrokerId), FollowerFetch>,
+    /// The leader epoch and broker epoch of the last fetch at the log end, and until when it keeps the follower in the ISR.
+    caught_up: BTreeMap<(TopicIdPartition, BrokerId, BrokerId), (LeaderEpoch, BrokerEpoch, u64)>,
+    /// The epochs in which a leader last decided to remove a follower.
+    removed: BTreeMap<(TopicIdPartition, BrokerId, BrokerId), (LeaderEpoch, PartitionEpoch)>,
 }
 
 impl Fetches {
@@ -45,6 +52,36 @@ impl Fetches {
             let last = last_of(member.broker);
             if member.broker_epoch != last.map(|last| last.broker_epoch) {
                 return violation(format!("proposes {member:?}, whose last fetch was {last:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn note_caught_up(&mut self, broker: usize, key: TopicIdPartition, fetch: &FollowerFetch, until: u64) {
+        let pair = (key, BrokerId(broker as i32), fetch.replica);
+        self.caught_up.insert(pair, (fetch.leader_epoch, fetch.broker_epoch, until));
+    }
+
+    pub(super) fn check_shrink(
+        &mut self,
+        broker: usize,
+        key: TopicIdPartition,
+        epochs: (LeaderEpoch, PartitionEpoch),
+        leaving: &[BrokerId],
+        at: u64,
+    ) -> Result<(), Violation> {
+        for follower in leaving {
+            let pair = (key, BrokerId(broker as i32), *follower);
+            // A leader repeats a proposal whose outcome is unknown, even if the follower has caught up since.
+            let is_repeated = self.removed.insert(pair, epochs) == Some(epochs);
+            let Some(&(leader_epoch, broker_epoch, until)) = self.caught_up.get(&pair) else { continue };
+            // The fetch of a follower's earlier process no longer counts once a later process has fetched.
+            let has_restarted = self.last.get(&pair).is_some_and(|last| last.broker_epoch > broker_epoch);
+            if leader_epoch == epochs.0 && at <= until && !is_repeated && !has_restarted {
+                return Err(Violation(format!(
+                    "{}: leader {broker} removes {follower} from the ISR at {at}, although it is caught up until {until}",
+                    name(key)
+                )));
             }
         }
         Ok(())

@@ -4,16 +4,16 @@
 use std::collections::BTreeSet;
 
 use odradek_model::{MonotonicTime, TopicIdPartition};
-use odradek_partition::{CompletedResponse, FetchPlan, FollowError, FollowerStep, LeaderFetchResponse, RequestNumber};
+use odradek_partition::{CompletedResponse, FetchPlan, FollowError, FollowerStep, LeaderFetchResponse, OffsetsPlan};
 use odradek_replication::{
     FetchSettings, Fetcher, FetcherChange, FetcherId, FetcherRequest, FetcherStep, PartitionFetchOutcome,
-    PartitionRequest, ResponseLoad, Throttle,
+    PartitionRequest, ResponseLoad,
 };
 
 use super::Process;
 use super::control::Purpose;
 use super::log_jobs::LogJob;
-use crate::cluster::message::{CallId, ReplicaFetch, Request, Response};
+use crate::cluster::message::{CallId, PartitionResponse, ReplicaFetch, Request, Response};
 use crate::cluster::profile::{Emphasis, Planted, Profile};
 
 /// `num.replica.fetchers`.
@@ -25,10 +25,8 @@ const TIMEOUT_MS: u64 = 4_000;
 /// The settings of all fetchers. The largest response takes several timeouts on a slow link.
 pub(super) fn settings(profile: &Profile) -> FetchSettings {
     let defaults = FetchSettings::default();
-    // Such a fetcher takes no response for slow.
-    let timeout_ms = if profile.planted == Some(Planted::SlowFetchesRepeated) { i64::MAX } else { TIMEOUT_MS as i64 };
     let request_bytes = if profile.emphasis == Emphasis::Links { 32 << 10 } else { defaults.request_bytes };
-    FetchSettings { request_bytes, timeout_ms, ..defaults }
+    FetchSettings { request_bytes, timeout_ms: TIMEOUT_MS as i64, ..defaults }
 }
 
 /// A request of a fetcher.
@@ -36,7 +34,13 @@ pub(super) fn settings(profile: &Profile) -> FetchSettings {
 pub(super) struct LeaderCall {
     id: FetcherId,
     slot: Slot,
-    partitions: Vec<(TopicIdPartition, RequestNumber)>,
+    request: LeaderRequest,
+}
+
+#[derive(Clone, Debug)]
+enum LeaderRequest {
+    Offsets(Vec<PartitionRequest<OffsetsPlan>>),
+    Fetch(FetcherRequest),
 }
 
 /// A fetcher has at most one request of each kind in flight.
@@ -81,29 +85,20 @@ impl Process {
     fn change_fetchers(&mut self, changes: Vec<FetcherChange>) {
         let now = self.monotonic();
         for change in changes {
-            let (FetcherChange::Start { id, .. }
-            | FetcherChange::Add { id, .. }
-            | FetcherChange::Remove { id, .. }
-            | FetcherChange::Throttle { id, .. }
-            | FetcherChange::ExpectMoves(id)
-            | FetcherChange::Stop(id)) = change;
-            if let FetcherChange::Start { rate, .. } = change {
-                let fetcher = Fetcher::new(id, self.fetch_settings, rate.map(|rate| Throttle::new(rate, now)));
-                let calls = [BTreeSet::new(), BTreeSet::new()];
-                self.fetchers.insert(id, RunningFetcher { fetcher, calls, due: [None, None] });
-            }
-            let Some(running) = self.fetchers.get_mut(&id) else { continue };
-            match change {
-                FetcherChange::Start { key, .. } | FetcherChange::Add { key, .. } => running.fetcher.add(key),
-                FetcherChange::Remove { key, .. } => running.fetcher.remove(key),
-                FetcherChange::Throttle { rate, .. } => running.fetcher.set_throttle(rate, now),
-                FetcherChange::ExpectMoves(_) => running.fetcher.expect_moves(),
-                FetcherChange::Stop(_) => {
-                    self.fetchers.remove(&id);
-                    continue;
+            let id = change.fetcher();
+            if let FetcherChange::Start { .. } = change {
+                let mut fetcher = Fetcher::new(id, self.fetch_settings, None);
+                if let Some(Planted::Replication(bug)) = self.planted {
+                    fetcher.plant(bug);
                 }
+                self.fetchers.insert(id, RunningFetcher { fetcher, calls: Default::default(), due: [None, None] });
             }
-            running.wake(now);
+            if let FetcherChange::Stop(_) = change {
+                self.fetchers.remove(&id);
+            } else if let Some(running) = self.fetchers.get_mut(&id) {
+                change.apply_to(&mut running.fetcher, now);
+                running.wake(now);
+            }
         }
     }
 
@@ -147,28 +142,11 @@ impl Process {
                 running.due[index] = None;
                 match next {
                     FetcherStep::Wait(until) => running.due[index] = until,
-                    // There are no fetch sessions here: each request names all its partitions.
                     FetcherStep::Send { offsets, fetch } => {
                         has_sent = true;
-                        let mut calls = BTreeSet::new();
-                        if !offsets.is_empty() {
-                            let partitions = offsets.iter().map(|asked| (asked.key, asked.plan.number)).collect();
-                            let (request, call) =
-                                (Request::LeaderOffsets(offsets), LeaderCall { id, slot, partitions });
-                            calls.insert(self.call(id.leader, request, Purpose::Leader(call), TIMEOUT_MS));
-                        }
-                        if let Some(FetcherRequest { named, wait_ms, request_bytes, .. }) = fetch {
-                            let broker_epoch = self.applied.broker(self.id).map_or(-1, |own| own.epoch);
-                            let partitions = named.iter().map(|asked| (asked.key, asked.plan.number)).collect();
-                            let call = LeaderCall { id, slot, partitions };
-                            let (from, partitions) = (self.id, named);
-                            let fetch = ReplicaFetch { from, broker_epoch, wait_ms, request_bytes, partitions };
-                            let (request, timeout_ms) =
-                                (Request::ReplicaFetch(fetch), TIMEOUT_MS + wait_ms.max(0) as u64);
-                            calls.insert(self.call(id.leader, request, Purpose::Leader(call), timeout_ms));
-                        }
-                        if let Some(running) = self.fetchers.get_mut(&id) {
-                            running.calls[index] = calls;
+                        let offsets = (!offsets.is_empty()).then_some(LeaderRequest::Offsets(offsets));
+                        for request in offsets.into_iter().chain(fetch.map(LeaderRequest::Fetch)) {
+                            self.call_leader(LeaderCall { id, slot, request });
                         }
                     }
                 }
@@ -177,37 +155,63 @@ impl Process {
         has_sent
     }
 
-    fn end_call(&mut self, call: CallId, LeaderCall { id, slot, .. }: &LeaderCall) {
+    fn call_leader(&mut self, sent: LeaderCall) {
+        let LeaderCall { id, slot, .. } = sent;
+        let (request, wait_ms) = match sent.request.clone() {
+            LeaderRequest::Offsets(offsets) => (Request::LeaderOffsets(offsets), 0),
+            LeaderRequest::Fetch(request) => {
+                let broker_epoch = self.applied.broker(self.id).map_or(-1, |own| own.epoch);
+                let partitions = request.requests_of(self.replicas.keys().copied(), || &self.fetchers[&id].fetcher);
+                let (partitions, wait_ms) = (partitions.into_iter().flatten().collect(), request.wait_ms.max(0) as u64);
+                (Request::ReplicaFetch(ReplicaFetch { from: self.id, broker_epoch, request, partitions }), wait_ms)
+            }
+        };
+        let call = self.call(id.leader, request, Purpose::Leader(sent), TIMEOUT_MS + wait_ms);
+        self.fetchers.get_mut(&id).expect("the fetcher has built the request").calls[slot as usize].insert(call);
+    }
+
+    /// Ends a call, and returns its fetcher. `None` if that has stopped, even if another one with its id runs now.
+    fn end_call(&mut self, call: CallId, LeaderCall { id, slot, .. }: &LeaderCall) -> Option<&mut Fetcher> {
         let now = self.monotonic();
-        if let Some(running) = self.fetchers.get_mut(id) {
-            running.calls[*slot as usize].remove(&call);
-            running.due[*slot as usize] = Some(now);
-        }
+        let running = self.fetchers.get_mut(id)?;
+        running.calls[*slot as usize].take(&call)?;
+        running.due[*slot as usize] = Some(now);
+        Some(&mut running.fetcher)
     }
 
     /// `sent` is `None` for a late response, whose call has failed before.
     pub(super) fn handle_leader_response(&mut self, call: CallId, sent: Option<LeaderCall>, response: Response) {
-        let id = sent.as_ref().map(|sent| sent.id);
-        match response {
-            Response::ReplicaFetch(partitions) => {
-                let mut outcomes = Vec::new();
-                for (PartitionRequest { key, plan }, response) in partitions {
-                    let outcome = match response {
-                        Some(response) => self.apply_fetch_response(key, &plan, response),
-                        None => PartitionFetchOutcome::Failed { bytes: 0 },
+        let now = self.monotonic();
+        let sent = sent.filter(|sent| self.end_call(call, sent).is_some());
+        match (sent, response) {
+            (
+                Some(LeaderCall { id, slot, request: LeaderRequest::Fetch(fetch) }),
+                Response::ReplicaFetch(session, partitions),
+            ) => {
+                let answered = partitions.iter().map(|(asked, _)| asked.key);
+                let requests = fetch.requests_of(answered, || &self.fetchers[&id].fetcher);
+                let apply =
+                    |(request, (_, response)): (Option<PartitionRequest<FetchPlan>>, (_, PartitionResponse))| {
+                        Some((request?, self.apply_fetch_response(&request?, response)))
                     };
-                    self.complete_request(id, key, plan.number, outcome);
-                    outcomes.push((key, outcome));
+                let outcomes: Vec<_> = requests.into_iter().zip(partitions).filter_map(apply).collect();
+                let Some(RunningFetcher { fetcher, .. }) = self.fetchers.get_mut(&id) else { return };
+                match session {
+                    Ok(session_id) => fetcher.complete_fetch(&fetch, session_id, &outcomes, now),
+                    Err(error) => fetcher.reject_fetch(&fetch, error, now),
                 }
-                if let Some(sent) = sent.as_ref().filter(|sent| sent.slot == Slot::All)
-                    && let Some(load) = ResponseLoad::new(sent.id, &self.fetch_settings, outcomes.into_iter())
-                {
-                    let now = self.monotonic();
+                let by_key = outcomes.iter().map(|(request, outcome)| (request.key, *outcome));
+                if let Some(load) = ResponseLoad::new(id, &self.fetch_settings, by_key).filter(|_| slot == Slot::All) {
                     let changes = self.fetcher_manager.move_by_load(load, now);
                     self.change_fetchers(changes);
                 }
             }
-            Response::LeaderOffsets(partitions) => {
+            (_, Response::ReplicaFetch(_, partitions)) => {
+                for (request, response) in partitions {
+                    self.apply_fetch_response(&request, response);
+                }
+            }
+            (sent, Response::LeaderOffsets(partitions)) => {
                 for (PartitionRequest { key, plan }, offsets) in partitions {
                     let wall_ms = self.wall_ms();
                     let mut outcome = PartitionFetchOutcome::Failed { bytes: 0 };
@@ -218,44 +222,32 @@ impl Process {
                             Some(job) => self.complete_response(key, job.run(wall_ms)),
                             None => Ok(()),
                         });
-                        if result.is_ok() {
-                            outcome = PartitionFetchOutcome::Applied { bytes: 0 };
-                        }
+                        outcome = PartitionFetchOutcome::of_response(&result.map(|()| true), 0);
                     }
-                    self.complete_request(id, key, plan.number, outcome);
+                    if let Some(running) = sent.as_ref().and_then(|sent| self.fetchers.get_mut(&sent.id)) {
+                        running.fetcher.complete_request(key, plan.number, outcome, now);
+                    }
                 }
             }
             _ => {}
-        }
-        if let Some(sent) = sent {
-            self.end_call(call, &sent);
-        }
-    }
-
-    fn complete_request(
-        &mut self,
-        id: Option<FetcherId>,
-        key: TopicIdPartition,
-        number: RequestNumber,
-        outcome: PartitionFetchOutcome,
-    ) {
-        let now = self.monotonic();
-        if let Some(running) = id.and_then(|id| self.fetchers.get_mut(&id)) {
-            running.fetcher.complete_request(key, number, outcome, now);
         }
     }
 
     fn apply_fetch_response(
         &mut self,
-        key: TopicIdPartition,
-        plan: &FetchPlan,
-        response: LeaderFetchResponse,
+        request: &PartitionRequest<FetchPlan>,
+        response: PartitionResponse,
     ) -> PartitionFetchOutcome {
-        let wall_ms = self.wall_ms();
+        let (PartitionRequest { key, plan }, wall_ms) = (*request, self.wall_ms());
+        let response = match response {
+            Ok(response) => response,
+            Err(outcome) => return outcome,
+        };
         let bytes = if let LeaderFetchResponse::Records { records, .. } = &response { records.len() } else { 0 };
         self.finish_job(key);
         let Some(replica) = self.replicas.get_mut(&key) else { return PartitionFetchOutcome::Failed { bytes } };
-        let result = match replica.partition.start_fetch_response(plan, response) {
+        let is_current = replica.partition.is_awaiting(&plan);
+        let result = match replica.partition.start_fetch_response(&plan, response) {
             // A slow write continues, and then resumes the partition.
             Ok(Some(job)) if self.is_slow_job(key) => {
                 if let Some(replica) = self.replicas.get_mut(&key) {
@@ -267,7 +259,7 @@ impl Process {
             Ok(None) => Ok(()),
             Err(error) => Err(error),
         };
-        if result.is_ok() { PartitionFetchOutcome::Applied { bytes } } else { PartitionFetchOutcome::Failed { bytes } }
+        PartitionFetchOutcome::of_response(&result.map(|()| is_current), bytes)
     }
 
     pub(super) fn complete_response(
@@ -279,13 +271,25 @@ impl Process {
         let (effects, result) = replica.partition.complete_response(completed);
         self.apply_effects(key, effects);
         self.check_log(key);
+        // The fetcher has taken a slow write for applied.
+        if result.is_err()
+            && let Some(running) = self.fetcher_manager.fetcher(key).and_then(|id| self.fetchers.get_mut(&id))
+        {
+            running.fetcher.complete_deferred(key, PartitionFetchOutcome::Failed { bytes: 0 });
+        }
         result
     }
 
     pub(super) fn handle_leader_failure(&mut self, call: CallId, sent: &LeaderCall) {
-        for (key, number) in &sent.partitions {
-            self.complete_request(Some(sent.id), *key, *number, PartitionFetchOutcome::Failed { bytes: 0 });
+        let now = self.monotonic();
+        let Some(fetcher) = self.end_call(call, sent) else { return };
+        match &sent.request {
+            LeaderRequest::Fetch(fetch) => fetcher.fail_fetch(fetch, now),
+            LeaderRequest::Offsets(offsets) => {
+                for PartitionRequest { key, plan } in offsets {
+                    fetcher.complete_request(*key, plan.number, PartitionFetchOutcome::Failed { bytes: 0 }, now);
+                }
+            }
         }
-        self.end_call(call, sent);
     }
 }

@@ -22,6 +22,7 @@ use uuid::Uuid;
 
 use super::fetching::FETCHERS_PER_LEADER;
 use super::log_jobs::LogJob;
+use super::replica_fetches::ReplicaWatchers;
 use super::{Input, Output, Process, ProcessObservation};
 use crate::cluster::folder::forget_replacement;
 use crate::cluster::profile::Planted;
@@ -36,6 +37,7 @@ pub(super) struct Replica {
     /// Distinguishes it from earlier replicas of the partition.
     pub(super) number: u64,
     pub(super) partition: Partition,
+    pub(super) watchers: ReplicaWatchers,
     pub(super) topic: TopicName,
     pub(super) settings: TopicSettings,
     /// The job that has the log.
@@ -192,6 +194,7 @@ impl Process {
         self.cleaner.stop(Some(key));
         self.repairs.stop(Some(key));
         let effects = replica.partition.close();
+        replica.watchers.publish(&mut replica.partition);
         self.apply_effects(key, effects);
         Some(replica.topic)
     }
@@ -256,6 +259,7 @@ impl Process {
             max_fetch_epoch: if partition.reader().is_damaged() { -1 } else { LeaderEpoch::MAX },
             last_fetch_epoch: -1,
             partition,
+            watchers: ReplicaWatchers::new(self.planted),
             topic,
             settings,
             job: None,
@@ -387,6 +391,9 @@ impl Process {
 
     pub(super) fn apply_effects(&mut self, key: TopicIdPartition, effects: Vec<PartitionEffect>) {
         let now = self.monotonic();
+        if let Some(replica) = self.replicas.get_mut(&key) {
+            replica.watchers.publish(&mut replica.partition);
+        }
         for effect in effects {
             match effect {
                 PartitionEffect::WakeFetch(token) => {
@@ -414,7 +421,10 @@ impl Process {
                     let after = self.random.between(1, 4);
                     self.out.push(Output::After(after, Input::Checkpoint));
                 }
-                PartitionEffect::ProposeIsr(change) => self.proposals.submit(key, change, now),
+                PartitionEffect::ProposeIsr(change) => {
+                    self.observe_shrink(key, &change);
+                    self.proposals.submit(key, change, now);
+                }
             }
         }
     }

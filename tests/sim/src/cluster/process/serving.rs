@@ -6,18 +6,16 @@ use std::sync::Arc;
 
 use odradek_model::{BrokerId, Offset, TopicIdPartition, TransactionVersion};
 use odradek_partition::{
-    Acks, BatchSequence, FetchPlan, FollowerFetch, FollowerFetchError, FollowerFetchOutcome, LeaderFetchResponse,
-    LeadershipError, OffsetSpec, PartitionEffect, ProduceOutcome, ReadError, WaitToken, Waiting,
+    Acks, BatchSequence, LeadershipError, OffsetSpec, ProduceOutcome, ReadError, WaitToken, Waiting,
 };
 use odradek_records::{BatchHeader, ProduceRules, validate_produced};
-use odradek_replication::PartitionRequest;
 
 use super::control::Requester;
 use super::coordinators::{self, JournalWait};
 use super::markers::MarkerWrite;
-use super::{AcceptedFetch, Input, Output, Process, ProcessObservation};
+use super::{Input, Output, Process};
 use crate::cluster::message::{
-    CallId, ClientError, ConsumerFetch, FetchedRecords, PartitionMetadata, ReplicaFetch, Request, Response, rack_name,
+    CallId, ClientError, ConsumerFetch, FetchedRecords, PartitionMetadata, Request, Response, rack_name,
 };
 use crate::network::Endpoint;
 
@@ -31,13 +29,6 @@ const READ_ATTEMPTS: usize = 3;
 /// A request, or a group coordinator, that waits.
 #[derive(Debug)]
 pub(super) enum DelayedOperation {
-    ReplicaFetch {
-        from: Endpoint,
-        call: CallId,
-        fetch: ReplicaFetch,
-        tokens: Vec<(TopicIdPartition, WaitToken)>,
-        until: u64,
-    },
     ConsumerFetch {
         from: Endpoint,
         call: CallId,
@@ -64,24 +55,13 @@ pub(super) enum DelayedOperation {
     Marker(MarkerWrite),
 }
 
-/// The partitions of a follower's fetch, as they are now.
-struct FollowerRead {
-    partitions: Vec<(PartitionRequest<FetchPlan>, Option<LeaderFetchResponse>)>,
-    log_ends: Vec<Offset>,
-    /// Whether the response is worth sending before the wait is over.
-    is_complete: bool,
-}
-
 impl Process {
     pub(super) fn handle_request(&mut self, from: Endpoint, call: CallId, request: Request) {
         match request {
             Request::Command(command) => self.execute_command(Requester::Broker(from, call), command),
             Request::Heartbeat(heartbeat) => self.handle_heartbeat(from, call, heartbeat),
             Request::Admin(command) => self.handle_admin_command(from, call, command),
-            Request::ReplicaFetch(fetch) => {
-                let until = self.now + fetch.wait_ms.max(0) as u64;
-                self.serve_replica_fetch(from, call, fetch, until, true);
-            }
+            Request::ReplicaFetch(fetch) => self.handle_replica_fetch((from, call), fetch),
             Request::LeaderOffsets(partitions) => {
                 let offsets = partitions.into_iter().map(|asked| {
                     let view = self.replicas.get(&asked.key).map(|r| r.partition.view(Some(asked.plan.leader_epoch)));
@@ -147,7 +127,7 @@ impl Process {
         token
     }
 
-    fn cancel_wait(&mut self, key: TopicIdPartition, token: WaitToken) {
+    pub(super) fn cancel_wait(&mut self, key: TopicIdPartition, token: WaitToken) {
         self.tokens.remove(&token);
         if let Some(replica) = self.replicas.get_mut(&key) {
             replica.partition.cancel(token);
@@ -157,12 +137,6 @@ impl Process {
     /// Retries a fetch whose condition may hold now.
     pub(super) fn wake(&mut self, operation: u64) {
         match self.operations.remove(&operation) {
-            Some(DelayedOperation::ReplicaFetch { from, call, fetch, tokens, until }) => {
-                for (key, token) in tokens {
-                    self.cancel_wait(key, token);
-                }
-                self.serve_replica_fetch(from, call, fetch, until, false);
-            }
             Some(DelayedOperation::ConsumerFetch { from, call, fetch, until, .. }) => {
                 self.serve_consumer_fetch(from, call, fetch, until);
             }
@@ -173,7 +147,7 @@ impl Process {
             ) => {
                 self.operations.insert(operation, other);
             }
-            None => {}
+            None => self.resume_replica_fetch(operation),
         }
     }
 
@@ -189,126 +163,6 @@ impl Process {
             }
             self.wake(operation);
         }
-    }
-
-    // === followers ===
-
-    /// `is_first` is true for a new request: the follower's state in it counts once.
-    fn serve_replica_fetch(&mut self, from: Endpoint, call: CallId, fetch: ReplicaFetch, until: u64, is_first: bool) {
-        for attempt in 0..READ_ATTEMPTS {
-            let read = self.read_for_follower(&fetch, is_first && attempt == 0);
-            if read.is_complete || self.now >= until {
-                self.respond(from, call, Response::ReplicaFetch(read.partitions));
-                return;
-            }
-            let operation = self.number();
-            let mut tokens = Vec::new();
-            let mut is_ready = false;
-            for (PartitionRequest { key, plan }, log_end) in fetch.partitions.iter().zip(read.log_ends) {
-                let token = self.new_token(operation);
-                let Some(replica) = self.replicas.get_mut(key) else { continue };
-                match replica.partition.wait_follower_fetch(token, plan.log_start_offset..plan.fetch_offset, log_end) {
-                    Ok(Waiting::Registered) => tokens.push((*key, token)),
-                    Ok(Waiting::Ready) | Err(_) => {
-                        self.tokens.remove(&token);
-                        is_ready = true;
-                    }
-                }
-            }
-            if !is_ready {
-                self.operations.insert(operation, DelayedOperation::ReplicaFetch { from, call, fetch, tokens, until });
-                self.out.push(Output::After(until - self.now, Input::OperationExpired(operation)));
-                return;
-            }
-            for (key, token) in tokens {
-                self.cancel_wait(key, token);
-            }
-        }
-        let read = self.read_for_follower(&fetch, false);
-        self.respond(from, call, Response::ReplicaFetch(read.partitions));
-    }
-
-    /// Lets the partition record the follower's progress. `None` without a replica.
-    fn record_fetch(
-        &mut self,
-        key: TopicIdPartition,
-        fetch: FollowerFetch,
-    ) -> Option<Result<FollowerFetchOutcome, FollowerFetchError>> {
-        let now = self.monotonic();
-        let partition = &mut self.replicas.get_mut(&key)?.partition;
-        let before = partition.high_watermark();
-        let (fetched, effects) = match partition.follower_fetch(&fetch, now) {
-            Ok(accepted) => accepted,
-            Err(error) => return Some(Err(error)),
-        };
-        if let (FollowerFetchOutcome::Read(_), Some(leadership)) = (&fetched, partition.leadership()) {
-            let high_watermark = partition.high_watermark();
-            let committed = (high_watermark > before).then(|| (high_watermark, leadership.in_sync.clone()));
-            let proposed = effects.iter().find_map(|effect| match effect {
-                PartitionEffect::ProposeIsr(change) => Some(change.clone()),
-                _ => None,
-            });
-            let accepted = AcceptedFetch { key, fetch, leader_epoch: leadership.leader_epoch, committed, proposed };
-            self.out.push(Output::Observed(ProcessObservation::FetchAccepted(accepted)));
-        }
-        self.apply_effects(key, effects);
-        Some(Ok(fetched))
-    }
-
-    fn read_for_follower(&mut self, fetch: &ReplicaFetch, is_first: bool) -> FollowerRead {
-        let mut read = FollowerRead { partitions: Vec::new(), log_ends: Vec::new(), is_complete: false };
-        let mut left = fetch.request_bytes;
-        for asked in &fetch.partitions {
-            let plan = &asked.plan;
-            let request = FollowerFetch {
-                replica: fetch.from,
-                broker_epoch: fetch.broker_epoch,
-                leader_epoch: plan.leader_epoch,
-                fetch_offset: plan.fetch_offset,
-                last_fetched_epoch: plan.last_fetched_epoch,
-                log_start_offset: plan.log_start_offset,
-            };
-            let fetched = match self.replicas.get_mut(&asked.key) {
-                Some(_) if is_first => self.record_fetch(asked.key, request),
-                Some(replica) => Some(replica.partition.follower_view(&request)),
-                None => None,
-            };
-            let mut log_end = -1;
-            let response = match fetched {
-                Some(Ok(FollowerFetchOutcome::Read(view))) => {
-                    log_end = view.log_end_offset();
-                    let bytes = self.response_bytes.min(left);
-                    let is_empty = read.partitions.is_empty();
-                    match view.read_for_follower(plan.fetch_offset, bytes, is_empty || left == fetch.request_bytes) {
-                        Ok(fetched) => {
-                            left = left.saturating_sub(fetched.records.len());
-                            read.is_complete |= !fetched.records.is_empty() || view.awaits_log_start();
-                            Some(LeaderFetchResponse::Records {
-                                records: fetched.records,
-                                high_watermark: fetched.high_watermark,
-                                log_start_offset: fetched.log_start_offset,
-                            })
-                        }
-                        Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { .. })) => {
-                            Some(LeaderFetchResponse::OutOfRange)
-                        }
-                        Err(_) => None,
-                    }
-                }
-                Some(Ok(FollowerFetchOutcome::Diverging { epoch, end_offset })) => {
-                    Some(LeaderFetchResponse::Diverging { epoch, end_offset })
-                }
-                Some(Err(FollowerFetchError::OffsetOutOfRange { .. })) => Some(LeaderFetchResponse::OutOfRange),
-                Some(Err(FollowerFetchError::Leadership(LeadershipError::Fenced { .. }))) => {
-                    Some(LeaderFetchResponse::Fenced)
-                }
-                Some(Err(_)) | None => None,
-            };
-            read.is_complete |= !matches!(response, Some(LeaderFetchResponse::Records { .. }));
-            read.log_ends.push(log_end);
-            read.partitions.push((*asked, response));
-        }
-        read
     }
 
     // === clients ===

@@ -24,9 +24,9 @@ pub(super) struct Calling {
 
 /// The bytes of records in a response to a follower.
 fn replicated_bytes(message: &Message) -> usize {
-    let Message::Response(_, Response::ReplicaFetch(partitions)) = message else { return 0 };
+    let Message::Response(_, Response::ReplicaFetch(_, partitions)) = message else { return 0 };
     let bytes = partitions.iter().map(|(_, response)| match response {
-        Some(LeaderFetchResponse::Records { records, .. }) => records.len(),
+        Ok(LeaderFetchResponse::Records { records, .. }) => records.len(),
         _ => 0,
     });
     bytes.sum()
@@ -44,6 +44,9 @@ impl World {
             _ => 0,
         };
         let is_slow_copy = self.is_slow_copy(&request);
+        if is_fetch {
+            self.disturb_session(caller, to, call, &request);
+        }
         let message = Message::Request(call, request);
         if is_fetch && self.sim.random.per_mille(self.profile.stale_fetches) {
             // The follower's connection breaks and the follower fetches on another one. The leader reads this fetch
@@ -68,6 +71,24 @@ impl World {
             return;
         }
         self.send(caller, to.into(), message);
+    }
+
+    /// Sometimes delivers a fetch a second time, or makes the leader lose its sessions while the fetch is in flight.
+    fn disturb_session(&mut self, from: Endpoint, to: usize, call: CallId, request: &Request) {
+        let Request::ReplicaFetch(fetch) = request else { return };
+        // More often, few sessions would last for long.
+        let chance = self.profile.stale_fetches.min(10);
+        if self.sim.random.per_mille(chance) {
+            self.sim.tally.note(Happening::RepeatedFetch);
+            let message = Message::Request(call, Request::ReplicaFetch(fetch.clone()));
+            let arrives = self.sim.random.between(1, 600);
+            self.sim.schedule(arrives, Event::MessageArrives { from, to: to.into(), message });
+        }
+        if self.sim.random.per_mille(chance) && self.sim.is_running(to) {
+            self.sim.tally.note(Happening::FetchSessionsEvicted);
+            let after = self.sim.random.between(0, 20);
+            self.sim.schedule_input(after, self.sim.process(to), Input::EvictFetchSessions);
+        }
     }
 
     /// Whether to delay the fetch of a follower that catches up, so that it copies for longer than `delete.retention.ms`.
@@ -115,14 +136,14 @@ impl World {
                 let incarnation = match self.calls.remove(&call) {
                     Some(calling) => calling.incarnation,
                     // The follower has closed the connection in the middle of the response.
-                    None if matches!(response, Response::ReplicaFetch(_))
+                    None if matches!(response, Response::ReplicaFetch(..))
                         && self.sim.network.is_slow((from, to), self.sim.now) =>
                     {
                         return self.sim.tally.note(Happening::SlowFetchTimedOut);
                     }
                     // Nothing waits for a late response to a fetch, but replicas must be able to tell that it is
                     // late.
-                    None if matches!(response, Response::ReplicaFetch(_)) => call >> 40,
+                    None if matches!(response, Response::ReplicaFetch(..)) => call >> 40,
                     None => return,
                 };
                 self.give(ProcessId { broker: id, incarnation }, Input::Responded(call, response));

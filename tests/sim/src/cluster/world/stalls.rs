@@ -5,6 +5,7 @@
 //! same brokers keep working.
 
 use odradek_model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicIdPartition};
+use odradek_replication::PartitionFetchOutcome;
 
 use super::World;
 use crate::Happening;
@@ -39,10 +40,10 @@ impl World {
     pub(super) fn withhold_records(&self, message: &mut Message) {
         if let Some((key, until)) = self.stall
             && until > self.sim.now
-            && let Message::Response(_, Response::ReplicaFetch(partitions)) = message
+            && let Message::Response(_, Response::ReplicaFetch(_, partitions)) = message
             && let Some((_, response)) = partitions.iter_mut().find(|(asked, _)| asked.key == key)
         {
-            *response = None;
+            *response = Err(PartitionFetchOutcome::Failed { bytes: 0 });
         }
     }
 
