@@ -19,6 +19,7 @@
 //! - [`AlterPartitionManager`] collects the ISR changes of this broker's leaders into batches for the controller.
 //! - [`Scrubber`] schedules the verification of all logs.
 //! - [`ReplicaRepair`] decides the steps that repair a damaged log.
+//! - [`jobs`] contains the background jobs, such as the log cleaner, which reach the replicas through a port.
 //!
 //! # How to drive a fetcher
 //! 1. Call [`Fetcher::next_request`] and send the requests that it returns, ListOffsets before Fetch. If there is
@@ -32,7 +33,7 @@
 //! A partition may be added or resumed while a request is in flight. To fetch such partitions without delay, run a
 //! second loop with the same steps, using [`Fetcher::next_supplementary_request`].
 //!
-//! This crate must not depend on the wire protocol, tasks, logs, or how metadata is replicated.
+//! This crate must not depend on the wire protocol, tasks, or how metadata is replicated. Only [`jobs`] uses logs.
 
 mod alter_partition_batch;
 mod alter_partition_manager;
@@ -44,6 +45,7 @@ mod fetcher_manager;
 #[cfg(test)]
 mod fetcher_tests;
 mod follower_watch;
+pub mod jobs;
 mod lane;
 mod leadership_confirmations;
 mod metadata_delta;
@@ -71,8 +73,7 @@ pub use leadership_confirmations::{
 pub use metadata_delta::{
     CheckpointReason, LocalReplica, MetadataApplier, MetadataDelta, PartitionDelta, ReplicaAction, role_change,
 };
-#[cfg(any(test, feature = "planted-bugs"))]
-pub use planted::PlantedBug;
+pub use planted::{Planted, PlantedBug};
 pub use repair::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
 pub use replica_log::replica_log;
 pub use scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};

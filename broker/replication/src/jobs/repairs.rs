@@ -1,0 +1,320 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Finds the damaged replicas of a broker, keeps them out of the ISR, and runs a [`ReplicaRepair`] for each of them
+//! (docs/protocol/replication.md, "Repair of a damaged replica").
+//!
+//! The caller calls [`Repairs::refresh`] about twice a second. In between, it takes the repairs one at a time: it executes
+//! [`Repairs::next_action`] and passes the outcome to [`Repairs::complete`], until the repair has to wait or has ended.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use odradek_log::{LogError, RewriteProgress, SegmentRepair};
+use odradek_metadata::Image;
+use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition, TopicName, TopicPartition};
+use odradek_partition::Partition;
+
+use super::port::{LocalReplicas, ReplicaHandle};
+use crate::planted::{Planted, PlantedBug};
+use crate::repair::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
+
+/// A replica of this broker that is damaged, or is being copied again after damage.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DamagedReplica {
+    /// The name of its topic.
+    pub topic: TopicName,
+    /// The partition index.
+    pub partition: i32,
+    /// The name of the damaged file in the partition's directory. Empty if the damage concerns the whole log.
+    pub file: String,
+    /// The first range of offsets that cannot be read, if that is known.
+    pub offsets: Option<Range<Offset>>,
+    /// What is wrong.
+    pub reason: String,
+    /// How far the repair is.
+    pub state: RepairState,
+}
+
+/// The result of [`Repairs::refresh`].
+#[derive(Debug, Default)]
+pub struct RepairReport {
+    /// The replicas under repair.
+    pub damaged: Vec<DamagedReplica>,
+    /// The replicas that the controller has to remove from the ISR.
+    pub to_report: Vec<TopicIdPartition>,
+}
+
+/// What the caller has to do next for one repair.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairAction {
+    /// Drop the unfinished segment, and ask again after the next refresh.
+    Wait,
+    /// Call [`rewrite_segment`] with this offset.
+    Rewrite(Offset),
+    /// Read from the replica on another broker.
+    Read {
+        /// The other broker.
+        source: BrokerId,
+        /// The first offset to read.
+        offset: Offset,
+        /// Whether the other broker only verifies its log. Otherwise its batches are added to the unfinished segment.
+        verify_only: bool,
+    },
+    /// Replace the log with an empty one, unless the partition no longer has this epoch.
+    ReplaceLog(PartitionEpoch),
+    /// The repair has ended. Drop the unfinished segment.
+    End {
+        /// False if the replica no longer exists on this broker.
+        is_repaired: bool,
+        /// Whether the directories that [`Self::ReplaceLog`] has kept have to be deleted now.
+        has_old_directories: bool,
+    },
+}
+
+/// What the broker knew about a replica at one moment.
+#[derive(Debug)]
+struct ReplicaSnapshot {
+    local: BrokerId,
+    key: TopicIdPartition,
+    image: Arc<Image>,
+    condition: LogCondition,
+    damaged_ranges: usize,
+    high_watermark: Offset,
+    last_fetch_epoch: LeaderEpoch,
+}
+
+impl ReplicaSnapshot {
+    /// `None` if the partition was deleted, or no longer has a replica on this broker.
+    fn facts(&self) -> Option<RepairFacts<'_>> {
+        let Self { local, condition, damaged_ranges, high_watermark, last_fetch_epoch, .. } = *self;
+        let partition = self.image.partition(self.key).filter(|partition| partition.replicas.contains(&local))?;
+        let image = &*self.image;
+        Some(RepairFacts { local, image, partition, condition, damaged_ranges, high_watermark, last_fetch_epoch })
+    }
+}
+
+#[derive(Debug)]
+struct RepairEntry {
+    repair: ReplicaRepair,
+    shown: DamagedReplica,
+    /// Outlives the replica, whose log may be replaced.
+    last_fetch_epoch: LeaderEpoch,
+    /// The basis of the action that is being executed.
+    running: Option<ReplicaSnapshot>,
+}
+
+impl RepairEntry {
+    fn snapshot(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition) -> ReplicaSnapshot {
+        let image = broker.applied_image();
+        let (condition, damaged_ranges, high_watermark) = if let Some(replica) = broker.find_replica(key) {
+            let (last_fetch_epoch, is_offline, high_watermark) = broker.inspect(&replica, |partition| {
+                let last_fetch_epoch = replica.fetch_epochs().last.load(Ordering::Relaxed);
+                (last_fetch_epoch, partition.is_offline(), partition.high_watermark())
+            });
+            self.last_fetch_epoch = self.last_fetch_epoch.max(last_fetch_epoch);
+            let condition = if is_offline {
+                LogCondition::Offline
+            } else if replica.reader().is_damaged() {
+                LogCondition::Damaged
+            } else {
+                LogCondition::Intact
+            };
+            (condition, replica.reader().damage().len(), high_watermark)
+        } else {
+            let at = TopicPartition { topic: self.shown.topic.clone(), partition: key.partition };
+            (LogCondition::Offline, 0, broker.previous_high_watermark(&at))
+        };
+        let (local, last_fetch_epoch) = (broker.broker_id(), self.last_fetch_epoch);
+        ReplicaSnapshot { local, key, image, condition, damaged_ranges, high_watermark, last_fetch_epoch }
+    }
+}
+
+/// The repairs of one broker, at most one for each replica. No method blocks.
+#[derive(Debug, Default)]
+pub struct Repairs {
+    entries: BTreeMap<TopicIdPartition, RepairEntry>,
+    /// The number of damage events when all replicas were last looked at.
+    seen_events: Option<u64>,
+    planted: Planted,
+}
+
+impl Repairs {
+    /// Plants a bug, for tests of checks.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, bug: PlantedBug) {
+        self.planted.bug = Some(bug);
+    }
+
+    /// The partitions under repair.
+    pub fn keys(&self) -> Vec<TopicIdPartition> {
+        self.entries.keys().copied().collect()
+    }
+
+    /// Continues a copy that a restart has interrupted, so that its old directory is deleted once the copy is complete.
+    pub fn resume_copy(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition) {
+        self.add(broker, key, "the log was damaged before the broker started", true);
+    }
+
+    fn add(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition, reason: &str, is_copying: bool) {
+        let (image, now) = (broker.applied_image(), broker.now());
+        let Some(topic) = image.topic_by_id(key.topic) else { return };
+        self.entries.entry(key).or_insert_with(|| {
+            let repair = if is_copying { ReplicaRepair::copying(now) } else { ReplicaRepair::new(now) };
+            let shown = DamagedReplica {
+                topic: topic.name.clone(),
+                partition: key.partition,
+                file: String::new(),
+                offsets: None,
+                reason: reason.to_owned(),
+                state: repair.state(),
+            };
+            RepairEntry { repair, shown, last_fetch_epoch: -1, running: None }
+        });
+    }
+
+    /// Adds newly damaged replicas, and stops and resumes their fetching. `found` lists the replicas that have gone offline
+    /// or have lost the end of their log since the last call, each with the reason.
+    pub fn refresh(
+        &mut self,
+        broker: &mut impl LocalReplicas,
+        found: BTreeMap<TopicIdPartition, String>,
+    ) -> RepairReport {
+        for (key, reason) in found {
+            let is_open =
+                broker.find_replica(key).is_some_and(|replica| !broker.inspect(&replica, Partition::is_offline));
+            self.add(broker, key, &reason, is_open);
+        }
+        let events = broker.damage_events();
+        if self.seen_events.replace(events) != Some(events) {
+            for replica in broker.all_replicas() {
+                // A log that was damaged when it was opened does not fetch, even if its damage is gone by now.
+                if replica.reader().is_damaged()
+                    || replica.fetch_epochs().max.load(Ordering::Relaxed) < LeaderEpoch::MAX
+                {
+                    self.add(broker, replica.key(), "", false);
+                }
+            }
+        }
+        let mut to_report = Vec::new();
+        for (key, entry) in &mut self.entries {
+            let snapshot = entry.snapshot(broker, *key);
+            let Some(facts) = snapshot.facts() else { continue };
+            entry.shown.state = entry.repair.state();
+            to_report.extend(entry.repair.needs_report(&facts).then_some(*key));
+            let Some(replica) = broker.find_replica(*key) else { continue };
+            limit_fetching(broker, &replica, entry.repair.max_fetch_epoch(&facts));
+            if let Some(damage) = replica.reader().damage().into_iter().next() {
+                entry.shown.file = damage.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+                (entry.shown.offsets, entry.shown.reason) = (Some(damage.offsets), damage.reason);
+            }
+        }
+        RepairReport { damaged: self.entries.values().map(|entry| entry.shown.clone()).collect(), to_report }
+    }
+
+    /// The next action for one repair. Unless it is to wait or to end, [`Self::complete`] has to follow.
+    pub fn next_action(&mut self, broker: &mut impl LocalReplicas, key: TopicIdPartition) -> RepairAction {
+        if self.planted.has(PlantedBug::DamageNotRepaired) {
+            return RepairAction::Wait;
+        }
+        let Some(entry) = self.entries.get_mut(&key) else { return RepairAction::Wait };
+        let snapshot = entry.snapshot(broker, key);
+        let Some(facts) = snapshot.facts() else { return self.end(broker, key) };
+        let before = entry.repair.state();
+        let step = entry.repair.next_step(&facts, broker.now());
+        log_state(&entry.shown, before, entry.repair.state());
+        let action = match step {
+            RepairStep::Wait => return RepairAction::Wait,
+            RepairStep::Done => return self.end(broker, key),
+            RepairStep::Rewrite { from } => RepairAction::Rewrite(from),
+            RepairStep::Fetch { source, offset } => RepairAction::Read { source, offset, verify_only: false },
+            RepairStep::VerifyLeader { leader, offset } => {
+                RepairAction::Read { source: leader, offset, verify_only: true }
+            }
+            RepairStep::ReplaceLog => RepairAction::ReplaceLog(facts.partition.partition_epoch),
+        };
+        entry.running = Some(snapshot);
+        action
+    }
+
+    /// Reports the outcome of the last action of a repair.
+    pub fn complete(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition, outcome: RepairOutcome) {
+        let Some(entry) = self.entries.get_mut(&key) else { return };
+        let snapshot = entry.running.take();
+        let Some(facts) = snapshot.as_ref().and_then(ReplicaSnapshot::facts) else { return };
+        let before = entry.repair.state();
+        entry.repair.complete(outcome, &facts, broker.now());
+        log_state(&entry.shown, before, entry.repair.state());
+    }
+
+    /// Ends the repair of a replica that is intact or gone.
+    fn end(&mut self, broker: &mut impl LocalReplicas, key: TopicIdPartition) -> RepairAction {
+        let has_old_directories = self.entries.remove(&key).is_some_and(|entry| entry.repair.is_copying());
+        let replica = broker.find_replica(key);
+        if let Some(replica) = &replica {
+            limit_fetching(broker, replica, LeaderEpoch::MAX);
+            tracing::info!(topic = %replica.topic(), partition = key.partition, "the replica's log is intact again");
+        }
+        // Damage that was found since the last step has not got an entry of its own.
+        self.seen_events = None;
+        RepairAction::End { is_repaired: replica.is_some(), has_old_directories }
+    }
+}
+
+fn limit_fetching<B: LocalReplicas>(broker: &mut B, replica: &Arc<B::Replica>, max_epoch: LeaderEpoch) {
+    // Under the partition's lock, so that no request of a later epoch is being admitted.
+    if broker.inspect(replica, |_| replica.fetch_epochs().max.swap(max_epoch, Ordering::Relaxed)) != max_epoch {
+        broker.restart_fetch(replica);
+    }
+}
+
+/// Executes [`RepairAction::Rewrite`]. `segment` is the unfinished segment of earlier actions. Blocks.
+///
+/// # Errors
+/// The log cannot be read or written. The outcome of the action is then [`RepairOutcome::Failed`].
+pub fn rewrite_segment(
+    broker: &mut impl LocalReplicas,
+    key: TopicIdPartition,
+    from: Offset,
+    segment: &mut Option<SegmentRepair>,
+) -> Result<RepairOutcome, LogError> {
+    let Some(replica) = broker.find_replica(key) else { return Ok(RepairOutcome::Failed) };
+    let running = if let Some(running) = segment.take().filter(|running| running.end_offset() > from) {
+        running
+    } else {
+        let now_ms = broker.now_ms();
+        let started = broker.change_log(&replica, |job| job.start_repair(from, now_ms)).unwrap_or(Ok(None))?;
+        let Some(started) = started else { return Ok(RepairOutcome::NoMoreDamage) };
+        // The segment may have been the active one. Only a flushed segment is replaced.
+        broker.flush_log(&replica);
+        started
+    };
+    let running = segment.insert(running);
+    Ok(match running.run_step()? {
+        RewriteProgress::Running => RepairOutcome::Progress,
+        RewriteProgress::NeedsBatch(offset) => RepairOutcome::NeedsBatch { offset, segment_end: running.end_offset() },
+        RewriteProgress::Complete => {
+            let is_replaced = broker.change_log(&replica, |job| job.commit_repair(running)).unwrap_or(Ok(false))?;
+            *segment = None;
+            if is_replaced { RepairOutcome::SegmentRepaired } else { RepairOutcome::Failed }
+        }
+    })
+}
+
+fn log_state(shown: &DamagedReplica, before: RepairState, state: RepairState) {
+    let DamagedReplica { topic, partition, file, offsets, reason, .. } = shown;
+    let (first_offset, last_offset) = offsets.as_ref().map(|offsets| (offsets.start, offsets.end - 1)).unzip();
+    match state {
+        _ if state == before => {}
+        RepairState::Waiting => tracing::warn!(
+            %topic, partition, file, first_offset, last_offset, reason,
+            "the repair of a damaged log waits for an intact replica, a leader, or space on the volume"
+        ),
+        RepairState::NoIntactCopy => tracing::error!(
+            %topic, partition, file, first_offset, last_offset, reason,
+            "no other replica has the damaged records; restore them from a backup, or give them up (see \"Without another \
+             replica\" in docs/protocol/log.md)"
+        ),
+        RepairState::Repairing | RepairState::Copying => {}
+    }
+}

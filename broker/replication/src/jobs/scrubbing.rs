@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Verifies the logs of a broker. [`Scrubber`] decides what is read and when. In addition, any segment in which a read has
+//! failed is verified immediately, regardless of the rate limit.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use odradek_log::{ReadError, SegmentVerification, VerificationStep};
+use odradek_model::{MonotonicTime, Offset, TopicIdPartition};
+use odradek_partition::Partition;
+
+use super::port::{LocalReplicas, ReplicaHandle};
+use crate::scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};
+
+/// Bytes of a suspect segment that are read between two checks whether the broker stops.
+const SUSPECT_STEP_BYTES: u64 = 4 << 20;
+
+/// The scrubber of a broker, with the segment that it is reading.
+#[derive(Debug)]
+pub struct LogScrubber {
+    schedule: Scrubber,
+    running: Option<(ScrubPosition, SegmentVerification)>,
+    /// The number of damage events when all replicas were last asked for failed reads.
+    seen_events: u64,
+}
+
+/// The result of [`LogScrubber::verify`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ScrubResult {
+    /// The bytes that were read.
+    pub bytes: u64,
+    /// Whether the step has completed a segment and found it damaged. The log has recorded the damage.
+    pub has_damage: bool,
+    progress: ScrubProgress,
+}
+
+impl ScrubResult {
+    const LOG_END: Self = Self { bytes: 0, has_damage: false, progress: ScrubProgress::LogEnd };
+}
+
+impl LogScrubber {
+    /// Creates a scrubber that continues at the position which an earlier process has stored.
+    pub fn new(stored: Option<ScrubPosition>, now: MonotonicTime) -> Self {
+        Self { schedule: Scrubber::new(stored, now), running: None, seen_events: 0 }
+    }
+
+    /// The position to store when the broker stops. `None` between rounds.
+    pub fn position(&self) -> Option<ScrubPosition> {
+        self.schedule.position()
+    }
+
+    /// Whether a read may have failed since the last call. If so, [`Self::verify_suspects`] has to follow.
+    pub fn has_new_suspects(&mut self, broker: &impl LocalReplicas) -> bool {
+        let events = broker.damage_events();
+        std::mem::replace(&mut self.seen_events, events) != events
+    }
+
+    /// Verifies the segments in which reads have failed, so that their damage is recorded. Returns the partitions in which it
+    /// has found damage. Blocks.
+    pub fn verify_suspects(broker: &mut impl LocalReplicas, is_stopping: impl Fn() -> bool) -> Vec<TopicIdPartition> {
+        let mut damaged = Vec::new();
+        for replica in broker.all_replicas() {
+            let Some(offset) = replica.reader().take_suspected_offset() else { continue };
+            let (offsets, mut running) = (offset..broker.inspect(&replica, Partition::log_end_offset), None);
+            while !is_stopping() {
+                let result = verify(broker, &replica, offsets.clone(), SUSPECT_STEP_BYTES, &mut running);
+                damaged.extend(result.has_damage.then(|| replica.key()));
+                if running.is_none() {
+                    break;
+                }
+            }
+        }
+        damaged
+    }
+
+    /// The next step. [`Self::verify`] executes [`ScrubStep::Verify`], and the caller executes the other steps.
+    pub fn next_step(&mut self, broker: &impl LocalReplicas, settings: ScrubberSettings) -> ScrubStep {
+        if settings.bytes_per_second == 0 {
+            // Its open file would keep the space of a deleted segment.
+            self.running = None;
+        }
+        let logs = || broker.all_replicas().iter().map(|replica| replica.key()).collect();
+        self.schedule.next_step(settings, broker.now(), logs)
+    }
+
+    /// Executes [`ScrubStep::Verify`] on the committed records of a log. Blocks.
+    pub fn verify(&mut self, broker: &mut impl LocalReplicas, position: ScrubPosition, max_bytes: u64) -> ScrubResult {
+        let mut running = self.running.take().filter(|(at, _)| *at == position).map(|(_, running)| running);
+        let (mut result, mut log_end) = (ScrubResult::LOG_END, 0);
+        if let Some(replica) = broker.find_replica(position.key) {
+            log_end = broker.inspect(&replica, Partition::high_watermark);
+            result = verify(broker, &replica, position.offset..log_end, max_bytes, &mut running);
+        }
+        self.running = running.map(|running| (position, running));
+        self.schedule.complete(result.progress, result.bytes, log_end, broker.now());
+        result
+    }
+}
+
+/// Verifies the next part of the first segment within `offsets`. An error ends the log's turn in this round. Blocks.
+fn verify<B: LocalReplicas>(
+    broker: &mut B,
+    replica: &Arc<B::Replica>,
+    offsets: Range<Offset>,
+    max_bytes: u64,
+    running: &mut Option<SegmentVerification>,
+) -> ScrubResult {
+    try_verify(broker, replica, offsets, max_bytes, running).unwrap_or_else(|error| {
+        // An outdated read only means that the log was closed or truncated.
+        if !matches!(error, ReadError::Outdated) {
+            tracing::warn!(
+                topic = %replica.topic(), partition = replica.key().partition, %error,
+                "cannot verify the log; the next round of the scrubber retries"
+            );
+        }
+        ScrubResult::LOG_END
+    })
+}
+
+/// The log records the damage that is found. Wrong indexes are rebuilt at once, since that needs no other replica.
+fn try_verify<B: LocalReplicas>(
+    broker: &mut B,
+    replica: &Arc<B::Replica>,
+    offsets: Range<Offset>,
+    max_bytes: u64,
+    running: &mut Option<SegmentVerification>,
+) -> Result<ScrubResult, ReadError> {
+    let verification = if let Some(verification) = running.take() {
+        Some(verification)
+    } else {
+        let (epochs, log_end) =
+            broker.inspect(replica, |partition| (partition.leader_epochs(), partition.log_end_offset()));
+        replica.reader().verify_segment(offsets.start, offsets.end.min(log_end), epochs)?
+    };
+    let Some(mut verification) = verification else { return Ok(ScrubResult::LOG_END) };
+    match verification.run_step(max_bytes) {
+        // Retention or compaction has deleted or rewritten the segment. To start again could take for ever: a busy log loses
+        // its oldest segment faster than the scrubber reads it.
+        Err(ReadError::Outdated) => {
+            Ok(ScrubResult { bytes: 0, has_damage: false, progress: ScrubProgress::Segment(verification.end_offset()) })
+        }
+        Err(error) => Err(error),
+        Ok(VerificationStep::Continue { bytes }) => {
+            *running = Some(verification);
+            Ok(ScrubResult { bytes, has_damage: false, progress: ScrubProgress::Partial })
+        }
+        Ok(VerificationStep::Done(verified)) => {
+            if !verified.wrong_files.is_empty()
+                && let Some(Err(error)) = broker.change_log(replica, |job| job.rebuild_files(&verified))
+            {
+                tracing::warn!(
+                    topic = %replica.topic(), partition = replica.key().partition, %error,
+                    "cannot rebuild a damaged index; the next round of the scrubber retries"
+                );
+            }
+            let progress = ScrubProgress::Segment(verified.next_offset);
+            Ok(ScrubResult { bytes: verified.bytes, has_damage: !verified.damage.is_empty(), progress })
+        }
+    }
+}
