@@ -25,6 +25,8 @@ pub enum PlantedBug {
     RepeatedMarkersRefused,
     /// A truncation drops the index of aborted transactions of its segment.
     AbortedIndexTruncated,
+    /// A start does not complete the replacement of segments by a compacted one, which a crash has interrupted.
+    ReplacementForgotten,
     /// A truncation shortens and fills a file that responses still read.
     TruncatedFileReused,
     /// A roll creates the new segment first, and keeps the file after an error. Recovery takes it for a segment.

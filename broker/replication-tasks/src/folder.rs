@@ -22,12 +22,17 @@ use odradek_log::{
     LogRecoveryReport, LogSettings, LogVolume, PartitionOffsets, RECOVERY_POINT_CHECKPOINT, RecoveryProgress,
     SegmentCache, VolumeReserve, read_offset_checkpoint, read_topic_id, remove_damage_marker, write_offset_checkpoint,
 };
+use odradek_metadata::Image;
 use odradek_model::{
-    BrokerEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName, TopicPartition, TopicSettings,
+    BrokerEpoch, BrokerId, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName, TopicPartition,
+    TopicSettings,
 };
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_platform::health::LogRecovery;
+use odradek_replication::jobs::Checkpoint;
+use odradek_replication::{Planted, PlantedBug};
 use parking_lot::Mutex;
+use uuid::Uuid;
 
 pub use self::check::{Consequence, Finding, FolderCheck};
 pub use self::moved::{MovedReplica, MovedStep};
@@ -83,6 +88,9 @@ pub struct ReplicaFolder {
     known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
     /// See [`Self::set_aside`].
     set_aside: Mutex<Arc<[SetAsideDirectory]>>,
+    planted: Planted,
+    #[cfg(feature = "planted-bugs")]
+    planted_in_logs: Option<odradek_log::PlantedBug>,
 }
 
 /// The offset checkpoints, by topic name and partition.
@@ -220,7 +228,22 @@ impl ReplicaFolder {
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
             set_aside: Mutex::default(),
+            planted: Planted::default(),
+            #[cfg(feature = "planted-bugs")]
+            planted_in_logs: None,
         })
+    }
+
+    /// Plants a bug, for tests of checks.
+    #[cfg(feature = "planted-bugs")]
+    pub fn plant(&mut self, bug: PlantedBug) {
+        self.planted.bug = Some(bug);
+    }
+
+    /// Plants a bug in each log that is opened, including its recovery. For tests of checks.
+    #[cfg(feature = "planted-bugs")]
+    pub fn plant_in_logs(&mut self, bug: odradek_log::PlantedBug) {
+        self.planted_in_logs = Some(bug);
     }
 
     /// Limits the files of active and of sealed segments that stay open. To be called before a log is opened.
@@ -233,7 +256,8 @@ impl ReplicaFolder {
         &self.cache
     }
 
-    pub(crate) fn volume(&self) -> &LogVolume {
+    /// The volume of all logs.
+    pub fn volume(&self) -> &LogVolume {
         &self.volume
     }
 
@@ -246,6 +270,21 @@ impl ReplicaFolder {
         self.writes_survived |= is_same_boot && !boot_id.is_empty();
         self.unstored_boot_id = Mutex::new((!is_same_boot).then(|| boot_id.to_owned()));
         if self.writes_survived { self.store_boot_id() } else { Ok(()) }
+    }
+
+    /// Prepares the directory for the first image of a process, which has registered by now, and returns the directories
+    /// without a replica on this broker. `progress` is called for each directory. No log may be opened unless this succeeds.
+    ///
+    /// # Errors
+    /// A file or directory cannot be read, renamed or removed.
+    pub fn begin_recovery(
+        &self,
+        (image, broker): (&Image, BrokerId),
+        progress: impl Fn(),
+        unique: impl FnMut() -> Uuid,
+    ) -> Result<Strays, DiskError> {
+        self.remove_metadata_at_start()?;
+        self.rename_strays((image, broker), progress, unique)
     }
 
     /// Stores the boot id after all logs are recovered.
@@ -336,9 +375,10 @@ impl ReplicaFolder {
                 &self.reserve
             })),
         };
-        let mut progress = |progress: RecoveryProgress| recovery.advance(progress.done);
-        let open = if is_identified { Log::open_identified } else { Log::open };
-        let (mut log, report) = open(Arc::clone(&self.disk), Arc::clone(&self.cache), options, now_ms, &mut progress)?;
+        let (mut log, report) = self.open_log(options, is_identified, now_ms, recovery)?;
+        if self.planted.has(PlantedBug::DamageForgotten) {
+            self.clear_damage_marker(&at)?;
+        }
         self.known_dirs().remove(&at);
         if is_new {
             // Not before the log is open: only this entry tells another attempt that a missing log has existed.
@@ -356,6 +396,22 @@ impl ReplicaFolder {
             partition.set_lost_log_end(end);
         }
         Ok(OpenedLog { partition, report, has_stale_checkpoint })
+    }
+
+    fn open_log(
+        &self,
+        options: LogOptions,
+        is_identified: bool,
+        now_ms: Timestamp,
+        recovery: &mut LogRecovery<'_>,
+    ) -> Result<(Log, LogRecoveryReport), LogError> {
+        let (disk, cache) = (Arc::clone(&self.disk), Arc::clone(&self.cache));
+        #[cfg(feature = "planted-bugs")]
+        if let Some(bug) = self.planted_in_logs {
+            return Log::open_with_bug(disk, cache, options, now_ms, bug);
+        }
+        let open = if is_identified { Log::open_identified } else { Log::open };
+        open(disk, cache, options, now_ms, &mut |progress: RecoveryProgress| recovery.advance(progress.done))
     }
 
     /// The path of the folder.
@@ -416,6 +472,17 @@ impl ReplicaFolder {
         write(RECOVERY_POINT_CHECKPOINT, &mut written.recovery_points, now.recovery_points)?;
         write(LOG_START_CHECKPOINT, &mut written.log_starts, now.log_starts)?;
         write(CLEANER_CHECKPOINT, &mut written.first_dirty, now.first_dirty)
+    }
+
+    /// Writes a checkpoint of all replicas if their offsets have changed.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn write_checkpoint(&self, checkpoint: Checkpoint, replicas: &impl FolderReplicas) -> Result<(), DiskError> {
+        match checkpoint {
+            Checkpoint::Logs => self.checkpoint_logs(replicas),
+            Checkpoint::HighWatermarks => self.checkpoint_high_watermarks(replicas),
+        }
     }
 
     /// Writes the high watermarks if they have changed. Offline replicas keep their last known ones.

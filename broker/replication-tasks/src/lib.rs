@@ -29,7 +29,8 @@ mod worklists;
 
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use odradek_replication::RepairState;
-pub use repair::{DamagedReplica, ReplaceLog};
+pub use odradek_replication::jobs::{DamageReport, DamagedReplica};
+pub use repair::ReplaceLog;
 pub use replica::{
     AppendFailure, ConsumerView, PendingAppend, PendingDeletion, PendingVerification, ProducerHold, Replica,
     ReplicaContext, ReplicaParts, ReplicaStatus, ReplicaWatch, Replicator, RequestWait, StartedResponse,

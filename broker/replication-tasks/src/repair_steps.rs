@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operations that a repair performs on logs, both on the damaged replica and on the replica that supplies the
-//! batches.
+//! Both ends of the reads that a repair sends to another broker: the response of the replica that supplies the batches,
+//! and what the damaged replica does with it.
 //!
 //! The repair task and the simulation share these functions, all of which block. This module must not depend on tasks
 //! or connections.
-use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError, RewriteProgress, SegmentRepair};
+use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError, SegmentRepair};
 use odradek_model::Offset;
 use odradek_replication::RepairOutcome;
 use odradek_wire::ErrorCode;
@@ -12,39 +12,6 @@ pub use odradek_wire::private::ReadReplicaResponse;
 
 /// Bytes in a response, unless its first batch is larger. A broker has one such request in flight for its repairs.
 const RESPONSE_BYTES: usize = 1 << 20;
-
-/// The writer of a damaged log.
-pub trait DamagedLog {
-    /// Calls [`odradek_log::Log::start_repair`], and flushes the log.
-    fn start_repair(&mut self, from: Offset) -> Result<Option<SegmentRepair>, LogError>;
-
-    /// Calls [`odradek_log::Log::commit_repair`].
-    fn commit_repair(&mut self, repair: &mut SegmentRepair) -> Result<bool, LogError>;
-}
-
-/// Executes [`RepairStep::Rewrite`](odradek_replication::RepairStep::Rewrite). `segment` is the unfinished segment of earlier
-/// steps.
-pub fn rewrite(
-    log: &mut impl DamagedLog,
-    from: Offset,
-    segment: &mut Option<SegmentRepair>,
-) -> Result<RepairOutcome, LogError> {
-    let running = match segment.take().filter(|running| running.end_offset() > from) {
-        Some(running) => Some(running),
-        None => log.start_repair(from)?,
-    };
-    let Some(running) = running else { return Ok(RepairOutcome::NoMoreDamage) };
-    let running = segment.insert(running);
-    Ok(match running.run_step()? {
-        RewriteProgress::Running => RepairOutcome::Progress,
-        RewriteProgress::NeedsBatch(offset) => RepairOutcome::NeedsBatch { offset, segment_end: running.end_offset() },
-        RewriteProgress::Complete => {
-            let is_replaced = log.commit_repair(running)?;
-            *segment = None;
-            if is_replaced { RepairOutcome::SegmentRepaired } else { RepairOutcome::Failed }
-        }
-    })
-}
 
 /// Completes [`RepairStep::Fetch`](odradek_replication::RepairStep::Fetch) with the other broker's response.
 pub fn patch(segment: &mut SegmentRepair, response: &ReadReplicaResponse) -> Result<RepairOutcome, LogError> {

@@ -34,6 +34,7 @@ use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::failure::FatalFailure;
 use odradek_records::ProduceError;
+use odradek_replication::jobs::{FetchEpochs, ReplicaHandle};
 use odradek_replication::{LeadershipCheck, Watchers};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, oneshot};
@@ -42,7 +43,6 @@ use crate::folder::ReplicaOffsets;
 use crate::metrics::{ReplicaMetrics, TopicMetrics};
 use crate::worklists::{Membership, PeriodicTask};
 
-use self::damage::FetchEpochs;
 pub use self::roles::{ConsumerView, PendingDeletion, ReplicaWatch, StartedResponse};
 pub use self::status::ReplicaStatus;
 use self::status::{PartitionGuard, PublishedStatus};
@@ -85,7 +85,7 @@ impl fmt::Debug for Waiter {
 
 /// What replicas request of the tasks that replicate them.
 pub trait Replicator: Send + Sync + fmt::Debug {
-    /// Writes the checkpoints that a replica has requested, and then calls [`Replica::finish_checkpoint`].
+    /// Writes the checkpoints that a replica has requested, and then calls [`Partition::finish_checkpoint`].
     fn schedule_checkpoint(&self, replica: Arc<Replica>);
 
     /// Sends an ISR change to the controller.
@@ -93,6 +93,9 @@ pub trait Replicator: Send + Sync + fmt::Debug {
 
     /// Resumes fetching of a partition after its write, fsync or checkpoint is complete.
     fn resume_fetch(&self, key: TopicIdPartition);
+
+    /// Makes the fetcher ask a replica for its next step again, after a repair has stopped or resumed its fetching.
+    fn restart_fetch(&self, key: TopicIdPartition);
 
     /// Makes a leader verify the batch at `offset`, which has arrived corrupt. Leaders send batches without verifying them.
     fn report_corrupt_batch(&self, key: TopicIdPartition, leader: BrokerId, offset: Offset);
@@ -319,7 +322,26 @@ impl Replica {
         }
     }
 
-    fn execute(self: &Arc<Self>, effects: Vec<PartitionEffect>) {
+    /// Reads the partition under its lock.
+    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&Partition) -> T) -> T {
+        read(&self.lock())
+    }
+
+    /// Changes the partition under its lock.
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Partition) -> T) -> T {
+        change(&mut self.lock())
+    }
+
+    /// Makes all periodic tasks visit the replica.
+    pub(crate) fn mark_changed(&self) {
+        self.lock().join_worklists();
+    }
+
+    pub(crate) fn replicator(&self) -> &dyn Replicator {
+        &*self.context.replicator
+    }
+
+    pub(crate) fn execute(self: &Arc<Self>, effects: Vec<PartitionEffect>) {
         for effect in effects {
             match effect {
                 PartitionEffect::WakeFetch(token) => {
@@ -409,6 +431,24 @@ impl Replica {
 
     fn waiters(&self) -> MutexGuard<'_, HashMap<WaitToken, Waiter>> {
         self.waiters.lock()
+    }
+}
+
+impl ReplicaHandle for Replica {
+    fn key(&self) -> TopicIdPartition {
+        Self::key(self)
+    }
+
+    fn topic(&self) -> &TopicName {
+        &self.topic
+    }
+
+    fn reader(&self) -> &LogReader {
+        &self.reader
+    }
+
+    fn fetch_epochs(&self) -> &FetchEpochs {
+        &self.fetch_epochs
     }
 }
 

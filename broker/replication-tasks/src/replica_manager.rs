@@ -20,7 +20,7 @@ use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::failure::FatalFailure;
 use odradek_platform::health::{Health, VitalThread};
 use odradek_platform::threads::{on_blocking_thread, run_periodically};
-use odradek_replication::MetadataDelta;
+use odradek_replication::{MetadataDelta, jobs};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -32,7 +32,7 @@ pub use self::creations::LOGS_PER_CREATION_STEP;
 use self::metadata_applier::Applier;
 use self::shortages::Shortages;
 use crate::folder::{FolderReplicas as _, ReplicaFolder, Strays};
-use crate::log_cleaner::LogCleaner;
+use crate::log_cleaner::CleanerTask;
 use crate::metadata_cache::MetadataCache;
 use crate::metrics::ReplicaMetrics;
 use crate::parallel::in_parallel;
@@ -144,11 +144,10 @@ impl ReplicaManager {
     /// much is to be recovered. [`Self::apply`] and [`Self::complete_recovery`] have to follow. Blocks on the disk.
     pub fn begin_recovery(&self, image: &Image) -> Result<(), DiskError> {
         let (id, folder) = (self.replicas.id, &self.replicas.folder);
-        folder.remove_metadata_at_start()?;
         // Shows that the start is not stuck: without the page cache, 100,000 folders take a while.
         let progress = || self.health.begin_step(VitalThread::MetadataPublisher);
         let Strays { deleted, displaced, moved } =
-            folder.rename_strays((image, id), progress, || self.random.uuid())?;
+            folder.begin_recovery((image, id), progress, || self.random.uuid())?;
         self.damaged.lock().extend(displaced);
         self.repairs.lock().moved = moved;
         // The delay before their removal ended with the previous process.
@@ -221,7 +220,7 @@ impl ReplicaManager {
         }
         let id = self.replicas.id;
         offline.retain(|key| image.partition(*key).is_some_and(|p| p.isr.contains(&id) && p.isr.len() > 1));
-        offline.extend(&self.repairs.lock().to_report);
+        offline.extend(&self.repairs.lock().report.to_report);
         offline.sort_unstable();
         offline.dedup();
         offline
@@ -252,7 +251,7 @@ impl ReplicaManager {
     /// Starts the periodic tasks: compaction, retention, checkpoints, fsyncs.
     pub fn spawn_tasks(&self, tasks: &TaskTracker, stopping: &CancellationToken) {
         let hash_secret = [self.random.number(), self.random.number()];
-        let cleaner = LogCleaner::new(
+        let cleaner = CleanerTask::new(
             Arc::clone(&self.replicas),
             self.settings.clone(),
             Arc::clone(&self.metrics),
@@ -334,34 +333,7 @@ impl ReplicaManager {
 
     /// Fsyncs and closes all logs, and writes the clean-shutdown marker. Blocks.
     pub fn close(&self) {
-        let replicas = self.replicas.all();
-        for replica in &replicas {
-            replica.worklists.unregister();
-            replica.close();
-        }
-        let (unflushed, flushes): (Vec<_>, Vec<_>) =
-            replicas.iter().filter_map(|replica| Some((replica, replica.closing_flush()?))).unzip();
-        for (replica, flushed) in unflushed.into_iter().zip(self.replicas.folder.volume().flush_logs(&flushes)) {
-            if let Some(flushed) = flushed {
-                replica.complete_closing_flush(flushed);
-            }
-        }
-        drop(flushes);
-        let closed = in_parallel(&replicas, |replica| {
-            replica.close_log().map_err(|error| {
-                tracing::error!(
-                    topic = %replica.topic, partition = replica.index, %error,
-                    "cannot close the log; the next start recovers it"
-                );
-            })
-        });
-        let outcome = self.replicas.write_checkpoints().and_then(|()| {
-            // An offline replica was not closed cleanly either, so the next start has to recover it.
-            let clean = closed.iter().all(Result::is_ok) && self.replicas.offline() == 0;
-            let epoch = self.replicas.image().broker(self.replicas.id).map(|broker| broker.epoch);
-            if clean { self.replicas.folder.mark_clean_shutdown(epoch) } else { Ok(()) }
-        });
-        if let Err(error) = outcome {
+        if let Err(error) = jobs::close_logs(&mut &*self.replicas) {
             tracing::error!(%error, "unclean stop; the next start recovers the logs");
         }
     }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The replicas of this broker, by topic.
+mod job_port;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -9,11 +11,12 @@ use odradek_metadata::Image;
 use odradek_model::{BrokerId, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
+use odradek_replication::jobs::{self, Deletion, DeletionError};
 use parking_lot::RwLock;
 
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use crate::metadata_cache::MetadataCache;
-use crate::replica::Replica;
+use crate::replica::{PendingDeletion, Replica};
 use crate::worklists::{PeriodicTask, Worklists};
 
 /// The replicas of one topic on this broker.
@@ -172,8 +175,26 @@ impl Replicas {
 
     /// Writes all checkpoints that have changed. Blocks.
     pub fn write_checkpoints(&self) -> Result<(), DiskError> {
-        self.folder.checkpoint_logs(self)?;
-        self.folder.checkpoint_high_watermarks(self)
+        jobs::write_checkpoints(&mut &*self)
+    }
+
+    /// Deletes the records of each replica below its offset, or below its high watermark if that is `None`. The results are
+    /// in the same order, and wait for the followers. Blocks.
+    pub fn delete_records(
+        &self,
+        offsets: impl IntoIterator<Item = (Arc<Replica>, Option<Offset>)>,
+    ) -> Vec<Result<PendingDeletion, DeletionError>> {
+        let prepare = |(replica, offset): (Arc<Replica>, Option<Offset>)| {
+            let (token, pending) = replica.expect_deletion();
+            (Deletion { replica, offset, token }, pending)
+        };
+        let (deletions, pending): (Vec<_>, Vec<_>) = offsets.into_iter().map(prepare).unzip();
+        let results = jobs::delete_records(&mut &*self, &deletions).into_iter().zip(pending);
+        let complete = |(result, mut pending): (Result<Offset, DeletionError>, PendingDeletion)| {
+            pending.low_watermark = result?;
+            Ok(pending)
+        };
+        results.map(complete).collect()
     }
 }
 
@@ -236,7 +257,7 @@ impl Replicas {
     pub fn apply_retention(&self, now_ms: Timestamp) {
         self.worklists.list_due_retention(now_ms);
         for replica in self.take_worklist(PeriodicTask::Retention) {
-            match replica.apply_retention(now_ms) {
+            match jobs::apply_retention(&mut &*self, &replica, now_ms) {
                 Ok(Some(due_ms)) => self.worklists.schedule_retention(replica.key(), due_ms),
                 Ok(None) => {}
                 Err(error) => tracing::warn!(

@@ -193,14 +193,6 @@ impl Replication {
         self.apply(&mut fetchers, changes, now);
     }
 
-    /// Lets the fetcher ask a replica for its next step again, after a repair has stopped or resumed its fetching.
-    pub(crate) fn restart_fetch(&self, key: TopicIdPartition) {
-        let fetchers = self.fetchers();
-        if let Some(id) = fetchers.manager.fetcher(key) {
-            fetchers.update(id, |fetcher| fetcher.add(key));
-        }
-    }
-
     /// See [`ReplicaClient::read_replica`].
     pub(crate) async fn read_replica(
         &self,
@@ -294,6 +286,13 @@ impl Replicator for Replication {
     fn submit_isr_change(&self, key: TopicIdPartition, change: IsrChange, now: MonotonicTime) {
         self.alter_partitions().submit(key, change, now);
         self.isr_change_submitted.notify_one();
+    }
+
+    fn restart_fetch(&self, key: TopicIdPartition) {
+        let fetchers = self.fetchers();
+        if let Some(id) = fetchers.manager.fetcher(key) {
+            fetchers.update(id, |fetcher| fetcher.add(key));
+        }
     }
 
     fn resume_fetch(&self, key: TopicIdPartition) {

@@ -5,8 +5,10 @@
 //! Unchanged topics cost nothing, and an unchanged partition of a changed topic costs one pointer comparison. This
 //! module only makes decisions, and must not depend on logs, directories, or how images arrive.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use odradek_disk::DiskError;
 use odradek_metadata::{Image, PartitionImage, TopicImage, effective_min_isr};
 use odradek_model::{BrokerId, CleanupPolicy, ThrottledReplicas, TopicDefaults, TopicIdPartition, TopicSettings};
 use odradek_partition::{Followership, Leadership, RoleChange};
@@ -180,15 +182,21 @@ pub trait MetadataApplier {
     /// What to do with this broker's replica of a changed partition.
     fn action(&self, change: &PartitionDelta<'_>) -> ReplicaAction;
 
+    /// Whether the replica is open, and keeps committed records that its leader has told it to truncate.
+    fn refuses_truncation(&self, key: TopicIdPartition) -> bool;
+
     /// Closes the replicas of deleted topics and the reassigned ones. Requests no longer find them.
     fn close_replicas(
         &mut self,
         deleted_topics: &[&Arc<TopicImage>],
         reassigned: &[&PartitionDelta<'_>],
-    ) -> Vec<Self::Closed>;
+    ) -> Vec<(TopicIdPartition, Self::Closed)>;
 
     /// Writes the checkpoints of the current replicas.
     fn write_checkpoints(&mut self, reason: CheckpointReason);
+
+    /// Keeps the directory of a closed replica under another name, until an administrator deletes it.
+    fn set_aside_folder(&mut self, closed: Self::Closed);
 
     /// Deletes the folders of closed replicas.
     fn delete_folders(&mut self, closed: Vec<Self::Closed>);
@@ -218,6 +226,14 @@ pub enum CheckpointReason {
     StaleOffsets,
 }
 
+impl CheckpointReason {
+    /// Whether the broker may continue after the checkpoints have failed with this error. Deletions free space and open files,
+    /// and an entry of a deleted topic affects only a topic with the same name.
+    pub fn tolerates(self, error: &DiskError) -> bool {
+        self == Self::ClosedReplicas && error.is_lack_of_resources()
+    }
+}
+
 impl MetadataDelta<'_> {
     /// Applies the changes to a broker.
     pub fn apply(&self, broker: &mut impl MetadataApplier) {
@@ -226,11 +242,22 @@ impl MetadataDelta<'_> {
             actions.into_iter().partition(|(_, action)| *action == ReplicaAction::Delete);
         // First, since a new topic may have the name of a deleted one.
         let reassigned: Vec<_> = reassigned.into_iter().map(|(change, _)| change).collect();
+        // Such a replica has committed records that the leader lacks, so its directory may be their last copy.
+        let last_copies: BTreeSet<_> =
+            reassigned.iter().map(|change| change.key).filter(|key| broker.refuses_truncation(*key)).collect();
         let closed = broker.close_replicas(&self.deleted_topics, &reassigned);
         if !closed.is_empty() {
             // A start takes a log that is only in the checkpoints for lost.
             broker.write_checkpoints(CheckpointReason::ClosedReplicas);
-            broker.delete_folders(closed);
+            let mut deleted = Vec::new();
+            for (key, replica) in closed {
+                if last_copies.contains(&key) {
+                    broker.set_aside_folder(replica);
+                } else {
+                    deleted.push(replica);
+                }
+            }
+            broker.delete_folders(deleted);
         }
         if broker.update_replicas(&kept) {
             broker.write_checkpoints(CheckpointReason::StaleOffsets);

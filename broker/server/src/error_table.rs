@@ -13,6 +13,7 @@ use odradek_partition::{
 use odradek_peers::controller::ControllerError;
 use odradek_records::ProduceError;
 use odradek_replication::SessionError;
+use odradek_replication::jobs::DeletionError;
 use odradek_security::quota::InvalidQuotaFilter;
 use odradek_share::ShareError;
 use odradek_share_state::StateError;
@@ -295,12 +296,14 @@ pub(crate) fn produce_outcome_code(outcome: ProduceOutcome) -> ErrorCode {
 }
 
 /// The code of a failed deletion of records.
-pub(crate) fn delete_records_code(error: &DeleteRecordsError) -> ErrorCode {
+pub(crate) fn delete_records_code(error: &DeletionError) -> ErrorCode {
     match error {
-        DeleteRecordsError::Leadership(error) => leadership_code(error),
-        DeleteRecordsError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-        DeleteRecordsError::Wait(_) => ErrorCode::RequestTimedOut,
-        DeleteRecordsError::Storage(_) => ErrorCode::KafkaStorageError,
+        DeletionError::Partition(DeleteRecordsError::Leadership(error)) => leadership_code(error),
+        DeletionError::Partition(DeleteRecordsError::OffsetOutOfRange { .. }) => ErrorCode::OffsetOutOfRange,
+        DeletionError::Partition(DeleteRecordsError::Wait(_)) => ErrorCode::RequestTimedOut,
+        DeletionError::Partition(DeleteRecordsError::Storage(_)) | DeletionError::NotStored => {
+            ErrorCode::KafkaStorageError
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use odradek_metadata::{BrokerImage, Heartbeat, Image, RegisterBroker, RegisterBr
 use odradek_model::{BrokerId, TopicIdPartition};
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_platform::failure::FatalFailure;
+use odradek_replication_tasks::DamageReport;
 use odradek_server::broker::Broker;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -75,7 +76,7 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
     let mut applied = parts.broker.metadata.applied();
     let mut serving = Some(serving);
     let (mut is_stopping, mut has_warned, mut was_stuck) = (false, false, false);
-    let mut reports_damage = false;
+    let mut damage = DamageReport::default();
     let mut input = LifecycleInput::Tick;
     loop {
         let now_ms = started.elapsed().as_millis() as u64;
@@ -84,7 +85,7 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
                 LifecycleEffect::Register => {
                     parts.broker.health.wait_for(Some("a controller"));
                     parts.registration.metadata_seen = Some(parts.images.borrow().end_offset());
-                    reports_damage = !parts.registration.damaged_logs.is_empty();
+                    parts.registration.damaged_logs = damage.start_registration();
                     send_request(&parts, &event_sender, register);
                 }
                 LifecycleEffect::Heartbeat(heartbeat) => {
@@ -130,17 +131,16 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
                             "another process is registered with this broker id; waiting until its session expires"
                         );
                     }
-                    // Reported once: from now on the replica may become in sync again.
-                    if reports_damage && matches!(input, LifecycleInput::Registered(Some(Ok(_)))) {
-                        parts.registration.damaged_logs.clear();
+                    if matches!(input, LifecycleInput::Registered(Some(Ok(_)))) {
+                        // `register` has removed the markers of these logs already.
+                        drop(damage.complete_registration());
                     }
                     input
                 }
                 LifecycleEvent::Recovered(damaged) => {
                     parts.broker.health.wait_for(Some("the controller to unfence this broker"));
-                    let is_intact = damaged.is_empty();
-                    parts.registration.damaged_logs = damaged;
-                    if is_intact { LifecycleInput::Recovered } else { LifecycleInput::RecoveredWithDamage }
+                    let is_damaged = damage.complete_recovery(damaged);
+                    if is_damaged { LifecycleInput::RecoveredWithDamage } else { LifecycleInput::Recovered }
                 }
                 LifecycleEvent::RecoveryFailed(error) => {
                     let _ = serving.take().map(|serving| serving.send(Err(error)));

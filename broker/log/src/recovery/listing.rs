@@ -4,7 +4,7 @@
 use crate::damage;
 use crate::damaged_ranges::{DAMAGED_SEGMENTS, DamagedRange, read_damaged_segments};
 use crate::error::LogError;
-use crate::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT};
+use crate::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT, parse_swap};
 use crate::planted::PlantedBug;
 use crate::recovery::LogLoader;
 use crate::seals::{SEALS, SegmentSeal, StoredSeals};
@@ -68,6 +68,9 @@ impl LogLoader<'_> {
     /// orphaned indexes.
     pub(super) fn list_files(&self) -> Result<ListedFiles, LogError> {
         let mut entries = self.disk.list(self.dir)?;
+        if self.planted.has(PlantedBug::ReplacementForgotten) {
+            entries.retain(|entry| parse_swap(&entry.name).is_none());
+        }
         if finish_replacements(self.disk, self.dir, &entries)? {
             entries = self.disk.list(self.dir)?;
         }

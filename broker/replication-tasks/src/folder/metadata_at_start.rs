@@ -9,6 +9,7 @@
 
 use odradek_disk::{DiskError, DiskErrorKind, read_small_file, remove_if_exists, write_file_durably};
 use odradek_model::LogPosition;
+use odradek_replication::PlantedBug;
 
 use super::{CLEAN_SHUTDOWN_AT_START_FILE, ReplicaFolder};
 
@@ -25,6 +26,9 @@ impl ReplicaFolder {
     /// Those of the disk, except for a full volume: the broker has to start in order to free space.
     pub fn store_metadata_at_start(&self, log_end: LogPosition) -> Result<LogPosition, DiskError> {
         let path = self.path.join(FILE);
+        if self.planted.has(PlantedBug::InterruptedStartForgotten) {
+            remove_if_exists(self.disk.as_ref(), &path)?;
+        }
         let stored = match read_small_file(self.disk.as_ref(), &path, MAX_BYTES) {
             Err(error) if error.kind == DiskErrorKind::TooLarge => Some(Vec::new()),
             read => read?,
@@ -46,7 +50,7 @@ impl ReplicaFolder {
 
     /// Removes the stored position, and the epoch of the last clean stop, after the registration. The broker must not open its
     /// logs unless this succeeds: its next process would deny that it has led, and claim that it stopped cleanly.
-    pub fn remove_metadata_at_start(&self) -> Result<(), DiskError> {
+    pub(super) fn remove_metadata_at_start(&self) -> Result<(), DiskError> {
         remove_if_exists(self.disk.as_ref(), &self.path.join(FILE))?;
         remove_if_exists(self.disk.as_ref(), &self.path.join(CLEAN_SHUTDOWN_AT_START_FILE))?;
         self.disk.sync_dir(&self.path)

@@ -7,7 +7,8 @@
 use std::path::PathBuf;
 
 use odradek_disk::{DiskError, read_small_file, remove_if_exists, write_file_durably};
-use odradek_model::{LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_metadata::Image;
+use odradek_model::{LeaderEpoch, Offset, PartitionEpoch, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use odradek_replication::ScrubPosition;
 use uuid::Uuid;
 
@@ -23,7 +24,7 @@ const MAX_TOPIC_BYTES: usize = 192;
 
 impl ReplicaFolder {
     /// The position that the scrubber has stored. `None` if the file is missing or damaged.
-    pub(crate) fn read_scrubber_position(&self) -> Option<ScrubPosition> {
+    pub fn read_scrubber_position(&self) -> Option<ScrubPosition> {
         let path = self.path.join(SCRUBBER_POSITION_FILE);
         let text = String::from_utf8(read_small_file(self.disk.as_ref(), &path, MAX_POSITION_BYTES).ok()??).ok()?;
         let mut words = text.split_whitespace();
@@ -32,7 +33,10 @@ impl ReplicaFolder {
     }
 
     /// Stores the scrubber's position, or removes it.
-    pub(crate) fn store_scrubber_position(&self, position: Option<ScrubPosition>) -> Result<(), DiskError> {
+    ///
+    /// # Errors
+    /// The file cannot be written or removed.
+    pub fn store_scrubber_position(&self, position: Option<ScrubPosition>) -> Result<(), DiskError> {
         let (disk, path) = (self.disk.as_ref(), self.path.join(SCRUBBER_POSITION_FILE));
         let Some(ScrubPosition { key, offset }) = position else { return remove_if_exists(disk, &path) };
         let text = format!("{} {} {offset}\n", key.topic.0.simple(), key.partition);
@@ -42,12 +46,42 @@ impl ReplicaFolder {
     }
 
     /// The high watermark that the last run has stored for a log that could not be opened; 0 if it is unknown.
-    pub(crate) fn previous_high_watermark(&self, at: &TopicPartition) -> Offset {
+    pub fn previous_high_watermark(&self, at: &TopicPartition) -> Offset {
         self.previous.lock().offsets(at).0
     }
 
+    /// Calls `close_replica` and keeps the directory of the damaged log under another name, so that an empty log can copy the
+    /// leader's. Does nothing unless the partition still has the epoch in which that was decided, and the volume has space for
+    /// the copy. Returns whether the log is out of the way.
+    pub fn make_room_for_copy(
+        &self,
+        image: &Image,
+        key: TopicIdPartition,
+        partition_epoch: PartitionEpoch,
+        close_replica: impl FnOnce(),
+    ) -> bool {
+        let partition = image.partition(key).filter(|partition| partition.partition_epoch == partition_epoch);
+        let Some((topic, partition)) = image.topic_by_id(key.topic).zip(partition) else { return false };
+        let kept = self.check_space_for_copy(&topic.name, key.partition).and_then(|()| {
+            close_replica();
+            self.keep_damaged_directory(&topic.name, key, partition.leader_epoch)
+        });
+        if let Err(error) = kept {
+            tracing::warn!(
+                topic = %topic.name, partition = key.partition, %error,
+                "cannot make room for a new copy of the damaged log; retrying later"
+            );
+            return false;
+        }
+        tracing::warn!(
+            topic = %topic.name, partition = key.partition,
+            "copying the whole log from the leader; the damaged directory stays until the replica is in sync"
+        );
+        true
+    }
+
     /// Fails unless the volume has space for a second copy of the partition's directory.
-    pub fn check_space_for_copy(&self, topic: &TopicName, index: i32) -> Result<(), DiskError> {
+    fn check_space_for_copy(&self, topic: &TopicName, index: i32) -> Result<(), DiskError> {
         if !self.has_partition(topic, index)? {
             return Ok(());
         }
@@ -57,7 +91,7 @@ impl ReplicaFolder {
     }
 
     /// Keeps the directory of a closed log under another name, so that an empty log can take its place.
-    pub fn keep_damaged_directory(
+    fn keep_damaged_directory(
         &self,
         topic: &TopicName,
         key: TopicIdPartition,
@@ -80,8 +114,11 @@ impl ReplicaFolder {
         self.sync()
     }
 
-    /// The directories that [`Self::keep_damaged_directory`] has left, with their partitions.
-    pub(crate) fn damaged_directories(&self) -> Result<Vec<(TopicIdPartition, PathBuf)>, DiskError> {
+    /// The directories that [`Self::make_room_for_copy`] has left, with their partitions.
+    ///
+    /// # Errors
+    /// The data directory cannot be listed.
+    pub fn damaged_directories(&self) -> Result<Vec<(TopicIdPartition, PathBuf)>, DiskError> {
         let parse = |name: &str| Some((partition_of_damaged_directory(name)?, self.path.join(name)));
         Ok(self
             .disk
@@ -92,14 +129,14 @@ impl ReplicaFolder {
             .collect())
     }
 
-    /// Removes the directories that [`Self::keep_damaged_directory`] has left for one partition.
+    /// Removes the directories that [`Self::make_room_for_copy`] has left for one partition.
     pub fn remove_damaged_directories(&self, key: TopicIdPartition) -> Result<(), DiskError> {
         let kept = self.damaged_directories()?;
         kept.iter().filter(|(of, _)| *of == key).try_for_each(|(_, path)| self.disk.remove_dir_all(path))
     }
 }
 
-/// `None` unless this is the name of a directory that [`ReplicaFolder::keep_damaged_directory`] has left.
+/// `None` unless this is the name of a directory that [`ReplicaFolder::make_room_for_copy`] has left.
 pub(super) fn partition_of_damaged_directory(name: &str) -> Option<TopicIdPartition> {
     let mut parts = name.strip_suffix(DAMAGED_SUFFIX)?.rsplit('.').skip(1);
     let (partition, topic) = (parts.next()?, parts.next()?);

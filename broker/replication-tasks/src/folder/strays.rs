@@ -23,7 +23,7 @@ use crate::parallel::in_parallel;
 /// Several threads read this number of topic ids. One thread needs about a second for them without the page cache.
 const IDS_PER_STEP: usize = 1_024;
 
-/// The result of [`ReplicaFolder::rename_strays`].
+/// The result of [`ReplicaFolder::begin_recovery`].
 #[derive(Debug, Default)]
 pub struct Strays {
     /// The renamed directories that are to be removed.
@@ -61,7 +61,7 @@ fn replica_named(image: &Image, broker: BrokerId, at: &TopicPartition) -> Option
 impl ReplicaFolder {
     /// Compares the directories with the first image of a process: renames those without a replica on this broker, and takes
     /// back those that were set aside but belong to a replica. `progress` is called for each directory.
-    pub fn rename_strays(
+    pub(super) fn rename_strays(
         &self,
         (image, broker): (&Image, BrokerId),
         progress: impl Fn(),

@@ -7,10 +7,9 @@ use std::sync::{Arc, Weak};
 use odradek_log::LogError;
 use odradek_model::{BrokerId, LeaderEpoch, Offset, TopicSettings};
 use odradek_partition::{
-    CheckpointTicket, DeleteOutcome, DeleteRecordsError, FetchPlan, FollowError, FollowerFetch, FollowerFetchError,
-    FollowerFetchOutcome, FollowerJob, FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse,
-    LeaderOffsets, LeadershipError, OffsetsPlan, PartitionView, ReadError, ReadQuorum, RefusedTruncation, RoleChange,
-    WaitError, Waiting,
+    DeleteOutcome, FetchPlan, FollowError, FollowerFetch, FollowerFetchError, FollowerFetchOutcome, FollowerJob,
+    FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse, LeaderOffsets, LeadershipError,
+    OffsetsPlan, PartitionView, ReadError, ReadQuorum, RefusedTruncation, RoleChange, WaitError, WaitToken, Waiting,
 };
 use odradek_replication::{LeadershipCheck, Watcher};
 use tokio::sync::{Notify, oneshot};
@@ -273,22 +272,6 @@ impl Replica {
         result
     }
 
-    /// To be called before the offsets are read for the checkpoints that the replica has requested.
-    pub fn start_checkpoint(&self) -> CheckpointTicket {
-        self.lock().start_checkpoint()
-    }
-
-    /// Reports that these checkpoints are durable.
-    pub fn finish_checkpoint(self: &Arc<Self>, ticket: CheckpointTicket) {
-        let effect = self.lock().finish_checkpoint(ticket);
-        self.execute(effect.into_iter().collect());
-    }
-
-    /// Reports that they could not be written, and will be retried.
-    pub fn postpone_checkpoint(&self) {
-        self.lock().postpone_checkpoint();
-    }
-
     // === as a leader ===
 
     /// Validates a follower's fetch when it arrives, and records the follower's progress.
@@ -338,19 +321,11 @@ impl Replica {
         self.execute(effects);
     }
 
-    /// Deletes the records below `offset`, or below the high watermark if `None`, and waits for the live followers; see
-    /// [`odradek_partition::Partition::wait_deletion`]. Blocks.
-    pub fn delete_records(self: &Arc<Self>, offset: Option<Offset>) -> Result<PendingDeletion, DeleteRecordsError> {
-        let offset = self.lock().deletion_offset(offset)?;
-        self.advance_log_start(offset)?;
+    /// Prepares the wait for a deletion that is going to use the returned token. The low watermark is not known yet.
+    pub(crate) fn expect_deletion(self: &Arc<Self>) -> (WaitToken, PendingDeletion) {
         let (sender, outcome) = oneshot::channel();
         let wait = self.insert_waiter(Waiter::Deletion(sender));
-        let (effects, low_watermark) = {
-            let mut partition = self.lock();
-            (partition.wait_deletion(wait.token, offset)?, partition.low_watermark())
-        };
-        self.execute(effects);
-        Ok(PendingDeletion { low_watermark, outcome, _wait: wait })
+        (wait.token, PendingDeletion { low_watermark: -1, outcome, _wait: wait })
     }
 
     // === for consumers ===

@@ -13,10 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use odradek_log::{
-    CleanableLog, CleanerOptions, CleaningPass, CleaningState, CompletedFlush, FlushError, FlushHandle, LogAppendInfo,
-    LogError,
-};
+use odradek_log::{FlushError, FlushHandle, LogAppendInfo, LogError};
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicSettings};
 use odradek_partition::{
     Acks, AppendError, AppendOutcome, MaintenanceJob, Partition, ProduceOutcome, ProduceWait, WaitError, WaitToken,
@@ -351,15 +348,9 @@ impl Replica {
         done
     }
 
-    /// Changes the log without the partition's lock. `None` if the replica is closed. Blocks.
-    pub(super) fn maintain_log<T>(self: &Arc<Self>, work: impl FnOnce(&mut MaintenanceJob) -> T) -> Option<T> {
-        let done = self.borrow_log(work);
-        self.lock().join_worklists();
-        done
-    }
-
-    /// As [`Self::maintain_log`], but the caller has to list the replica for the periodic tasks if the log changes.
-    fn borrow_log<T>(self: &Arc<Self>, work: impl FnOnce(&mut MaintenanceJob) -> T) -> Option<T> {
+    /// Runs `work` on the log without the partition's lock. `None` if the replica is closed. If the log changes,
+    /// [`Self::mark_changed`] has to follow. Blocks.
+    pub(crate) fn borrow_log<T>(self: &Arc<Self>, work: impl FnOnce(&mut MaintenanceJob) -> T) -> Option<T> {
         let mut partition = self.lock_with_log().without_worklists();
         let job = partition.start_maintenance();
         self.release(partition);
@@ -371,52 +362,6 @@ impl Replica {
         self.release(partition);
         drop(deleted_files);
         Some(done)
-    }
-
-    /// Applies retention. Returns when it is due again unless the replica changes, if ever. Blocks.
-    pub(crate) fn apply_retention(self: &Arc<Self>, now_ms: Timestamp) -> Result<Option<Timestamp>, LogError> {
-        loop {
-            let applied = self.borrow_log(|job| (job.apply_retention(now_ms), job.retention_due_ms()));
-            let Some((deleted, due_ms)) = applied else { return Ok(None) };
-            if !deleted.as_ref().is_ok_and(|deleted| deleted.count == 0) {
-                self.lock().join_worklists();
-            }
-            if !deleted?.is_incomplete {
-                return Ok(due_ms);
-            }
-        }
-    }
-
-    /// How much of the log can be compacted. `None` if there is nothing to do. Blocks.
-    pub fn cleanable(self: &Arc<Self>, now_ms: Timestamp) -> Result<Option<CleanableLog>, LogError> {
-        let cleanable = self.borrow_log(|job| {
-            let cleanable = job.cleanable(now_ms);
-            // Time alone can make sealed segments cleanable (`min.compaction.lag.ms`).
-            if job.has_sealed_segments() || !matches!(cleanable, Ok(None)) {
-                self.worklists.join(PeriodicTask::Compaction);
-            }
-            cleanable
-        });
-        cleanable.unwrap_or(Ok(None))
-    }
-
-    /// Starts to compact the log. `None` if there is nothing to do. Blocks.
-    pub fn start_cleaning(
-        self: &Arc<Self>,
-        now_ms: Timestamp,
-        options: CleanerOptions,
-    ) -> Result<Option<CleaningPass>, LogError> {
-        self.maintain_log(|job| job.start_cleaning(now_ms, options)).unwrap_or(Ok(None))
-    }
-
-    /// Replaces segments by a cleaned one. `None` if the replica is closed. Blocks.
-    pub fn commit_cleaning(self: &Arc<Self>, pass: &mut CleaningPass) -> Result<Option<CleaningState>, LogError> {
-        self.maintain_log(|job| job.commit_cleaning(pass)).transpose()
-    }
-
-    /// Raises the log start offset and deletes segments below it. Blocks.
-    pub fn advance_log_start(self: &Arc<Self>, offset: Offset) -> Result<(), LogError> {
-        self.maintain_log(|job| job.advance_log_start(offset)).unwrap_or(Ok(()))
     }
 
     /// Waits until all records below `required_offset` are committed.
@@ -502,12 +447,6 @@ impl Replica {
     /// The flush that [`Self::close_log`] would run. Waits as that does.
     pub(crate) fn closing_flush(&self) -> Option<FlushHandle> {
         self.lock_idle().closing_flush()
-    }
-
-    /// Reports that the flush of [`Self::closing_flush`] has succeeded.
-    pub(crate) fn complete_closing_flush(&self, flushed: CompletedFlush) {
-        // A closed replica has no waiting requests.
-        drop(self.lock().complete_flush(Ok(flushed)));
     }
 
     /// Fsyncs the log after [`Self::close`], so that the next start needs no recovery. Waits for an append and an fsync

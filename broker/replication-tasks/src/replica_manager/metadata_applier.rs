@@ -60,15 +60,8 @@ impl<'a, F> Applier<'a, F> {
     }
 }
 
-/// A replica that no longer belongs to this broker.
-pub(super) struct ClosedReplica {
-    replica: Arc<Replica>,
-    /// Whether its topic still exists, and it has committed records that the leader lacks.
-    is_last_copy: bool,
-}
-
 impl<F: Fn()> MetadataApplier for Applier<'_, F> {
-    type Closed = ClosedReplica;
+    type Closed = Arc<Replica>;
 
     fn action(&self, change: &PartitionDelta<'_>) -> ReplicaAction {
         let topic = self.manager.replicas.topic_by_id(change.key.topic);
@@ -82,29 +75,31 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
         })
     }
 
+    fn refuses_truncation(&self, key: TopicIdPartition) -> bool {
+        self.manager.replicas.replica(key).is_some_and(|replica| replica.status().refuses_truncation)
+    }
+
     fn close_replicas(
         &mut self,
         deleted_topics: &[&Arc<TopicImage>],
         reassigned: &[&PartitionDelta<'_>],
-    ) -> Vec<ClosedReplica> {
+    ) -> Vec<(TopicIdPartition, Arc<Replica>)> {
         let manager = self.manager;
         let mut closed = Vec::new();
         for topic in deleted_topics {
             if let Some(replicas) = manager.replicas.remove(topic.id) {
-                let open = replicas.partitions.iter().flatten().cloned();
-                closed.extend(open.map(|replica| ClosedReplica { replica, is_last_copy: false }));
+                closed.extend(replicas.partitions.iter().flatten().cloned());
             }
             manager.metrics.forget_topic(&topic.name);
         }
         // The next start removes the folders of offline replicas as strays.
-        let open = reassigned.iter().filter_map(|change| manager.replicas.replica(change.key));
-        closed.extend(open.map(|replica| ClosedReplica { is_last_copy: replica.status().refuses_truncation, replica }));
+        closed.extend(reassigned.iter().filter_map(|change| manager.replicas.replica(change.key)));
         manager.set_replicas(reassigned.iter().map(|change| (*change, UpdatedReplica::default())));
-        for ClosedReplica { replica, .. } in &closed {
+        for replica in &closed {
             manager.replication.assign_fetcher(replica.key(), None, true, manager.replicas.clock.monotonic());
             replica.delete();
         }
-        closed
+        closed.into_iter().map(|replica| (replica.key(), replica)).collect()
     }
 
     /// The checkpoints identify partitions by name: after a kill, a topic that was created again must not inherit log
@@ -112,9 +107,7 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     /// durable writes take 20 ms on a usual disk.
     fn write_checkpoints(&mut self, reason: CheckpointReason) {
         if let Err(error) = self.manager.replicas.write_checkpoints() {
-            // Deletions free space and open files, and an entry of a deleted topic affects only a topic with the same
-            // name.
-            if error.is_lack_of_resources() && reason == CheckpointReason::ClosedReplicas {
+            if reason.tolerates(&error) {
                 tracing::warn!(%error, "cannot write checkpoints after topics were deleted; retrying later");
             } else {
                 let failure = &self.manager.replica_context.failure;
@@ -123,18 +116,24 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
         }
     }
 
-    fn delete_folders(&mut self, closed: Vec<ClosedReplica>) {
+    fn set_aside_folder(&mut self, replica: Arc<Replica>) {
+        let manager = self.manager;
+        manager.health.begin_step(VitalThread::MetadataPublisher);
+        let at = TopicPartition { topic: replica.topic.clone(), partition: replica.index };
+        if let Err(error) = manager.replicas.folder.set_aside_last_copy(&at, manager.random.uuid()) {
+            tracing::warn!(
+                partition = %at, %error,
+                "cannot set aside a directory with committed records that the leader lacks; copy it now, because the next \
+                 start decides again whether to keep it, and it is deleted if the partition returns to this broker"
+            );
+        }
+    }
+
+    fn delete_folders(&mut self, closed: Vec<Arc<Replica>>) {
         let manager = self.manager;
         let folder = &manager.replicas.folder;
-        let renamed = closed.iter().filter_map(|ClosedReplica { replica, is_last_copy }| {
+        let renamed = closed.iter().filter_map(|replica| {
             manager.health.begin_step(VitalThread::MetadataPublisher);
-            if *is_last_copy {
-                let at = TopicPartition { topic: replica.topic.clone(), partition: replica.index };
-                if let Err(error) = folder.set_aside_last_copy(&at, manager.random.uuid()) {
-                    tracing::warn!(partition = %at, %error, "cannot set the folder of a partition aside; the next start does that");
-                }
-                return None;
-            }
             let renamed = folder.rename_without_sync(&replica.topic, replica.index, manager.random.uuid());
             let log = |error: &DiskError| {
                 tracing::warn!(

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use odradek_model::{PartitionEpoch, TopicId, TopicIdPartition};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::MetadataDelta;
+use odradek_replication::jobs::DamagedReplica;
 use odradek_wire::private::{ReadReplicaRequest, ReadReplicaResponse};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -15,7 +16,7 @@ use tokio_util::task::TaskTracker;
 use super::ReplicaManager;
 use super::metadata_applier::Applier;
 use crate::moved_replicas;
-use crate::repair::{self, DamagedReplica, RepairParts, ReplaceLog};
+use crate::repair::{self, RepairParts, ReplaceLog};
 use crate::repair_steps;
 use crate::scrubber::{self, ScrubberParts};
 
@@ -51,7 +52,7 @@ impl ReplicaManager {
 
     /// The replicas that are damaged or under repair, as of the last second. Does no I/O.
     pub fn damaged_replicas(&self) -> Vec<DamagedReplica> {
-        self.repairs.lock().damaged.clone()
+        self.repairs.lock().report.damaged.clone()
     }
 
     /// Answers the read of a damaged replica on another broker.
@@ -67,24 +68,10 @@ impl ReplicaManager {
     /// nothing unless the partition still has the epoch in which that was decided. Returns whether the log is out of the way.
     /// No image may be applied meanwhile. Blocks on the disk.
     pub fn replace_log(&self, key: TopicIdPartition, partition_epoch: PartitionEpoch) -> bool {
-        let (image, folder) = (self.replicas.image(), &self.replicas.folder);
-        let partition = image.partition(key).filter(|partition| partition.partition_epoch == partition_epoch);
-        let Some((topic, partition)) = image.topic_by_id(key.topic).zip(partition) else { return false };
-        let kept = folder.check_space_for_copy(&topic.name, key.partition).and_then(|()| {
-            self.take_offline(key);
-            folder.keep_damaged_directory(&topic.name, key, partition.leader_epoch)
-        });
-        if let Err(error) = kept {
-            tracing::warn!(
-                topic = %topic.name, partition = key.partition, %error,
-                "cannot make room for a new copy of the damaged log; retrying later"
-            );
+        let image = self.replicas.image();
+        if !self.replicas.folder.make_room_for_copy(&image, key, partition_epoch, || self.take_offline(key)) {
             return false;
         }
-        tracing::warn!(
-            topic = %topic.name, partition = key.partition,
-            "copying the whole log from the leader; the damaged directory stays until the replica is in sync"
-        );
         let delta = MetadataDelta::repeat(self.replicas.id, &image, &[key], &self.settings.topic_defaults);
         delta.apply(&mut Applier::new(self, &image, true, || {}).for_retry());
         true

@@ -203,3 +203,80 @@ fn retention_never_applies_to_an_internal_topic() {
     let delta = MetadataDelta::new(LOCAL, &before, &after, &defaults());
     assert_eq!(delta.changes[0].settings.cleanup, CleanupPolicy { delete: false, compact: true });
 }
+
+/// A broker with all replicas open, which records what happens to their directories.
+struct Directories {
+    refusing: i32,
+    steps: Vec<String>,
+}
+
+impl MetadataApplier for Directories {
+    type Closed = i32;
+
+    fn action(&self, change: &PartitionDelta<'_>) -> ReplicaAction {
+        change.action(LocalReplica::Open(&change.settings))
+    }
+
+    fn refuses_truncation(&self, key: TopicIdPartition) -> bool {
+        key.partition == self.refusing && self.steps.is_empty()
+    }
+
+    fn close_replicas(
+        &mut self,
+        deleted_topics: &[&Arc<TopicImage>],
+        reassigned: &[&PartitionDelta<'_>],
+    ) -> Vec<(TopicIdPartition, i32)> {
+        self.steps.push("close".to_owned());
+        let deleted = deleted_topics.iter().map(|topic| TopicIdPartition { topic: topic.id, partition: 0 });
+        deleted.chain(reassigned.iter().map(|change| change.key)).map(|key| (key, key.partition)).collect()
+    }
+
+    fn write_checkpoints(&mut self, _: CheckpointReason) {
+        self.steps.push("checkpoints".to_owned());
+    }
+
+    fn set_aside_folder(&mut self, closed: i32) {
+        self.steps.push(format!("set aside {closed}"));
+    }
+
+    fn delete_folders(&mut self, closed: Vec<i32>) {
+        self.steps.push(format!("delete {closed:?}"));
+    }
+
+    fn update_replicas(&mut self, _: &[(&PartitionDelta<'_>, ReplicaAction)]) -> bool {
+        false
+    }
+
+    fn update_coordinators(&mut self) {}
+
+    fn publish(&mut self) {}
+
+    fn assign_fetcher(&mut self, _: &PartitionDelta<'_>) {}
+
+    fn handle_broker_changes(&mut self) {}
+}
+
+#[test]
+fn a_replica_that_refuses_a_truncation_keeps_its_directory_unless_its_topic_is_deleted() {
+    let on_brokers = |replicas: &[i32]| {
+        let partitions = [0, 1].map(|index| Record::from(partition(7, index, replicas, 2, 0)));
+        changed(&changed(&Image::empty(), [topic(7, "orders")]), partitions)
+    };
+    let before = on_brokers(&[1, 2]);
+    let steps = |delta: MetadataDelta<'_>| {
+        let mut broker = Directories { refusing: 0, steps: Vec::new() };
+        delta.apply(&mut broker);
+        broker.steps
+    };
+    let moved = on_brokers(&[2, 3]);
+    let keys: Vec<_> = before.partitions_on(LOCAL).map(|(key, ..)| key).collect();
+    assert_eq!(
+        steps(MetadataDelta::repeat(LOCAL, &moved, &keys, &defaults())),
+        ["close", "checkpoints", "set aside 0", "delete [1]"]
+    );
+    let deleted = changed(&before, [Record::from(RemoveTopicRecord { id: topic_id(7) })]);
+    assert_eq!(
+        steps(MetadataDelta::new(LOCAL, &before, &deleted, &defaults())),
+        ["close", "checkpoints", "delete [0]"]
+    );
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use odradek_partition::DeleteOutcome;
 use odradek_platform::threads::on_blocking_thread;
-use odradek_replication_tasks::{PendingDeletion, TopicReplicas};
+use odradek_replication_tasks::{PendingDeletion, Replica, TopicReplicas};
 use odradek_security::acl::Operation;
 use odradek_wire::messages::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -80,35 +80,30 @@ fn delete(broker: &Broker, request: &DeleteRecordsRequest) -> Vec<TopicDeletion>
         topic.partitions.iter().map(|partition| ((&*topic.name, partition.partition_index), partition.offset))
     });
     let mut offsets: HashMap<(&str, i32), i64> = partitions.collect();
-    let mut has_deleted = false;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let replicas = broker.replicas.topic(&topic.name);
-        let mut delete = |partition: &DeleteRecordsPartition| {
+        let find = |partition: &DeleteRecordsPartition| {
             let offset = offsets.remove(&(&*topic.name, partition.partition_index))?;
-            let deletion = delete_from(replicas.as_deref(), partition.partition_index, offset);
-            has_deleted |= deletion.is_ok();
-            Some((partition.partition_index, deletion))
+            let replica = deletable_replica(replicas.as_deref(), partition.partition_index);
+            let offset = (offset != HIGH_WATERMARK).then_some(offset);
+            Some((partition.partition_index, replica.map(|replica| (replica, offset))))
         };
         // While it waits, the request keeps nothing of the received frame in memory.
-        topics.push(TopicDeletion {
-            name: topic.name.detached(),
-            partitions: topic.partitions.iter().filter_map(&mut delete).collect(),
-        });
+        topics.push((topic.name.detached(), topic.partitions.iter().filter_map(find).collect::<Vec<_>>()));
     }
-    // Otherwise the last segments' records could return after the process was killed.
-    if has_deleted && let Err(error) = broker.replicas.folder.checkpoint_logs(&*broker.replicas) {
-        tracing::warn!(%error, "cannot write the log start checkpoint; failing the DeleteRecords request");
-        for (_, deletion) in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-            if deletion.is_ok() {
-                *deletion = Err(ErrorCode::KafkaStorageError);
-            }
-        }
-    }
-    topics
+    let found = topics.iter().flat_map(|(_, partitions)| partitions).filter_map(|(_, found)| found.clone().ok());
+    let mut results = broker.replicas.delete_records(found).into_iter();
+    let mut next_result =
+        || results.next().expect("a result for each replica").map_err(|error| delete_records_code(&error));
+    let deletions = topics.into_iter().map(|(name, partitions)| TopicDeletion {
+        name,
+        partitions: partitions.into_iter().map(|(index, found)| (index, found.and_then(|_| next_result()))).collect(),
+    });
+    deletions.collect()
 }
 
-fn delete_from(topic: Option<&TopicReplicas>, index: i32, offset: i64) -> Result<PendingDeletion, ErrorCode> {
+fn deletable_replica(topic: Option<&TopicReplicas>, index: i32) -> Result<Arc<Replica>, ErrorCode> {
     if topic.is_some_and(|topic| topic.name.is_internal() && topic.has(index)) {
         return Err(ErrorCode::InvalidTopicException);
     }
@@ -118,8 +113,7 @@ fn delete_from(topic: Option<&TopicReplicas>, index: i32, offset: i64) -> Result
     if cleanup.compact && !cleanup.delete {
         return Err(ErrorCode::PolicyViolation);
     }
-    let offset = (offset != HIGH_WATERMARK).then_some(offset);
-    replica.delete_records(offset).map_err(|error| delete_records_code(&error))
+    Ok(Arc::clone(replica))
 }
 
 /// The low watermark, and the result for the client.

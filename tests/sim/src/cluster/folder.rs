@@ -19,15 +19,6 @@ pub(super) fn interrupted_replacements(disk: &SimulatedDisk, folder: &Path) -> V
     listed.filter(|name| Path::new(name).extension().is_some_and(|extension| extension == "swap")).collect()
 }
 
-/// Deletes the segment that was to replace others when the last process crashed.
-pub(super) fn forget_replacement(disk: &SimulatedDisk, topic: &TopicName, index: i32) {
-    let folder = log_folder(topic, index);
-    for name in interrupted_replacements(disk, &folder) {
-        // If that fails, the disk crashes, and the next start repeats it.
-        let _ = disk.remove_file(&folder.join(name));
-    }
-}
-
 /// Whether the next start will find all writes of the last process.
 pub(super) fn has_all_writes(disk: &SimulatedDisk, boot_id: &str) -> bool {
     let stored = read_small_file(disk, Path::new(BOOT_ID), 64).expect("a small file");

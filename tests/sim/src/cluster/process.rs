@@ -10,7 +10,8 @@
 //! - `fetching`: the fetchers of this broker's followers.
 //! - `coordinators`: the coordinators whose logs this broker leads. `groups` and `transactions` add the code for each
 //!   kind.
-//! - `deleting`: DeleteRecords.
+//! - `deleting`: retention and DeleteRecords.
+//! - `job_port`: the port through which the product's background jobs reach the replicas.
 //! - `log_jobs`: the jobs that change logs.
 //! - `markers`: the markers that end transactions.
 //! - `read_barrier`: the read barrier of the coordinators.
@@ -24,6 +25,7 @@ mod coordinators;
 mod deleting;
 mod fetching;
 mod groups;
+mod job_port;
 mod log_jobs;
 mod markers;
 mod read_barrier;
@@ -50,24 +52,27 @@ use odradek_model::{
     BrokerId, BrokerIncarnation, ClusterId, LeaderEpoch, MonotonicTime, Offset, PartitionEpoch, ProbeOutcome,
     ProducerEpoch, Timestamp, TopicIdPartition, Voter,
 };
-use odradek_partition::{BrokerStatus, Brokers, FollowerFetch, Isolation, IsrChange, LocalBroker, WaitToken};
+use odradek_partition::{
+    BrokerStatus, Brokers, DeleteOutcome, FollowerFetch, Isolation, IsrChange, LocalBroker, WaitToken,
+};
 use odradek_quorum::quorum::{self, KnownBroker, LeaseCallId, QuorumInput, QuorumSettings, VoterSets};
 use odradek_quorum::{LeaseChange, LeaseView};
 use odradek_records::Batches;
+use odradek_replication::jobs::{Checkpoint, LocalReplicas as _};
 use odradek_replication::{AlterPartitionManager, FetchSettings, FetcherId, FetcherManager};
 use odradek_replication_tasks::folder::ReplicaFolder;
 use odradek_transactions::TransactionCoordinator;
 use uuid::Uuid;
 
-use self::cleaning::LogCleaner;
+use self::cleaning::CleanerTask;
 use self::control::{Purpose, Requester};
 use self::coordinators::Coordinators;
 use self::fetching::RunningFetcher;
 use self::markers::Markers;
 use self::read_barrier::ReadBarrier;
-use self::repairing::Repairs;
+use self::repairing::RepairTasks;
 use self::replica_fetches::ReplicaFetches;
-use self::replicas::Replica;
+use self::replicas::{CheckpointTask, Replica};
 use self::serving::DelayedOperation;
 use self::transactions::Verifications;
 use super::folder::{DATA, METADATA};
@@ -78,8 +83,9 @@ use crate::network::Endpoint;
 
 /// The time of day when a run begins.
 const WALL_MS: Timestamp = 1_700_000_000_000;
-/// `replica.high.watermark.checkpoint.interval.ms`.
-const CHECKPOINT_INTERVAL_MS: u64 = 5_000;
+/// `replica.high.watermark.checkpoint.interval.ms`, and `log.flush.offset.checkpoint.interval.ms` at a fifth of its default.
+const CHECKPOINT_INTERVALS_MS: [(Checkpoint, u64); 2] =
+    [(Checkpoint::HighWatermarks, 5_000), (Checkpoint::Logs, 12_000)];
 /// `log.retention.check.interval.ms`, far shorter than Kafka's default.
 const RETENTION_INTERVAL_MS: u64 = 1_500;
 /// `unclean.recovery.timeout.ms`, far shorter than the default. Above the longest time that a broker needs to start
@@ -108,6 +114,7 @@ pub(super) enum Input {
     FinishGroupJob,
     StartFlush(TopicIdPartition),
     FinishFlush(TopicIdPartition),
+    /// Writes the checkpoints that followers have requested.
     Checkpoint,
     OperationExpired(u64),
     /// Drops all fetch sessions. A real eviction needs minutes without requests, which is longer than a run.
@@ -116,6 +123,7 @@ pub(super) enum Input {
     MarkersExpired(u64),
     /// The response to this request with verifications waits no longer.
     VerificationsExpired(u64),
+    DeletionWoken(WaitToken, DeleteOutcome),
     DeletionExpired(TopicIdPartition, WaitToken),
     Stop,
     /// The Lease was not released in time.
@@ -335,7 +343,7 @@ pub(super) struct Process {
     lifecycle: BrokerLifecycle,
     disk: SimulatedDisk,
     /// Opened with the replicas, once the broker is registered.
-    folder: ReplicaFolder,
+    folder: Arc<ReplicaFolder>,
     newest: Arc<Image>,
     applied: Arc<Image>,
     is_applying_image: bool,
@@ -353,8 +361,8 @@ pub(super) struct Process {
     fetch_settings: FetchSettings,
     replica_fetches: ReplicaFetches,
     proposals: AlterPartitionManager,
-    cleaner: LogCleaner,
-    repairs: Repairs,
+    cleaner: CleanerTask,
+    repairs: RepairTasks,
     /// The last one that differed for coordinators.
     coordinator_metadata: Option<Arc<dyn ClusterMetadata>>,
     groups: Coordinators<GroupCoordinator>,
@@ -369,10 +377,7 @@ pub(super) struct Process {
     read_barrier: ReadBarrier,
     /// Partitions whose logs recovery has found damaged.
     damaged: Vec<TopicIdPartition>,
-    /// Whether the registration in flight reports damage.
-    reports_damage: bool,
-    /// Partitions whose truncation or log start is not in the checkpoints yet.
-    truncated: Vec<TopicIdPartition>,
+    checkpoints: CheckpointTask,
     operations: BTreeMap<u64, DelayedOperation>,
     tokens: BTreeMap<WaitToken, u64>,
     /// DeleteRecords requests that wait for followers.
@@ -383,7 +388,7 @@ pub(super) struct Process {
     calls: BTreeMap<CallId, Purpose>,
     next_number: u64,
     next_lag_tick: u64,
-    next_checkpoint: u64,
+    next_checkpoints: [u64; 2],
     next_retention: u64,
     lag_ms: u64,
     image_lag: u64,
@@ -438,7 +443,7 @@ impl Process {
             metadata_at_start: folder.store_metadata_at_start(log_end).map_err(|error| text(&error))?,
             metadata_seen: None,
         };
-        let cleaner = LogCleaner::new(&mut random, now);
+        let cleaner = CleanerTask::new(&mut random, now, profile.planted);
         let applied_brokers = Arc::new(AppliedBrokers::default());
         Ok(Self {
             id,
@@ -452,7 +457,7 @@ impl Process {
             node_is_busy: false,
             lifecycle: BrokerLifecycle::new(id),
             disk: disk.clone(),
-            folder,
+            folder: Arc::new(folder),
             newest: Arc::default(),
             applied: Arc::default(),
             is_applying_image: false,
@@ -469,7 +474,7 @@ impl Process {
             replica_fetches: ReplicaFetches::new(seed, profile),
             proposals: AlterPartitionManager::default(),
             cleaner,
-            repairs: Repairs::new(now),
+            repairs: RepairTasks::new(now, profile.planted),
             coordinator_metadata: None,
             groups: Coordinators::default(),
             group_settings: crate::groups::settings(),
@@ -480,8 +485,7 @@ impl Process {
             first_producer_epoch: profile.first_producer_epoch,
             read_barrier: ReadBarrier::default(),
             damaged: Vec::new(),
-            reports_damage: false,
-            truncated: Vec::new(),
+            checkpoints: CheckpointTask::default(),
             operations: BTreeMap::new(),
             tokens: BTreeMap::new(),
             deletions: BTreeMap::new(),
@@ -491,7 +495,7 @@ impl Process {
             // Call ids are unique in a run.
             next_number: (number << 40) | ((id.0 as u64) << 32),
             next_lag_tick: now,
-            next_checkpoint: now + CHECKPOINT_INTERVAL_MS,
+            next_checkpoints: CHECKPOINT_INTERVALS_MS.map(|(_, interval_ms)| now + interval_ms),
             next_retention: now + RETENTION_INTERVAL_MS,
             lag_ms: profile.lag_ms as u64,
             image_lag: profile.image_lag,
@@ -530,11 +534,12 @@ impl Process {
             Input::FinishGroupJob => self.finish_group_job(),
             Input::StartFlush(key) => self.start_flush(key),
             Input::FinishFlush(key) => self.finish_flush(key),
-            Input::Checkpoint => self.checkpoint_truncations(),
+            Input::Checkpoint => self.write_requested_checkpoints(),
             Input::OperationExpired(operation) => self.expire_operation(operation),
             Input::EvictFetchSessions => self.evict_fetch_sessions(),
             Input::MarkersExpired(request) => self.expire_markers(request),
             Input::VerificationsExpired(request) => self.expire_verifications(request),
+            Input::DeletionWoken(token, outcome) => self.complete_deletion(token, outcome),
             Input::DeletionExpired(key, token) => self.expire_deletion(key, token),
             Input::Stop => self.handle_lifecycle_input(LifecycleInput::Stop),
             Input::HandoverTimedOut => self.end(),
@@ -554,11 +559,11 @@ impl Process {
     pub(super) fn wake_at(&self) -> u64 {
         let fetchers = self.fetchers.values().filter_map(RunningFetcher::wake_at).min();
         let proposals = self.proposals.due_at().map(|due| due.0 as u64);
-        let intervals =
-            [self.next_lag_tick, self.next_checkpoint, self.next_retention, self.cleaner.due, self.repairs.due];
+        let intervals = [self.next_lag_tick, self.next_retention, self.cleaner.due, self.repairs.due];
         [self.node.wake_at(), self.lifecycle.wake_at()]
             .into_iter()
             .chain(intervals)
+            .chain(self.next_checkpoints)
             .chain(fetchers)
             .chain(proposals)
             .chain(self.read_barrier.wake_at())
@@ -627,10 +632,16 @@ impl Process {
             self.retry_role_changes();
             self.drop_other_markers();
         }
-        if self.next_checkpoint <= self.now {
-            self.next_checkpoint = self.now + CHECKPOINT_INTERVAL_MS;
-            self.checkpoint_truncations();
+        for (index, (checkpoint, interval_ms)) in CHECKPOINT_INTERVALS_MS.into_iter().enumerate() {
+            if self.next_checkpoints[index] <= self.now {
+                self.next_checkpoints[index] = self.now + interval_ms;
+                if self.has_recovered {
+                    // After a failure, the next interval retries.
+                    let _ = self.write_checkpoint(checkpoint);
+                }
+            }
         }
+        let uses_logs = self.next_retention.min(self.cleaner.due).min(self.repairs.due) <= self.now;
         if self.next_retention <= self.now {
             self.next_retention = self.now + RETENTION_INTERVAL_MS;
             self.apply_retention();
@@ -640,6 +651,9 @@ impl Process {
         }
         if self.repairs.due <= self.now {
             self.run_repairs();
+        }
+        if uses_logs {
+            self.all_replicas().iter().for_each(|replica| self.check_log(replica.key));
         }
     }
 
@@ -697,10 +711,13 @@ fn open_folder(disk: &SimulatedDisk, profile: &Profile, boot_id: &str) -> Result
     let mut folder = ReplicaFolder::open(Arc::new(disk.clone()), DATA.into())?;
     // Fewer files than partitions, so that histories close and open them.
     folder.limit_open_segments(2, usize::MAX);
-    folder.set_boot_id(boot_id)?;
-    if profile.planted == Some(Planted::InterruptedStartForgotten) {
-        folder.remove_metadata_at_start()?;
+    if let Some(Planted::Replication(bug)) = profile.planted {
+        folder.plant(bug);
     }
+    if let Some(Planted::Log(bug)) = profile.planted {
+        folder.plant_in_logs(bug);
+    }
+    folder.set_boot_id(boot_id)?;
     Ok(folder)
 }
 

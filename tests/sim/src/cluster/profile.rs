@@ -37,20 +37,8 @@ pub enum Planted {
     Transactions(TransactionBug),
     /// In logs.
     Log(LogBug),
-    /// In the state machines of replication.
+    /// In fetchers, fetch sessions, background jobs and the start of a broker.
     Replication(ReplicationBug),
-    /// A start does not complete the replacement of segments by a compacted one, which a crash has interrupted.
-    ReplacementForgotten,
-    /// A broker does not report damaged logs to the controller.
-    DamageNotReported,
-    /// The next start takes a damaged log for intact, though the damage was not reported to the controller.
-    DamageForgotten,
-    /// A broker registers with the end of its metadata log, though an interrupted start has fetched a part of it.
-    InterruptedStartForgotten,
-    /// The cleaner stores only the high watermarks before a pass, and not the recovery points.
-    RecoveryPointNotStored,
-    /// A broker finds damage, but never repairs it.
-    DamageNotRepaired,
 }
 
 /// The faults that are most frequent. Each profile but [`Self::Faultless`] has all the others too.

@@ -164,7 +164,8 @@ fn every_mistake_about_fetch_sessions_is_found() {
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_mistake_about_damaged_logs_is_found() {
-    let all = [Planted::DamageNotReported, Planted::DamageForgotten, Planted::DamageNotRepaired];
+    let all = [ReplicationBug::DamageNotReported, ReplicationBug::DamageForgotten, ReplicationBug::DamageNotRepaired]
+        .map(Planted::Replication);
     find_mistakes(all.map(|planted| (planted, Emphasis::Disks)));
 }
 
@@ -185,7 +186,7 @@ fn every_mistake_about_repeated_losses_of_power_is_found() {
     let profile_of =
         |seed, planted, is_planted: bool| Profile { planted: is_planted.then_some(planted), ..with_slow_flushes(seed) };
     crate::histories::find_mistakes(
-        [Planted::InterruptedStartForgotten, Planted::RecoveryPointNotStored],
+        [ReplicationBug::InterruptedStartForgotten, ReplicationBug::RecoveryPointNotStored].map(Planted::Replication),
         profile_of,
         run,
     );
@@ -202,7 +203,7 @@ fn every_mistake_of_compaction_is_found() {
         (Planted::Log(LogBug::MarkersRemovedByTimeAlone), Emphasis::Absences),
         (Planted::Partition(PartitionBug::MissedRemovalsIgnored), Emphasis::Absences),
         (Planted::Log(LogBug::NoPassAfterHold), Emphasis::Absences),
-        (Planted::ReplacementForgotten, Emphasis::Disks),
+        (Planted::Log(LogBug::ReplacementForgotten), Emphasis::Disks),
     ]);
     let profile_of = |seed, bug, is_planted: bool| Profile {
         planted: is_planted.then_some(Planted::Partition(bug)),

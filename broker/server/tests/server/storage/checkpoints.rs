@@ -13,7 +13,7 @@ fn a_topic_recreated_while_the_broker_was_down_inherits_no_checkpoints() {
         append(&replica, sequence);
     }
     assert!(replica.flush());
-    replica.advance_log_start(4).unwrap();
+    first.broker.replicas.delete_records([(replica, Some(4))]).remove(0).unwrap();
     first.broker.replicas.folder.checkpoint_logs(&*first.broker.replicas).unwrap();
     first.broker.replicas.folder.checkpoint_high_watermarks(&*first.broker.replicas).unwrap();
     rig.kill();

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The log cleaner of this broker, driven as the server's `log_cleaner` drives it: one log at a time, the one with the
-//! highest dirty ratio first. Other events happen between its steps.
+//! Runs the product's log cleaner in small steps, between which other events happen.
 
-use odradek_log::{CleanerOptions, CleaningPass, CleaningState, CleaningStep, LogError};
+use odradek_log::CleanerOptions;
 use odradek_model::{Offset, TopicIdPartition};
-use odradek_partition::{Isolation, MaintenanceJob};
+use odradek_partition::Isolation;
+use odradek_replication::jobs::{Compaction, CompactionProgress, LogCleaner};
 
-use super::replicas::OpenReplicas;
+use super::replicas::Handle;
 use super::{Output, Process, ProcessObservation, READ_BYTES};
 use crate::Random;
 use crate::cluster::profile::Planted;
@@ -14,6 +14,8 @@ use crate::cluster::workload::visible_records;
 
 /// `log.cleaner.backoff.ms`, far shorter than the default.
 const BACKOFF_MS: u64 = 500;
+/// Time until a log is tried again after a failure, far shorter than in a broker.
+const RETRY_MS: i64 = 1_000;
 /// Longest pause between two events of a pass.
 const PAUSE_MS: u64 = 60;
 /// Most steps in one event.
@@ -22,36 +24,68 @@ const STEPS: u64 = 6;
 const SMALL_MAP_BYTES: usize = 300;
 
 #[derive(Debug)]
-pub(super) struct LogCleaner {
+pub(super) struct CleanerTask {
     options: CleanerOptions,
-    running: Option<(TopicIdPartition, CleaningPass)>,
+    job: LogCleaner,
+    pub(super) running: Option<Compaction<Handle>>,
     /// When it does its next steps.
     pub(super) due: u64,
 }
 
-impl LogCleaner {
-    pub(super) fn new(random: &mut Random, now: u64) -> Self {
+impl CleanerTask {
+    pub(super) fn new(random: &mut Random, now: u64, planted: Option<Planted>) -> Self {
         // In half of the processes the map is full after a few keys, so that a log needs several passes.
         let offset_map_bytes = random.pick(&[SMALL_MAP_BYTES, 64 << 10]);
         let options = CleanerOptions { offset_map_bytes, hash_secret: [random.number(), random.number()] };
-        Self { options, running: None, due: now + BACKOFF_MS }
-    }
-
-    /// Ends the pass over this log, or over any.
-    pub(super) fn stop(&mut self, key: Option<TopicIdPartition>) {
-        self.running.take_if(|(running, _)| key.is_none_or(|key| key == *running));
+        let mut job = LogCleaner::new(RETRY_MS);
+        if let Some(Planted::Replication(bug)) = planted {
+            job.plant(bug);
+        }
+        Self { options, job, running: None, due: now + BACKOFF_MS }
     }
 }
 
 impl Process {
     /// Does the next steps of a pass, or begins one if a log is due.
     pub(super) fn run_log_cleaner(&mut self) {
-        match self.cleaner.running.take() {
-            Some((key, pass)) => self.continue_compaction(key, pass),
-            None => self.start_compaction(),
-        }
+        let mut job = std::mem::take(&mut self.cleaner.job);
+        self.cleaner.running = match self.cleaner.running.take() {
+            Some(compaction) => self.continue_compaction(&mut job, compaction),
+            None => self.start_compaction(&mut job),
+        };
         let pause = if self.cleaner.running.is_some() { self.random.between(1, PAUSE_MS) } else { BACKOFF_MS };
-        self.cleaner.due = self.now + pause;
+        (self.cleaner.job, self.cleaner.due) = (job, self.now + pause);
+    }
+
+    fn start_compaction(&mut self, job: &mut LogCleaner) -> Option<Compaction<Handle>> {
+        let options = self.cleaner.options;
+        let compaction = job.start_pass(self, options).0?;
+        let (key, wall_ms) = (compaction.replica.key, self.wall_ms());
+        let high_watermark = self.replicas[&key].partition.high_watermark();
+        self.out.push(Output::Observed(ProcessObservation::CompactionStarted { key, high_watermark, wall_ms }));
+        Some(compaction)
+    }
+
+    fn continue_compaction(
+        &mut self,
+        job: &mut LogCleaner,
+        mut compaction: Compaction<Handle>,
+    ) -> Option<Compaction<Handle>> {
+        let key = compaction.replica.key;
+        for _ in 0..self.random.between(1, STEPS) {
+            let observation = match job.run_step(self, &mut compaction) {
+                CompactionProgress::Running(_) => continue,
+                CompactionProgress::Complete => {
+                    let high_watermark = self.replicas[&key].partition.high_watermark();
+                    ProcessObservation::CompactionCompleted { key, high_watermark }
+                }
+                CompactionProgress::Abandoned => ProcessObservation::CompactionAbandoned(key),
+                CompactionProgress::Failed => return None,
+            };
+            self.out.push(Output::Observed(observation));
+            return None;
+        }
+        Some(compaction)
     }
 
     /// The number of a replica, which is unique in a run, and its first dirty offset.
@@ -88,79 +122,5 @@ impl Process {
             records.extend(visible_records(&fetched.records, fetched.aborted_transactions?, offset));
             offset = fetched.next_offset;
         }
-    }
-
-    pub(super) fn maintain_log<T>(
-        &mut self,
-        key: TopicIdPartition,
-        work: impl FnOnce(&mut MaintenanceJob) -> Result<T, LogError>,
-    ) -> Option<Result<T, LogError>> {
-        self.finish_job(key);
-        let partition = &mut self.replicas.get_mut(&key)?.partition;
-        let mut job = partition.start_maintenance()?;
-        let outcome = work(&mut job);
-        partition.complete_maintenance(job);
-        Some(outcome)
-    }
-
-    fn start_compaction(&mut self) {
-        let (wall_ms, options) = (self.wall_ms(), self.cleaner.options);
-        let mut dirtiest: Option<(f64, TopicIdPartition)> = None;
-        for key in self.replicas.keys().copied().collect::<Vec<_>>() {
-            // A log that cannot be read is tried again later.
-            let Some(Ok(Some(log))) = self.maintain_log(key, |job| job.cleanable(wall_ms)) else { continue };
-            if log.is_due && dirtiest.is_none_or(|(highest, _)| log.dirty_ratio() > highest) {
-                dirtiest = Some((log.dirty_ratio(), key));
-            }
-        }
-        let Some((_, key)) = dirtiest else { return };
-        if let Some(Ok(Some(pass))) = self.maintain_log(key, |job| job.start_cleaning(wall_ms, options))
-            && self.checkpoint_before_pass()
-        {
-            self.cleaner.running = Some((key, pass));
-            let high_watermark = self.high_watermark(key);
-            let started = ProcessObservation::CompactionStarted { key, high_watermark, wall_ms };
-            self.out.push(Output::Observed(started));
-        }
-    }
-
-    fn checkpoint_before_pass(&mut self) -> bool {
-        if self.planted == Some(Planted::RecoveryPointNotStored) {
-            return self.folder.checkpoint_high_watermarks(&OpenReplicas(&self.replicas)).is_ok();
-        }
-        self.write_checkpoints()
-    }
-
-    fn high_watermark(&self, key: TopicIdPartition) -> Offset {
-        self.replicas.get(&key).map_or(0, |replica| replica.partition.high_watermark())
-    }
-
-    fn continue_compaction(&mut self, key: TopicIdPartition, mut pass: CleaningPass) {
-        for _ in 0..self.random.between(1, STEPS) {
-            let step = pass.run_step();
-            let state = match step {
-                Ok(CleaningStep::Continue { .. }) => continue,
-                Ok(CleaningStep::Commit) => self.maintain_log(key, |job| job.commit_cleaning(&mut pass)),
-                Err(error) => Some(Err(error)),
-            };
-            match state {
-                Some(Ok(CleaningState::Running)) => {}
-                Some(Ok(CleaningState::Complete)) => {
-                    let high_watermark = self.high_watermark(key);
-                    let completed = ProcessObservation::CompactionCompleted { key, high_watermark };
-                    self.out.push(Output::Observed(completed));
-                    return;
-                }
-                Some(Ok(CleaningState::Abandoned)) | None => {
-                    self.out.push(Output::Observed(ProcessObservation::CompactionAbandoned(key)));
-                    return;
-                }
-                Some(Err(_)) => {
-                    self.check_log(key);
-                    return;
-                }
-            }
-        }
-        self.cleaner.running = Some((key, pass));
     }
 }

@@ -14,14 +14,13 @@ use odradek_model::{BrokerId, TRANSACTIONS_TOPIC, TopicIdPartition, TopicPartiti
 use odradek_partition::IsrChangeOutcome;
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_quorum::quorum::QuorumInput;
-use odradek_replication::{AlterPartitionBatch, AlterPartitionItem, ConfirmationRequest};
+use odradek_replication::{AlterPartitionBatch, AlterPartitionItem, ConfirmationRequest, jobs};
 use odradek_replication_tasks::folder::MovedReplica;
 use odradek_transactions::VerificationLane;
 
 use super::fetching::LeaderCall;
 use super::{Exit, Input, Output, Process, ProcessObservation};
 use crate::cluster::message::{CallId, Request, Response};
-use crate::cluster::profile::Planted;
 use crate::network::Endpoint;
 
 /// The timeout of requests to the controller.
@@ -166,11 +165,11 @@ impl Process {
     }
 
     pub(super) fn recover(&mut self) {
-        if let Err(error) = self.folder.remove_metadata_at_start() {
-            return self.fail(error.to_string());
-        }
         let newest = Arc::clone(&self.newest);
-        self.remove_strays(&newest);
+        self.begin_recovery(&newest);
+        if self.has_ended {
+            return;
+        }
         self.apply_image(&newest, false);
         if let Err(error) = self.folder.store_boot_id() {
             self.fail(error.to_string());
@@ -189,14 +188,10 @@ impl Process {
             // These logs end where they should, so the registration does not name them. The repair takes over.
             self.out.push(Output::Observed(ProcessObservation::DamageReported(ranges)));
         }
-        if self.planted == Some(Planted::DamageForgotten) {
-            self.clear_damage(&found);
-        }
-        if found.is_empty() || self.planted == Some(Planted::DamageNotReported) {
-            self.handle_lifecycle_input(LifecycleInput::Recovered);
-        } else {
-            self.registration.damaged_logs = found;
+        if self.repairs.damage_at_start.complete_recovery(found) {
             self.handle_lifecycle_input(LifecycleInput::RecoveredWithDamage);
+        } else {
+            self.handle_lifecycle_input(LifecycleInput::Recovered);
         }
         let own = self.own_registration(&newest);
         self.handle_lifecycle_input(LifecycleInput::ImageApplied(own));
@@ -225,7 +220,7 @@ impl Process {
             match effect {
                 LifecycleEffect::Register => {
                     self.registration.metadata_seen = Some(self.newest.end_offset());
-                    self.reports_damage = !self.registration.damaged_logs.is_empty();
+                    self.registration.damaged_logs = self.repairs.damage_at_start.start_registration();
                     let command = ControllerCommand::RegisterBroker(self.registration.clone());
                     self.request_controller(ControllerRequest::Command(command), OwnRequest::Register);
                 }
@@ -260,9 +255,11 @@ impl Process {
         if !self.is_stopping || self.has_ended {
             return;
         }
-        if let Err(reason) = self.close_logs() {
-            self.fail(reason);
-            return;
+        (self.cleaner.running, self.repairs.running) = (None, None);
+        // A broker that is stopped before its recovery has no open logs, and must not hide an earlier failure.
+        let closed = if self.has_recovered { jobs::close_logs(self) } else { Ok(true) };
+        if self.has_ended || !matches!(closed, Ok(true)) {
+            return self.fail(format!("the stop was not clean: {closed:?}"));
         }
         self.has_ended = true;
         self.out.push(Output::Exit(Exit::Clean));
@@ -434,9 +431,10 @@ impl Process {
                     ControllerReply::RegisterBroker(outcome) => Some(outcome),
                     _ => None,
                 });
-                if matches!(outcome, Some(Ok(_))) && self.reports_damage {
-                    // Once, and before these replicas can be in sync again: later they may be complete.
-                    let reported = std::mem::take(&mut self.registration.damaged_logs);
+                let is_accepted = matches!(outcome, Some(Ok(_)));
+                let reported =
+                    if is_accepted { self.repairs.damage_at_start.complete_registration() } else { Vec::new() };
+                if !reported.is_empty() {
                     self.clear_damage(&reported);
                     self.out.push(Output::Observed(ProcessObservation::DamageReported(reported)));
                 }

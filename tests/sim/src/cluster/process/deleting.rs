@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Handles DeleteRecords by making the same calls as the server (`api/delete_records.rs`).
+//! Runs the product's retention and its handling of DeleteRecords.
 
 use odradek_model::{Offset, TopicIdPartition};
 use odradek_partition::{DeleteOutcome, WaitToken};
+use odradek_replication::jobs::{self, Deletion, LocalReplicas as _};
 
-use super::{Input, Output, Process};
+use super::{Input, Output, Process, ProcessObservation};
 use crate::cluster::message::{CallId, ClientError, Response};
 use crate::network::Endpoint;
 
@@ -12,29 +13,37 @@ use crate::network::Endpoint;
 const DELETION_TIMEOUT_MS: u64 = 3_000;
 
 impl Process {
+    pub(super) fn apply_retention(&mut self) {
+        let wall_ms = self.wall_ms();
+        for replica in self.all_replicas() {
+            let key = replica.key;
+            // A response of the leader may raise the log start too.
+            self.finish_job(key);
+            let before = replica.reader.log_start_offset();
+            let has_failed = jobs::apply_retention(self, &replica, wall_ms).is_err();
+            let partition = &self.replicas[&key].partition;
+            let (start, left) = if has_failed {
+                // It may have deleted segments, but only committed ones.
+                (partition.high_watermark(), None)
+            } else {
+                (partition.log_start_offset(), Some(partition.size_bytes()))
+            };
+            if start > before {
+                self.out.push(Output::Observed(ProcessObservation::LogStartRaised { key, start, left }));
+            }
+        }
+    }
+
     pub(super) fn delete_records(&mut self, from: Endpoint, call: CallId, key: TopicIdPartition, offset: Offset) {
         let token = WaitToken(self.number());
         self.deletions.insert(token, (from, call));
         self.out.push(Output::After(DELETION_TIMEOUT_MS, Input::DeletionExpired(key, token)));
-        if self.start_deletion(key, token, offset).is_none() {
-            self.complete_deletion(token, DeleteOutcome::NotLeader);
+        let replica = self.find_replica(key).filter(|_| self.is_serving);
+        let deletion = replica.map(|replica| Deletion { replica, offset: Some(offset), token });
+        if !matches!(jobs::delete_records(self, deletion.as_slice())[..], [Ok(_)]) {
+            self.expire_deletion(key, token);
         }
-    }
-
-    /// `None` after any error.
-    fn start_deletion(&mut self, key: TopicIdPartition, token: WaitToken, offset: Offset) -> Option<()> {
-        let partition = &self.replicas.get(&key).filter(|_| self.is_serving)?.partition;
-        let offset = partition.deletion_offset(Some(offset)).ok()?;
-        let advanced = self.maintain_log(key, |job| job.advance_log_start(offset));
         self.check_log(key);
-        self.write_queued(key);
-        advanced?.ok()?;
-        if !self.write_checkpoints() || self.has_ended {
-            return None;
-        }
-        let effects = self.replicas.get_mut(&key)?.partition.wait_deletion(token, offset).ok()?;
-        self.apply_effects(key, effects);
-        Some(())
     }
 
     pub(super) fn complete_deletion(&mut self, token: WaitToken, outcome: DeleteOutcome) {

@@ -4,15 +4,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_disk::DiskErrorKind;
-use odradek_log::{FlushHandle, LogSettings};
+use odradek_log::{FlushHandle, LogReader, LogSettings};
 use odradek_metadata::{Image, TopicImage};
 use odradek_model::{
-    LeaderEpoch, MonotonicTime, TopicDefaults, TopicIdPartition, TopicName, TopicOverrides, TopicPartition,
+    MonotonicTime, PartitionEpoch, TopicDefaults, TopicIdPartition, TopicName, TopicOverrides, TopicPartition,
     TopicSettings,
 };
 use odradek_partition::{FollowerStep, Partition, PartitionEffect, RoleChange};
 use odradek_platform::health::Health;
+use odradek_replication::jobs::{
+    self, CHECKPOINT_BACKOFF_MS, FetchEpochs, LocalReplicas as _, ReplicaHandle, RequestedCheckpoints,
+};
 use odradek_replication::{
     AlterPartitionItem, CheckpointReason, LocalReplica, MetadataApplier, MetadataDelta, PartitionDelta, ReplicaAction,
     role_change,
@@ -24,13 +26,10 @@ use super::fetching::FETCHERS_PER_LEADER;
 use super::log_jobs::LogJob;
 use super::replica_fetches::ReplicaWatchers;
 use super::{Input, Output, Process, ProcessObservation};
-use crate::cluster::folder::forget_replacement;
 use crate::cluster::profile::Planted;
 
 /// Segments are closed after a few batches, so that there are several.
 const SEGMENT_BYTES: u32 = 4_096;
-/// Time until checkpoints are written again after the disk was full, as in the server.
-const CHECKPOINT_RETRY_MS: u64 = 1_000;
 
 #[derive(Debug)]
 pub(super) struct Replica {
@@ -48,19 +47,50 @@ pub(super) struct Replica {
     is_flush_queued: bool,
     /// Whether the last role change failed, and is to be retried.
     has_failed_change: bool,
-    /// A repair limits the leader epochs in which it fetches.
-    pub(super) max_fetch_epoch: LeaderEpoch,
-    pub(super) last_fetch_epoch: LeaderEpoch,
+    pub(super) handle: Arc<Handle>,
 }
 
 impl Replica {
     pub(super) fn next_step(&mut self) -> FollowerStep {
-        if self.partition.leader_epoch() > self.max_fetch_epoch {
-            return FollowerStep::Nothing;
-        }
-        self.last_fetch_epoch = self.partition.leader_epoch();
-        self.partition.next_step()
+        let is_admitted = self.handle.fetch_epochs.admit(self.partition.leader_epoch());
+        if is_admitted { self.partition.next_step() } else { FollowerStep::Nothing }
     }
+}
+
+/// What the background jobs keep of a replica.
+#[derive(Debug)]
+pub(in crate::cluster) struct Handle {
+    pub(super) key: TopicIdPartition,
+    topic: TopicName,
+    pub(super) reader: LogReader,
+    fetch_epochs: FetchEpochs,
+}
+
+impl ReplicaHandle for Handle {
+    fn key(&self) -> TopicIdPartition {
+        self.key
+    }
+
+    fn topic(&self) -> &TopicName {
+        &self.topic
+    }
+
+    fn reader(&self) -> &LogReader {
+        &self.reader
+    }
+
+    fn fetch_epochs(&self) -> &FetchEpochs {
+        &self.fetch_epochs
+    }
+}
+
+/// Writes the checkpoints that followers request.
+#[derive(Debug, Default)]
+pub(super) struct CheckpointTask {
+    job: RequestedCheckpoints<Handle>,
+    /// The requests since the last attempt.
+    added: Vec<Arc<Handle>>,
+    is_scheduled: bool,
 }
 
 pub(super) struct OpenReplicas<'a>(pub(super) &'a BTreeMap<TopicIdPartition, Replica>);
@@ -87,35 +117,51 @@ struct Applier<'a> {
 }
 
 impl MetadataApplier for Applier<'_> {
-    type Closed = (TopicName, i32);
+    type Closed = TopicPartition;
 
     fn action(&self, change: &PartitionDelta<'_>) -> ReplicaAction {
         let settings = self.process.replicas.get(&change.key).map(|replica| &replica.settings);
         change.action(settings.map_or(LocalReplica::Absent, LocalReplica::Open))
     }
 
+    fn refuses_truncation(&self, key: TopicIdPartition) -> bool {
+        self.process.replicas.get(&key).is_some_and(|replica| replica.partition.refused_truncation().is_some())
+    }
+
     fn close_replicas(
         &mut self,
         deleted_topics: &[&Arc<TopicImage>],
         reassigned: &[&PartitionDelta<'_>],
-    ) -> Vec<(TopicName, i32)> {
+    ) -> Vec<(TopicIdPartition, TopicPartition)> {
         let process = &mut *self.process;
         let is_deleted = |key: &&TopicIdPartition| deleted_topics.iter().any(|topic| topic.id == key.topic);
         let deleted: Vec<_> = process.replicas.keys().filter(is_deleted).copied().collect();
         let mut closed = Vec::new();
         for key in deleted.into_iter().chain(reassigned.iter().map(|change| change.key)) {
-            closed.extend(process.close_replica(key).map(|topic| (topic, key.partition)));
+            closed.extend(
+                process.close_replica(key).map(|topic| (key, TopicPartition { topic, partition: key.partition })),
+            );
         }
         closed
     }
 
-    fn write_checkpoints(&mut self, _: CheckpointReason) {
-        self.process.write_checkpoints();
+    fn write_checkpoints(&mut self, reason: CheckpointReason) {
+        if let Err(error) = jobs::write_checkpoints(self.process)
+            && !reason.tolerates(&error)
+        {
+            self.process.fail(error.to_string());
+        }
     }
 
-    fn delete_folders(&mut self, closed: Vec<(TopicName, i32)>) {
-        for (topic, index) in closed {
-            self.process.delete_folder(&topic, index);
+    fn set_aside_folder(&mut self, at: TopicPartition) {
+        let unique = Uuid::from_u128(self.process.random.number().into());
+        let set_aside = self.process.folder.set_aside_last_copy(&at, unique);
+        self.process.remove_renamed(set_aside.map(|()| None));
+    }
+
+    fn delete_folders(&mut self, closed: Vec<TopicPartition>) {
+        for at in closed {
+            self.process.delete_folder(&at.topic, at.partition);
         }
     }
 
@@ -163,9 +209,9 @@ fn topic_defaults() -> TopicDefaults {
 }
 
 impl Process {
-    pub(super) fn remove_strays(&mut self, image: &Image) {
+    pub(super) fn begin_recovery(&mut self, image: &Image) {
         let (id, random) = (self.id, &mut self.random);
-        let strays = self.folder.rename_strays((image, id), || {}, || Uuid::from_u128(random.number().into()));
+        let strays = self.folder.begin_recovery((image, id), || {}, || Uuid::from_u128(random.number().into()));
         let removed = strays.and_then(|strays| {
             self.damaged.extend(strays.displaced);
             let moved = strays.moved.iter().filter_map(|name| self.folder.read_moved_replica(name).ok().flatten());
@@ -191,24 +237,19 @@ impl Process {
         self.assign_fetcher(key, None, true);
         self.finish_job(key);
         let mut replica = self.replicas.remove(&key)?;
-        self.cleaner.stop(Some(key));
-        self.repairs.stop(Some(key));
         let effects = replica.partition.close();
         replica.watchers.publish(&mut replica.partition);
         self.apply_effects(key, effects);
         Some(replica.topic)
     }
 
-    /// Keeps the directory of a damaged log, and opens an empty one, as `ReplicaManager::replace_log` does.
-    pub(super) fn replace_log(&mut self, key: TopicIdPartition) -> bool {
-        let image = Arc::clone(&self.applied);
-        let Some((topic, partition)) = image.topic_by_id(key.topic).zip(image.partition(key)) else { return false };
-        if self.folder.check_space_for_copy(&topic.name, key.partition).is_err() {
-            return false;
-        }
-        self.close_replica(key);
-        if let Err(error) = self.folder.keep_damaged_directory(&topic.name, key, partition.leader_epoch) {
-            self.fail(error.to_string());
+    /// Keeps the directory of a damaged log, and opens an empty one.
+    pub(super) fn replace_log(&mut self, key: TopicIdPartition, epoch: PartitionEpoch) -> bool {
+        let (image, folder) = (Arc::clone(&self.applied), Arc::clone(&self.folder));
+        if !folder.make_room_for_copy(&image, key, epoch, || drop(self.close_replica(key))) {
+            if !self.replicas.contains_key(&key) {
+                self.fail(format!("the closed log of {key:?} was not replaced"));
+            }
             return false;
         }
         let delta = MetadataDelta::repeat(self.id, &image, &[key], &topic_defaults());
@@ -220,9 +261,6 @@ impl Process {
     fn open(&mut self, change: &PartitionDelta<'_>, is_new: bool) -> bool {
         let PartitionDelta { key, topic, .. } = change;
         let (settings, wall_ms) = (change.settings.clone(), self.wall_ms());
-        if self.planted == Some(Planted::ReplacementForgotten) {
-            forget_replacement(&self.disk, &topic.name, key.partition);
-        }
         if is_new {
             let unique = Uuid::from_u128(self.random.number().into());
             self.remove_renamed(self.folder.free_name(&self.newest, topic, key.partition, unique));
@@ -244,20 +282,22 @@ impl Process {
                 return false;
             }
         };
-        if report.damage.is_some() {
+        if let Some(reason) = report.damage {
             self.damaged.push(*key);
-        }
-        if let Some(Planted::Log(bug)) = self.planted {
-            partition.plant_in_log(bug);
+            self.repairs.found.insert(*key, reason);
         }
         if let Some(Planted::Partition(bug)) = self.planted {
             partition.plant(bug);
         }
-        let (topic, flushing) = (topic.name.clone(), None);
+        let (topic, flushing, reader) = (topic.name.clone(), None, partition.reader());
         let replica = Replica {
             number: self.number(),
-            max_fetch_epoch: if partition.reader().is_damaged() { -1 } else { LeaderEpoch::MAX },
-            last_fetch_epoch: -1,
+            handle: Arc::new(Handle {
+                key: *key,
+                topic: topic.clone(),
+                fetch_epochs: FetchEpochs::new(&reader),
+                reader,
+            }),
             partition,
             watchers: ReplicaWatchers::new(self.planted),
             topic,
@@ -340,33 +380,6 @@ impl Process {
         }
     }
 
-    pub(super) fn apply_retention(&mut self) {
-        let wall_ms = self.wall_ms();
-        for key in self.replicas.keys().copied().collect::<Vec<_>>() {
-            // A response of the leader may raise the log start too.
-            self.finish_job(key);
-            let Some(before) = self.log_start(key) else { continue };
-            // A failure is retried the next time, unless the log's state is unknown.
-            let has_failed = loop {
-                match self.maintain_log(key, |job| job.apply_retention(wall_ms)) {
-                    Some(Ok(deleted)) if deleted.is_incomplete => {}
-                    outcome => break matches!(outcome, Some(Err(_))),
-                }
-            };
-            let Some(Replica { partition, .. }) = self.replicas.get(&key) else { continue };
-            let (start, left) = if has_failed {
-                // It may have deleted segments, but only committed ones.
-                (partition.high_watermark(), None)
-            } else {
-                (partition.log_start_offset(), Some(partition.size_bytes()))
-            };
-            if start > before {
-                self.out.push(Output::Observed(ProcessObservation::LogStartRaised { key, start, left }));
-            }
-            self.check_log(key);
-        }
-    }
-
     /// Ends the process if a log's state is unknown after a failure: a restart recovers it.
     pub(super) fn check_log(&mut self, key: TopicIdPartition) {
         if self.replicas.get(&key).is_some_and(|replica| replica.partition.has_failed()) {
@@ -406,7 +419,10 @@ impl Process {
                         self.complete_append(operation, Ok(outcome));
                     }
                 }
-                PartitionEffect::WakeDeletion { token, outcome } => self.complete_deletion(token, outcome),
+                // As in the server, a request sees the outcome only after its own steps have ended.
+                PartitionEffect::WakeDeletion { token, outcome } => {
+                    self.out.push(Output::After(0, Input::DeletionWoken(token, outcome)));
+                }
                 PartitionEffect::Flush => {
                     let (chance, longest_ms) = self.flush_delay;
                     let after = if self.random.per_mille(chance) { self.random.between(20, longest_ms) } else { 1 };
@@ -417,9 +433,9 @@ impl Process {
                     }
                 }
                 PartitionEffect::Checkpoint => {
-                    self.truncated.push(key);
+                    self.checkpoints.added.extend(self.find_replica(key));
                     let after = self.random.between(1, 4);
-                    self.out.push(Output::After(after, Input::Checkpoint));
+                    self.schedule_checkpoint(after);
                 }
                 PartitionEffect::ProposeIsr(change) => {
                     self.observe_shrink(key, &change);
@@ -456,64 +472,18 @@ impl Process {
         }
     }
 
-    /// Writes the checkpoints, then lets truncated replicas go on. On a full disk these wait for the next attempt.
-    pub(super) fn checkpoint_truncations(&mut self) {
-        if !self.write_checkpoints() {
-            self.next_checkpoint = self.now + CHECKPOINT_RETRY_MS;
-            for key in self.truncated.clone() {
-                if let Some(replica) = self.replicas.get_mut(&key) {
-                    replica.partition.postpone_checkpoint();
-                    self.resume_fetching(key);
-                }
-            }
-            return;
-        }
-        for key in std::mem::take(&mut self.truncated) {
-            if let Some(replica) = self.replicas.get_mut(&key) {
-                replica.partition.complete_checkpoint();
-                self.resume_fetching(key);
-            }
+    fn schedule_checkpoint(&mut self, after: u64) {
+        if !std::mem::replace(&mut self.checkpoints.is_scheduled, true) {
+            self.out.push(Output::After(after, Input::Checkpoint));
         }
     }
 
-    /// Returns false if the disk is full.
-    pub(super) fn write_checkpoints(&mut self) -> bool {
-        if !self.has_recovered && self.replicas.is_empty() {
-            return true;
+    pub(super) fn write_requested_checkpoints(&mut self) {
+        let CheckpointTask { mut job, added, .. } = std::mem::take(&mut self.checkpoints);
+        if job.write(self, added).is_err() {
+            self.schedule_checkpoint(CHECKPOINT_BACKOFF_MS);
         }
-        let open = OpenReplicas(&self.replicas);
-        let written = self.folder.checkpoint_logs(&open).and_then(|()| self.folder.checkpoint_high_watermarks(&open));
-        match written {
-            Ok(()) => true,
-            Err(error) if error.kind == DiskErrorKind::NoSpace => false,
-            Err(error) => {
-                self.fail(error.to_string());
-                true
-            }
-        }
-    }
-
-    /// Closes all logs and writes the clean-shutdown marker.
-    pub(super) fn close_logs(&mut self) -> Result<(), String> {
-        self.cleaner.stop(None);
-        self.repairs.stop(None);
-        for key in self.replicas.keys().copied().collect::<Vec<_>>() {
-            self.finish_flush(key);
-            self.finish_job(key);
-            if let Some(replica) = self.replicas.get_mut(&key) {
-                let effects = replica.partition.close();
-                let closed = replica.partition.close_log();
-                self.apply_effects(key, effects);
-                closed.map_err(|error| error.to_string())?;
-            }
-        }
-        self.write_checkpoints();
-        let epoch = self.applied.broker(self.id).filter(|own| own.incarnation == self.registration.incarnation);
-        // Without recovery no log was open, and an earlier failure must not be hidden.
-        match epoch.filter(|_| self.has_recovered) {
-            Some(own) => self.folder.mark_clean_shutdown(Some(own.epoch)).map_err(|error| error.to_string()),
-            None => Ok(()),
-        }
+        self.checkpoints.job = job;
     }
 
     /// Sends the ISR changes that are due to the controller; returns false if there are none.
