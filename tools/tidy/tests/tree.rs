@@ -2,12 +2,12 @@
 //! Runs all checks on the real tree.
 
 use odradek_tidy::{
-    AllowedDependencies, SourceFile, banned_calls, broken_links, cargo_tree, catch_all_names, documentation_too_large,
-    extra_test_programs, file_apis_outside_the_adapter, file_sizes, files_too_long, forbidden_words,
-    functions_too_long, home_made_words, misnamed_constants, missing_headings, missing_licence_lines,
-    missing_purpose_lines, module_cycles, numbered_rules, other_versions, pages_outside_the_index, planted_bugs,
-    second_feature_sets, selection, stray_builds, tracked_files, undeclared_dependencies, unknown_folders,
-    upward_dependencies,
+    AllowedDependencies, SourceFile, banned_calls, broken_links, bugs_in_the_simulated_broker, cargo_tree,
+    catch_all_names, documentation_too_large, extra_test_programs, file_apis_outside_the_adapter, file_sizes,
+    files_too_long, forbidden_words, functions_too_long, home_made_words, misnamed_constants, missing_headings,
+    missing_licence_lines, missing_purpose_lines, module_cycles, numbered_rules, other_versions,
+    pages_outside_the_index, planted_bugs, second_feature_sets, selection, simulated_broker_too_long, stray_builds,
+    tracked_files, undeclared_dependencies, unknown_folders, upward_dependencies,
 };
 
 fn assert_clean(check: impl Fn(&[SourceFile]) -> Vec<String>) {
@@ -63,6 +63,16 @@ fn make_run_and_make_test_have_one_set_of_features() {
 #[test]
 fn releases_have_no_planted_bugs() {
     assert_none(&planted_bugs(&tree_of("build_dist")));
+}
+
+#[test]
+fn the_simulated_broker_stays_small() {
+    assert_clean(simulated_broker_too_long);
+}
+
+#[test]
+fn the_simulated_broker_has_no_planted_bugs_of_its_own() {
+    assert_clean(bugs_in_the_simulated_broker);
 }
 
 #[test]
