@@ -125,7 +125,7 @@ async fn start_process(
     let connections = listeners.clients.open()?;
     broker.spawn_tasks(&process.tasks, &process.stopping);
     transactions::spawn_tasks(&broker, &process.runtime, &process.tasks, &process.stopping);
-    odradek_server::share_calls::spawn_tasks(&broker, &process.runtime, &process.tasks, &process.stopping);
+    odradek_server::queues::calls::spawn_tasks(&broker, &process.runtime, &process.tasks, &process.stopping);
     odradek_server::schema_reader::spawn_task(&broker, &process.runtime, &process.tasks, &process.stopping);
     process.health.enter(Phase::Serving);
     let listeners = &addresses.listeners;

@@ -19,8 +19,8 @@ use crate::authorization::Access;
 use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
 use crate::error_table::{alter_settings_code, controller_code};
+use crate::queues::client;
 use crate::request::RequestContext;
-use crate::share_state;
 
 /// The client that changes settings.
 pub(super) struct Administrator {
@@ -37,7 +37,7 @@ impl Administrator {
             client: context.client(),
             access: context.access.clone(),
             quota: broker.client_quotas.administrator(context.connection, context.client_id()),
-            deadline: Instant::now() + 2 * share_state::TIMEOUT,
+            deadline: Instant::now() + 2 * client::TIMEOUT,
         }
     }
 
@@ -73,7 +73,7 @@ impl Administrator {
         } else if !self.access.topic(Operation::Write, topic) {
             return refuse(ErrorCode::TopicAuthorizationFailed, "Write on the dead letter topic");
         }
-        let Ok(sources) = share_state::group_topics(broker, group).await else {
+        let Ok(sources) = client::group_topics(broker, group).await else {
             return refuse(ErrorCode::CoordinatorNotAvailable, "the coordinator of the group; try again");
         };
         let image = broker.image();

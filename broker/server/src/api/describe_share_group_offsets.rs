@@ -22,9 +22,9 @@ use tokio::time::timeout;
 use super::modern_groups::{Failure, check_enabled};
 use crate::authorization::{Access, Authorize};
 use crate::broker::Broker;
+use crate::queues::client;
 use crate::request::{HandlerOutcome, RequestContext};
 use crate::request_memory::ASK_FOR_FEWER;
-use crate::share_state;
 
 /// Of one request. With 5 ms for a round, the partitions of the largest group take 2 s.
 const MAX_RUNNING_CALLS: usize = 32;
@@ -139,7 +139,7 @@ async fn answer_all(broker: &Arc<Broker>, groups: &mut [DescribedGroup]) {
 async fn answer(broker: &Broker, key: ShareKey) -> DescribedPartition {
     let none = without_offset(key.partition.partition, ErrorCode::None);
     let leader_epoch = broker.image().partition(key.partition).map_or(-1, |partition| partition.leader_epoch);
-    if let Ok(report) = share_state::counts(broker, key.clone()).await {
+    if let Ok(report) = client::counts(broker, key.clone()).await {
         return DescribedPartition {
             start_offset: report.start_offset,
             leader_epoch,
@@ -148,7 +148,7 @@ async fn answer(broker: &Broker, key: ShareKey) -> DescribedPartition {
             ..none
         };
     }
-    match share_state::read(broker, key).await {
+    match client::read(broker, key).await {
         Ok(stored) => DescribedPartition { start_offset: stored.start_offset, leader_epoch, ..none },
         Err(StateError::NotInitialized | StateError::UnknownPartition) => none,
         Err(_) => without_offset(none.partition_index, ErrorCode::CoordinatorNotAvailable),

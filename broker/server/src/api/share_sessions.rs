@@ -21,8 +21,8 @@ use super::current_leader;
 use crate::authorization::Access;
 use crate::broker::{Broker, replica_of};
 use crate::error_table::share_code;
+use crate::queues::leader::{Driver, group_config, watch_connection};
 use crate::request::RequestContext;
-use crate::share::{Driver, group_config, watch_connection};
 
 /// The session epochs of the first and the last request.
 pub(super) const OPENING_EPOCH: i32 = 0;

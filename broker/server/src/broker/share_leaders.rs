@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The share partitions and share sessions of this broker, in shards by group. `crate::share` drives them.
+//! The share partitions and share sessions of this broker, in shards by group. `crate::queues::leader` drives them.
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Holds the share coordinators of this broker and its queue of calls to other brokers. [`crate::share_calls`] sends
+//! Holds the share coordinators of this broker and its queue of calls to other brokers. [`crate::queues::calls`] sends
 //! the queued calls.
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::text::Exposition;
 use crate::broker::Broker;
 use crate::consumer_lag::{MAX_GROUP_ID_BYTES, MAX_GROUP_TOPICS};
-use crate::share_state::{self, TIMEOUT};
+use crate::queues::client::{self, TIMEOUT};
 
 /// A question of an administrator waits behind at most this many.
 const MAX_CALLS: usize = 256;
@@ -47,9 +47,9 @@ pub(super) async fn measure(broker: &Arc<Broker>, previous: &Queues) -> Queues {
         loop {
             for (key, stored) in backlogs.by_ref().take(MAX_CALLS - calls.len()) {
                 let broker = Arc::clone(broker);
-                calls.spawn(async move {
-                    share_state::measure(&broker, &key, stored).await.ok().map(|counts| (key, counts))
-                });
+                calls.spawn(
+                    async move { client::measure(&broker, &key, stored).await.ok().map(|counts| (key, counts)) },
+                );
             }
             let Some(called) = calls.join_next().await else { return };
             partitions.extend(called.ok().flatten());

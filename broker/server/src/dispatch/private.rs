@@ -29,7 +29,8 @@ use odradek_wire::private::{
 use odradek_wire::{ApiKey, DecodeError, Decoder, ErrorCode, Message};
 
 use super::{Dispatcher, refused_request};
-use crate::{consumer_lag, share_calls, transactions};
+use crate::queues::calls;
+use crate::{consumer_lag, transactions};
 
 /// Largest quorum message: one batch of the metadata log may exceed the requested size; the rest is small.
 const MAX_QUORUM_FRAME: usize = MAX_BATCH_BYTES + (1 << 20);
@@ -191,7 +192,7 @@ fn answer_share_calls(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> R
     let request: ShareCallsRequest = request.body()?;
     let broker = Arc::clone(dispatcher.broker());
     Ok(StartedRequest::Pending(Box::pin(async move {
-        let response = share_calls::answer_all(&broker, request).await;
+        let response = calls::answer_all(&broker, request).await;
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }

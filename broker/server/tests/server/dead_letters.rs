@@ -9,7 +9,7 @@ use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
 use odradek_partition::Isolation;
 use odradek_records::{Batch, Compression};
 use odradek_server::collector::Format;
-use odradek_server::share_state::{execute, initialize, load, read};
+use odradek_server::queues::client::{execute, initialize, load, read};
 use odradek_share_state::{Operation, RangeState, StartAt, StateChange, StoredRange};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::AcknowledgeType::Reject;

@@ -12,8 +12,8 @@ use odradek_model::{SHARE_STATE_TOPIC, TopicId, TopicIdPartition};
 use odradek_net::CloseReason;
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression};
 use odradek_server::broker::Broker;
-use odradek_server::share_calls::spawn_tasks;
-use odradek_server::share_state::{delete, execute, initialize, read};
+use odradek_server::queues::calls::spawn_tasks;
+use odradek_server::queues::client::{delete, execute, initialize, read};
 use odradek_share_state::{EpochOffset, Operation, ShareKey, StartAt};
 use odradek_wire::messages::AcknowledgeType::{Accept, Release, Renew};
 use odradek_wire::messages::{

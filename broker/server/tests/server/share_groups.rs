@@ -9,8 +9,8 @@ use odradek_metadata::{ACCEPTS_DEAD_LETTERS, Feature};
 use odradek_model::{DEAD_LETTER_TOPIC, TopicIdPartition};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_security::acl::{Operation, ResourceType};
-use odradek_server::share_calls::spawn_tasks;
-use odradek_server::share_state::read;
+use odradek_server::queues::calls::spawn_tasks;
+use odradek_server::queues::client::read;
 use odradek_share_state::{ShareKey, StateError};
 use odradek_wire::messages::{
     AlterConfigsRequest, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,

@@ -4,8 +4,8 @@
 
 use odradek_metadata::BrokerState;
 use odradek_model::{SHARE_STATE_TOPIC, TopicId};
-use odradek_server::share_calls::spawn_tasks;
-use odradek_server::share_state::{delete, execute, initialize, load, read};
+use odradek_server::queues::calls::spawn_tasks;
+use odradek_server::queues::client::{delete, execute, initialize, load, read};
 use odradek_share_state::{EpochOffset, Operation, ShareKey, StartAt, StateError};
 use tokio::runtime::Handle;
 use uuid::Uuid;

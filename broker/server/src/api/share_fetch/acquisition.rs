@@ -23,7 +23,7 @@ use crate::api::share_sessions::{Failure, Session};
 use crate::error_table::read_code;
 use crate::fetch_limits::FetchAccount;
 use crate::metrics::GaugeGuard;
-use crate::share::{LedLog, Subscription, group_config};
+use crate::queues::leader::{LedLog, Subscription, group_config};
 
 /// Partitions after which a pass lets other connections run: under a millisecond. Also the most errors that it reports.
 const PARTITIONS_IN_A_ROW: usize = 256;

@@ -19,7 +19,7 @@ use odradek_wire::Records;
 
 use crate::api::fetch::SEND_FROM;
 use crate::broker::Broker;
-use crate::share::LedLog;
+use crate::queues::leader::LedLog;
 
 /// Of one partition for one response: the default of consumers' `max.partition.fetch.bytes`.
 pub(super) const MAX_READ_BYTES: usize = 1 << 20;

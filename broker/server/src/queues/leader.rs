@@ -26,7 +26,7 @@ pub(crate) use self::driver::{Driver, LedLog, Subscription, group_config};
 pub(crate) use self::tasks::{spawn_tasks, watch_connection};
 use crate::broker::Broker;
 use crate::error_table::share_code;
-use crate::share_state::TIMEOUT;
+use crate::queues::client::TIMEOUT;
 
 /// Drops a cached share partition whose state epoch is below this one.
 pub(crate) fn invalidate(broker: &Arc<Broker>, key: &ShareKey, below: StateEpoch) {

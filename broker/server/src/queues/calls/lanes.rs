@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::answers::{answer, lane_of};
 use crate::broker::{Broker, MAX_QUEUED_CALLS, QueuedCall};
-use crate::share_state::TIMEOUT;
+use crate::queues::client::TIMEOUT;
 
 /// A request takes no further call at this size: a sixteenth of the receiver's memory for private requests.
 const FULL_REQUEST_BYTES: usize = 1 << 20;

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use self::batch::Origin;
 use crate::broker::{Broker, MAX_LETTER_BYTES};
 use crate::error_table::{append_code, produce_code, produce_outcome_code};
-use crate::share_state::{self, TIMEOUT};
+use crate::queues::client::{self, TIMEOUT};
 
 /// Writes one batch with the first of these ascending letters. Returns the offset below which all are done.
 pub(super) async fn write(broker: &Arc<Broker>, key: &ShareKey, letters: &[Letter]) -> Result<Offset, String> {
@@ -48,7 +48,7 @@ async fn write_batch(broker: &Arc<Broker>, key: &ShareKey, letters: &[Letter]) -
     if let Some(batch) = built.batch {
         let memory = broker.share_state.letter_bytes.try_acquire_many(batch.len() as u32);
         let _memory = memory.or(Err("too many dead letters wait for their partitions"))?;
-        share_state::append_dead_letters(broker, target, batch).await.map_err(|code| match code {
+        client::append_dead_letters(broker, target, batch).await.map_err(|code| match code {
             ErrorCode::InvalidRecord => format!("{name} refuses a letter; a compacted topic takes none without a key"),
             code => format!("cannot append to {name}-{}: {code}", target.partition),
         })?;

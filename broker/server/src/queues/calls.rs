@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sends the calls of [`crate::share_state`] to the brokers that they are meant for, and answers the calls for this
+//! Sends the calls of [`crate::queues::client`] to the brokers that they are meant for, and answers the calls for this
 //! broker (docs/protocol/share-state.md).
 mod answers;
 mod group_jobs;
@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 
 pub(crate) use self::answers::answer_all;
 use crate::broker::Broker;
-use crate::share_state;
+use crate::queues::client;
 
 /// How soon a new leader learns of pending dead letters if the group has no workers.
 const RESUME_INTERVAL: Duration = Duration::from_secs(5);
@@ -25,7 +25,7 @@ const MAX_RESUMING: usize = 256;
 /// Starts the tasks for share partitions and their stored state, until `stopping`. Further calls have no effect.
 pub fn spawn_tasks(broker: &Arc<Broker>, runtime: &Handle, tasks: &TaskTracker, stopping: &CancellationToken) {
     let Some((queue, jobs)) = broker.share_state.take_queues() else { return };
-    crate::share::spawn_tasks(broker, runtime, tasks, stopping);
+    crate::queues::leader::spawn_tasks(broker, runtime, tasks, stopping);
     let carry = until(stopping.clone(), lanes::run(Arc::clone(broker), queue));
     broker.failure.spawn(runtime, "calls for share groups", tasks.track_future(carry));
     let change = until(stopping.clone(), group_jobs::run(Arc::clone(broker), jobs));
@@ -48,7 +48,7 @@ async fn resume_dead_letters(broker: Arc<Broker>) {
                 calls.join_next().await;
             }
             let broker = Arc::clone(&broker);
-            calls.spawn(async move { _ = share_state::counts(&broker, key).await });
+            calls.spawn(async move { _ = client::counts(&broker, key).await });
         }
         calls.join_all().await;
     }

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use super::dead_letters;
 use crate::broker::{AcknowledgementWaiter, Broker, Shard, ShardState};
 use crate::error_table::leadership_code;
-use crate::share_state;
+use crate::queues::client;
 
 type Leader = ShareLeader<AcknowledgementWaiter>;
 
@@ -107,11 +107,11 @@ impl Driver {
     fn carry_out(&self, effect: Effect<AcknowledgementWaiter>) {
         match effect {
             Effect::Load { key, ticket, leader_epoch } => self.spawn(|this| async move {
-                let result = share_state::load(&this.broker, key.clone(), leader_epoch).await;
+                let result = client::load(&this.broker, key.clone(), leader_epoch).await;
                 this.call(|leader, now| leader.loaded(&key, ticket, result, now));
             }),
             Effect::Execute { key, ticket, operation } => self.spawn(|this| async move {
-                let result = share_state::execute(&this.broker, key.clone(), operation).await;
+                let result = client::execute(&this.broker, key.clone(), operation).await;
                 this.call(|leader, now| leader.executed(&key, ticket, result, now));
             }),
             Effect::WriteDeadLetters { key, ticket, letters } => {

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::broker::{Broker, MAX_QUEUED_CALLS};
-use crate::share_state::{TIMEOUT, delete, initialize};
+use crate::queues::client::{TIMEOUT, delete, initialize};
 
 /// The calls of all jobs leave most of a lane's queue to writes.
 const MAX_RUNNING_CALLS: usize = MAX_QUEUED_CALLS / 4;

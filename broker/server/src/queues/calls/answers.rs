@@ -14,8 +14,9 @@ use odradek_wire::private::{
 };
 
 use crate::broker::Broker;
-use crate::share_state::encoding::{decode_operation, encode_result, key_of};
-use crate::{consumer_lag, share};
+use crate::consumer_lag;
+use crate::queues::client::encoding::{decode_operation, encode_result, key_of};
+use crate::queues::leader;
 
 /// Calls that may be slow have their own lanes. A count may wait for a load, so the two must never share one.
 pub(super) fn lane_of(call: &ShareCall) -> PeerLane {
@@ -65,16 +66,16 @@ pub(super) async fn answer(broker: &Arc<Broker>, call: ShareCall) -> ShareAnswer
             let found = broker.open_batches(move || find_start(&this, key.partition, Offset::MAX, Some(call.number)));
             found.await.ok_or(ErrorCode::OffsetNotAvailable)
         }
-        ShareCall::MEASURE if !share::is_loaded(broker, &key) => measure_log(broker, &call).await,
+        ShareCall::MEASURE if !leader::is_loaded(broker, &key) => measure_log(broker, &call).await,
         ShareCall::COUNT | ShareCall::MEASURE => {
-            share::counts(broker, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })
+            leader::counts(broker, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })
         }
         ShareCall::INVALIDATE => {
-            share::invalidate(broker, &key, call.writer.state_epoch);
+            leader::invalidate(broker, &key, call.writer.state_epoch);
             Ok(ShareAnswer::default())
         }
         ShareCall::APPEND_DEAD_LETTERS => {
-            share::append_dead_letters(broker, key.partition, call.batch).await.map(|()| ShareAnswer::default())
+            leader::append_dead_letters(broker, key.partition, call.batch).await.map(|()| ShareAnswer::default())
         }
         ShareCall::GROUP_TOPICS => match broker.coordinators.describe_share_group(&key.group) {
             Ok(group) => {

@@ -4,7 +4,7 @@
 //!
 //! Concurrent calls to the same broker share one request. Each step has a deadline of 5 s.
 //!
-//! This module must not depend on how a leader handles a call, which belongs to [`crate::share_calls`].
+//! This module must not depend on how a leader handles a call, which belongs to [`crate::queues::calls`].
 pub(crate) mod encoding;
 
 use std::time::Duration;
