@@ -29,7 +29,6 @@ use odradek_replication_tasks::folder::ReplicaFolder;
 use odradek_server::broker::{Broker, BrokerParts};
 use odradek_server::fetch_limits::FetchLimits;
 use odradek_server::metrics::Metrics;
-use odradek_server::transactions;
 use odradek_wire::ApiKey;
 use odradek_wire::private::PrivateApiKey;
 use tokio_util::sync::CancellationToken;
@@ -124,12 +123,12 @@ async fn start_process(
 
     let connections = listeners.clients.open()?;
     broker.spawn_tasks(&process.tasks, &process.stopping);
-    transactions::spawn_tasks(&broker, &process.runtime, &process.tasks, &process.stopping);
-    odradek_server::queues::calls::spawn_tasks(&broker, &process.runtime, &process.tasks, &process.stopping);
-    odradek_server::schema_reader::spawn_task(&broker, &process.runtime, &process.tasks, &process.stopping);
+    broker.transactions.spawn_tasks(&process.runtime, &process.tasks, &process.stopping);
+    broker.queues.spawn_tasks(&process.runtime, &process.tasks, &process.stopping);
+    broker.schemas.spawn_task(&process.runtime, &process.tasks, &process.stopping);
     process.health.enter(Phase::Serving);
     let listeners = &addresses.listeners;
-    tracing::info!(broker = %broker.id, cluster = %broker.cluster_id, ?listeners, "serving clients");
+    tracing::info!(broker = %broker.id, cluster = %broker.cluster.id, ?listeners, "serving clients");
     Ok(RunningBroker { broker, storage, leases, lifecycle, addresses, connections, private_connections, process })
 }
 

@@ -33,13 +33,14 @@ pub(crate) async fn run(broker: Arc<Broker>, discovery: Discovery, stopped: Canc
     let begun = Instant::now();
     loop {
         let was_settled = is_settled;
-        is_settled = broker.health.phase() != Phase::Starting && broker.controller.status().borrow().in_contact;
+        is_settled =
+            broker.platform.health.phase() != Phase::Starting && broker.cluster.controller.status().borrow().in_contact;
         if !is_settled {
             if was_settled {
                 pause = MIN_PAUSE;
             }
             let addresses = look_up(&discovery).await;
-            let brokers = broker.peers.discover(addresses.iter().flatten().copied()).await;
+            let brokers = broker.cluster.peers.discover(addresses.iter().flatten().copied()).await;
             // If this broker is not listed, the answer is older than its start, and others may be missing too.
             let is_complete = brokers.contains(&broker.id);
             if !is_complete && !has_warned && begun.elapsed() >= WARN_AFTER {
@@ -50,12 +51,12 @@ pub(crate) async fn run(broker: Arc<Broker>, discovery: Discovery, stopped: Canc
                     "the discovery does not find this broker; a broker with an empty data folder waits until it does"
                 );
             }
-            broker.controller.send_outcome(NodeEvent::BrokersDiscovered { brokers, is_complete });
+            broker.cluster.controller.send_outcome(NodeEvent::BrokersDiscovered { brokers, is_complete });
         } else if !was_settled {
             // From now on the registrations name all brokers and their addresses.
-            broker.peers.forget_discovered();
+            broker.cluster.peers.forget_discovered();
             let brokers = BTreeSet::new();
-            broker.controller.send_outcome(NodeEvent::BrokersDiscovered { brokers, is_complete: true });
+            broker.cluster.controller.send_outcome(NodeEvent::BrokersDiscovered { brokers, is_complete: true });
         }
         tokio::select! {
             () = tokio::time::sleep(pause) => pause = (2 * pause).min(MAX_PAUSE),

@@ -20,14 +20,7 @@ use odradek_wire::{ErrorCode, Request};
 use uuid::Uuid;
 
 use crate::broker::Broker;
-
-/// The kind of principal of a broker's own requests. Clients authenticate as users only.
-const BROKER: &str = "Broker";
-
-/// The principal of requests that a broker sends on its own behalf, e.g. to create a topic automatically.
-pub(crate) fn broker_principal(broker: &Broker) -> Principal {
-    Principal { kind: BROKER.to_owned(), name: broker.id.to_string() }
-}
+use crate::cluster::BROKER_PRINCIPAL_KIND;
 
 /// The permissions of one client. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -45,7 +38,7 @@ impl Access {
     /// The permissions of the client at the other end of a connection.
     pub(crate) fn of(broker: &Arc<Broker>, connection: &ConnectionContext) -> Self {
         let is_trusted = connection.authenticated_peer().is_some()
-            || matches!(connection.principal().kind.as_str(), BROKER | Principal::OPERATOR);
+            || matches!(connection.principal().kind.as_str(), BROKER_PRINCIPAL_KIND | Principal::OPERATOR);
         if is_trusted || broker.settings.authorizer().is_none() {
             return Self(None);
         }
@@ -69,7 +62,7 @@ impl Access {
         let Some(client) = &self.0 else { return false };
         let super_users = client.broker.settings.authorizer().map(|settings| &settings.super_users);
         let is_super_user = super_users.is_some_and(|users| users.contains(client.connection.principal()));
-        !is_super_user && *client.broker.metadata.applied().borrow() == 0
+        !is_super_user && *client.broker.replicas.metadata.applied().borrow() == 0
     }
 
     /// Whether the operation is allowed, without a log line: for lists, which show only what the client may see.

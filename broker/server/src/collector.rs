@@ -3,6 +3,7 @@
 //!
 //! A scrape reads only from memory: counters, the status that replicas publish, the metadata image, and the results of
 //! the periodic measurements. It locks no partition or coordinator, and changes nothing that another scrape reports.
+//! [`MetricSources`] lists the state that this part reads.
 //!
 //! - `text` writes the text formats.
 //! - `broker_series`, `request_series` and `process` write the series whose number does not depend on the topics.
@@ -24,7 +25,12 @@ mod topic_series;
 
 use std::sync::Arc;
 
+use odradek_metadata::BrokerSettings;
 use odradek_net::budget::Budget;
+use odradek_peers::controller::ControllerHandle;
+use odradek_platform::clock::Random;
+use odradek_platform::health::Health;
+use odradek_replication_tasks::{ReplicaManager, Replicas};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -34,11 +40,34 @@ use self::snapshot::Snapshot;
 use self::text::Exposition;
 pub use self::text::Format;
 pub(crate) use self::text::gzip;
-use crate::broker::Broker;
+use crate::consumer_lag::ConsumerLag;
+use crate::fetch_sessions::FetchSessions;
+use crate::metrics::Metrics;
+use crate::queues::Queues;
+use crate::transactions::Transactions;
 
+/// What a [`Collector`] needs from the rest of the broker.
+#[derive(Debug)]
+pub struct MetricSources {
+    pub(crate) settings: Arc<BrokerSettings>,
+    pub(crate) random: Arc<dyn Random>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) replica_manager: Arc<ReplicaManager>,
+    pub(crate) controller: ControllerHandle,
+    pub(crate) transactions: Arc<Transactions>,
+    pub(crate) queues: Arc<Queues>,
+    pub(crate) lag: Arc<ConsumerLag>,
+    pub(crate) fetch_sessions: Arc<FetchSessions>,
+    /// Memory budget for responses.
+    pub(crate) reads: Arc<Budget>,
+}
+
+/// Writes the scrapes of one broker, and keeps the results of its periodic measurements.
 #[derive(Debug)]
 pub struct Collector {
-    broker: Arc<Broker>,
+    sources: MetricSources,
     /// Memory for requests of clients.
     requests: Arc<Budget>,
     version: &'static str,
@@ -57,25 +86,25 @@ struct History {
 impl Collector {
     /// `requests` is the memory for requests of clients, `clients` the runtime that serves them, `version` that of the
     /// program. Lag and volume are missing without [`Self::measure_lag`] and [`Self::measure_storage`].
-    pub fn new(broker: Arc<Broker>, requests: Arc<Budget>, clients: &Handle, version: &'static str) -> Self {
+    pub fn new(sources: MetricSources, requests: Arc<Budget>, clients: &Handle, version: &'static str) -> Self {
         let history =
-            History { requests: RecentRequests::new(&broker.metrics, clients.metrics()), is_by_partition: true };
-        Self { broker, requests, version, measurements: Mutex::default(), history: Mutex::new(history) }
+            History { requests: RecentRequests::new(&sources.metrics, clients.metrics()), is_by_partition: true };
+        Self { sources, requests, version, measurements: Mutex::default(), history: Mutex::new(history) }
     }
 
     /// All series. Takes up to tens of milliseconds, so not for threads that serve sockets.
     pub fn scrape(&self, format: Format) -> String {
         let mut history = self.history.lock();
-        let broker = &*self.broker;
+        let sources = &self.sources;
         let measurements = self.measurements().clone();
-        let controller = broker.controller.status().borrow().clone();
+        let controller = sources.controller.status().borrow().clone();
         let mut text = Exposition::new(format);
         broker_series::write(&mut text, self, &controller, &measurements);
-        request_series::write(&mut text, &broker.metrics, &mut history.requests);
+        request_series::write(&mut text, &sources.metrics, &mut history.requests);
         process::write(&mut text);
-        share_series::write(&mut text, broker, &measurements.queues);
-        let snapshot = Snapshot::of(broker, controller.is_controller, measurements.lag);
-        let series_max = broker.settings.number("metrics.partition.series.max") as usize;
+        share_series::write(&mut text, sources, &measurements.queues);
+        let snapshot = Snapshot::of(sources, controller.is_controller, measurements.lag);
+        let series_max = sources.settings.number("metrics.partition.series.max") as usize;
         write_snapshot(&mut text, &snapshot, series_max, &mut history.is_by_partition);
         text.finish()
     }

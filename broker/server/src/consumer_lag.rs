@@ -6,6 +6,9 @@
 //! partitions. In the opposite order it could find committed offsets above the end offsets. Each leader gets one
 //! request, on a connection of its own.
 //!
+//! This part needs the group coordinators, the connections to the other brokers, and the replicas that this broker leads.
+//! [`crate::collector`] starts the measurements and keeps their results.
+//!
 //! - `report` holds the result of a measurement, which is also the starting point of the next one.
 //! - `questions` builds the requests to the leaders and computes the lag from their responses.
 //! - `leader` answers such a request on the leader.
@@ -18,9 +21,11 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odradek_coordinator_tasks::GroupCoordinators;
 use odradek_model::BrokerId;
-use odradek_peers::PeerLane;
-use odradek_platform::threads::on_blocking_thread;
+use odradek_peers::{PeerLane, Peers};
+use odradek_platform::threads::{ThreadPool, on_blocking_thread};
+use odradek_replication_tasks::Replicas;
 use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse};
 use tokio::task::JoinSet;
 
@@ -29,22 +34,42 @@ use self::questions::{Answer, apply_answers, requests};
 #[cfg(test)]
 pub(crate) use self::report::JournalCounts;
 pub(crate) use self::report::{GroupLag, LagReport, MAX_GROUP_ID_BYTES, MAX_GROUP_TOPICS, PartitionLag, TopicLag};
-use crate::broker::Broker;
 
 /// Time for a response, with a new connection (2 s) and the leader's lookups. A silent leader delays the results of the
 /// others by this.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
+/// What a broker needs to measure the lag of its groups, and to answer the coordinators on other brokers.
+#[derive(Debug)]
+pub(crate) struct ConsumerLag {
+    /// The thread that looks up unread records in the logs, for consumer groups and for queues.
+    pub(crate) thread: ThreadPool,
+    replicas: Arc<Replicas>,
+    groups: Arc<GroupCoordinators>,
+    peers: Arc<Peers>,
+}
+
+impl ConsumerLag {
+    pub(crate) fn new(replicas: &Arc<Replicas>, groups: &Arc<GroupCoordinators>, peers: &Arc<Peers>) -> Self {
+        Self {
+            thread: ThreadPool::new("lag", 1),
+            replicas: Arc::clone(replicas),
+            groups: Arc::clone(groups),
+            peers: Arc::clone(peers),
+        }
+    }
+}
+
 /// Measures once. What a leader does not answer stays as it is in `previous`.
-pub(crate) async fn measure(broker: &Arc<Broker>, previous: Arc<LagReport>) -> LagReport {
-    let this = Arc::clone(broker);
+pub(crate) async fn measure(lag: &Arc<ConsumerLag>, previous: Arc<LagReport>) -> LagReport {
+    let this = Arc::clone(lag);
     let (mut report, requests) = on_blocking_thread(move || {
-        let (image, coordinators) = (this.image(), &this.coordinators);
+        let (image, coordinators) = (this.replicas.image(), &this.groups);
         let report = previous.next(
             coordinators.group_sizes(),
             |group| coordinators.committed_topics(group),
             |topic| image.topic(topic).map(|topic| (topic.name.clone(), topic.id, topic.partitions.len())),
-            this.clock.monotonic(),
+            this.replicas.clock.monotonic(),
         );
         let requests = requests(&report, |key| image.partition(key)?.leader);
         (report, requests)
@@ -55,7 +80,7 @@ pub(crate) async fn measure(broker: &Arc<Broker>, previous: Arc<LagReport>) -> L
     }
     let mut calls = JoinSet::new();
     for (leader, request) in requests {
-        calls.spawn(ask(Arc::clone(broker), leader, Arc::new(request)));
+        calls.spawn(ask(Arc::clone(lag), leader, Arc::new(request)));
     }
     let mut answers = Vec::new();
     // A call that panics, or that the end of the runtime cancels, counts as a silent leader.
@@ -69,14 +94,19 @@ pub(crate) async fn measure(broker: &Arc<Broker>, previous: Arc<LagReport>) -> L
     .await
 }
 
-async fn ask(broker: Arc<Broker>, leader: BrokerId, request: Arc<ConsumerLagRequest>) -> Option<Answer> {
-    let response: ConsumerLagResponse = if leader == broker.id {
-        tokio::time::timeout(TIMEOUT, answer(&broker, Arc::clone(&request))).await.ok()?
+async fn ask(lag: Arc<ConsumerLag>, leader: BrokerId, request: Arc<ConsumerLagRequest>) -> Option<Answer> {
+    let response: ConsumerLagResponse = if leader == lag.replicas.id {
+        tokio::time::timeout(TIMEOUT, answer(&lag, Arc::clone(&request))).await.ok()?
     } else {
-        let called = broker.peers.call(leader, PeerLane::ConsumerLag, &*request, TIMEOUT).await;
+        let called = lag.peers.call(leader, PeerLane::ConsumerLag, &*request, TIMEOUT).await;
         called
             .inspect_err(|error| tracing::debug!(%leader, %error, "cannot measure the lag; keeping the last one"))
             .ok()?
     };
-    Some(Answer { request, response, received: broker.clock.monotonic(), received_ms: broker.clock.now_ms() })
+    Some(Answer {
+        request,
+        response,
+        received: lag.replicas.clock.monotonic(),
+        received_ms: lag.replicas.clock.now_ms(),
+    })
 }

@@ -116,7 +116,7 @@ impl Dispatcher {
             }
         };
         let forwards =
-            requires_controller && !request.is_answered_here && !self.broker.controller_client.is_controller();
+            requires_controller && !request.is_answered_here && !self.broker.cluster.controller_client.is_controller();
         if forwards {
             return forwarding::forward(self, request, connection);
         }
@@ -186,7 +186,7 @@ impl Dispatcher {
         let (broker, flow) = (Arc::clone(&self.broker), connection.flow());
         let is_private = *connection.listener == *PRIVATE_LISTENER;
         StartedRequest::Starting(Box::pin(async move {
-            if is_private { on_blocking_thread(work).await } else { broker.request_threads.run(&flow, work).await }
+            if is_private { on_blocking_thread(work).await } else { broker.limits.threads.run(&flow, work).await }
         }))
     }
 }
@@ -293,7 +293,7 @@ impl Service for Dispatcher {
         if *connection.listener == *PRIVATE_LISTENER {
             return std::future::pending().await;
         }
-        self.broker.reconnections.must_reconnect(connection).await
+        self.broker.cluster.reconnections.must_reconnect(connection).await
     }
 }
 
@@ -311,7 +311,7 @@ impl Dispatcher {
         let mut decoder = if *connection.listener == *PRIVATE_LISTENER {
             Decoder::new(bytes.clone())
         } else {
-            Decoder::for_request(bytes.clone(), self.broker.request_memory.decoded_bytes)
+            Decoder::for_request(bytes.clone(), self.broker.limits.memory.decoded_bytes)
         };
         let Ok(header) = RequestHeader::decode(&mut decoder) else {
             connection.set_refusal(refused_request::describe(&bytes));

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Maps the errors of the domain crates to Kafka's error codes. Each match is exhaustive, so a new error does not
 //! compile without its code.
+use std::sync::Arc;
+
 use odradek_groups::GroupError;
 use odradek_metadata::{
     AclError, AlterClientQuotasError, AlterScramCredentialsError, AlterSettingsError, BrokerStateError,
@@ -14,6 +16,7 @@ use odradek_peers::controller::ControllerError;
 use odradek_records::ProduceError;
 use odradek_replication::SessionError;
 use odradek_replication::jobs::DeletionError;
+use odradek_replication_tasks::{Replica, TopicReplicas};
 use odradek_security::quota::InvalidQuotaFilter;
 use odradek_share::ShareError;
 use odradek_share_state::StateError;
@@ -381,4 +384,22 @@ pub(crate) fn list_offsets_code(error: &ListOffsetsError, version: i16) -> Error
         ListOffsetsError::NotAvailable => ErrorCode::OffsetNotAvailable,
         ListOffsetsError::Storage(_) => ErrorCode::KafkaStorageError,
     }
+}
+
+/// This broker's replica of a partition.
+///
+/// # Errors
+/// The partition does not exist, its log could not be opened (`HostedPartition.Offline`), or only other brokers have
+/// replicas of it.
+pub(crate) fn replica_of(topic: Option<&TopicReplicas>, index: i32) -> Result<&Arc<Replica>, ErrorCode> {
+    let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    topic.partition(index).ok_or_else(|| {
+        if topic.offline.contains(&index) {
+            ErrorCode::KafkaStorageError
+        } else if topic.has(index) {
+            ErrorCode::NotLeaderOrFollower
+        } else {
+            ErrorCode::UnknownTopicOrPartition
+        }
+    })
 }

@@ -172,7 +172,7 @@ fn is_on_this_host(caller: IpAddr) -> bool {
 /// The answer to a question about the cluster; `None` if there is no such path.
 pub(crate) async fn answer_about_cluster(path: &str, query: Option<&str>, broker: &Broker) -> Option<Response<String>> {
     match path {
-        "/cluster" => Some(match broker.cluster_view() {
+        "/cluster" => Some(match broker.cluster.view() {
             Some(view) => document(StatusCode::OK, &view),
             None => text(StatusCode::SERVICE_UNAVAILABLE, "this broker does not know the current metadata\n".into()),
         }),
@@ -189,7 +189,7 @@ async fn may_stop(query: Option<&str>, broker: &Broker) -> Response<String> {
         Some(None) => return text(StatusCode::BAD_REQUEST, "the only parameter is broker, with a broker id\n".into()),
     };
     let failure = |status, error| document(status, &FailedStopCheck { broker: id.0, may_stop: (), error });
-    match broker.may_stop(id).await {
+    match broker.cluster.may_stop(id).await {
         Ok(Some(check)) if check.may_stop => document(StatusCode::OK, &check),
         Ok(Some(check)) => document(StatusCode::CONFLICT, &check),
         Ok(None) => failure(StatusCode::NOT_FOUND, format!("no broker {id} is registered")),

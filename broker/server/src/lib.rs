@@ -6,13 +6,45 @@
 //! `odradek-assembly` builds the `Broker` and starts its tasks, and `odradek-net` passes each request to the
 //! `Dispatcher`. Start reading in `dispatch.rs`, then read one handler in `api/`.
 //!
-//! - [`broker`] holds the state that requests work on.
-//! - [`dispatch`] takes a request from its frame to its handler, and encodes the response. `api` contains the handlers,
-//!   one file for each API key.
-//! - [`http`] answers probes and questions about the cluster. `stop_check` determines whether a broker may stop, and
-//!   `cluster_view` describes the state of the cluster.
-//! - [`metrics`] holds the counters that requests update, `consumer_lag` measures the lag of groups, and [`collector`]
-//!   writes the series for a scrape.
+//! # The path of a request
+//!
+//! These modules work on the whole `Broker`.
+//!
+//! - [`broker`] composes the parts below, and applies new metadata to them.
+//! - [`dispatch`] takes a request from its frame to its handler, and encodes the response.
+//! - `authorization` removes from a request what the client's ACLs deny.
+//! - `api` contains the handlers, one file for each API key, and [`request`] defines their input and output.
+//! - `findings` lists damaged replicas and unused directories for DescribeLogDirs.
+//! - [`http`] serves probes, scrapes and questions about the cluster.
+//!
+//! # The parts
+//!
+//! A part owns its state and its tasks, and its constructor lists what it needs from the rest of the broker. It never
+//! receives the `Broker`; `tools/tidy` checks that. A part depends only on parts that are above it in this list.
+//!
+//! - [`cluster`] reaches the controller and the other brokers, and tracks which of them can serve clients.
+//! - `topic_creation` creates internal topics, and the topics that clients use before they exist.
+//! - [`groups`] holds the group coordinators.
+//! - [`transactions`] holds the transaction coordinators, sends markers and verifications, and allocates producer ids.
+//! - [`schema_validation`] reads the schema ids that topics accept from `_schemas`.
+//! - `consumer_lag` measures the lag of consumer groups.
+//! - [`queues`] runs share partitions and share coordinators, and writes dead letters.
+//! - [`collector`] writes the series for a scrape.
+//!
+//! # State and limits of requests
+//!
+//! - [`fetch_sessions`] remembers the partitions of incremental fetches.
+//! - `refused_batches` keeps a producer's later batches from overtaking a rejected one.
+//! - [`client_quotas`] throttles the clients that exceed their quotas.
+//! - [`request_limits`] holds the limits that all clients share: [`fetch_limits`] for waiting fetches, `request_memory` for
+//!   the size of one request and its response, and `request_threads` for expensive requests.
+//!
+//! # Used by handlers and parts
+//!
+//! - `error_table` maps the errors of the other crates to Kafka's error codes.
+//! - `coordinator_kinds` describes each kind of coordinator in a table.
+//! - `shared_responses` answers a request between brokers without waiting for its slowest item.
+//! - [`metrics`] holds the counters that requests and tasks update.
 //!
 //! This crate must not depend on how a broker is assembled (the configuration file, threads and signals, which belong
 //! to `odradek-assembly`), nor on real files.
@@ -20,25 +52,25 @@ mod api;
 mod authorization;
 pub mod broker;
 pub mod client_quotas;
-mod cluster_view;
+pub mod cluster;
 pub mod collector;
 mod consumer_lag;
+mod coordinator_kinds;
 pub mod dispatch;
 mod error_table;
 pub mod fetch_limits;
 pub mod fetch_sessions;
 mod findings;
+pub mod groups;
 pub mod http;
 pub mod metrics;
-pub mod producer_ids;
 pub mod queues;
 mod refused_batches;
 pub mod request;
+pub mod request_limits;
 mod request_memory;
 mod request_threads;
-pub mod schema_ids;
-pub mod schema_reader;
-mod stop_check;
-mod streams_creations;
+pub mod schema_validation;
+mod shared_responses;
 mod topic_creation;
 pub mod transactions;

@@ -1,20 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Creates topics automatically: the topics that clients request before they exist (`auto.create.topics.enable`), and
 //! the internal topics of coordinators.
+//!
+//! This part needs the [`Cluster`], through which it reaches the controller, and the settings of the internal topics.
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_metadata::{CreateTopics, NewTopic};
-use odradek_model::{CoordinatorKind, MANAGED_TOPICS};
+use odradek_metadata::{BrokerSettings, CreateTopics, NewTopic};
+use odradek_model::{CoordinatorKind, MANAGED_TOPICS, TopicId};
 use odradek_net::ConnectionContext;
+use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_peers::PRIVATE_LISTENER;
+use odradek_platform::clock::Random;
 use odradek_platform::failure::catch_panic;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::authorization::broker_principal;
-use crate::broker::{Broker, CoordinatorDescription};
+use crate::cluster::Cluster;
+use crate::coordinator_kinds::CoordinatorDescription;
 
 /// Maximum number of concurrent automatic topic creations, so that clients with random topic names cannot queue up
 /// work. A topic beyond the limit is created when it is requested again.
@@ -23,54 +29,83 @@ const MAX_AUTO_CREATIONS: usize = 100;
 /// Timeout of the request to the controller, as for the requests of clients that this broker forwards.
 const FORWARDING_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The automatic topic creations of one broker.
+#[derive(Debug)]
+pub(crate) struct TopicCreator {
+    /// The topics that are being created for clients.
+    auto_creations: Mutex<HashSet<String>>,
+    /// Limits the warnings about internal topics that cannot be created.
+    internal_topic_failures: LogRateLimiter,
+    cluster: Arc<Cluster>,
+    settings: Arc<BrokerSettings>,
+    random: Arc<dyn Random>,
+}
+
+impl TopicCreator {
+    pub(crate) fn new(cluster: &Arc<Cluster>, settings: &Arc<BrokerSettings>, random: &Arc<dyn Random>) -> Self {
+        Self {
+            auto_creations: Mutex::default(),
+            internal_topic_failures: LogRateLimiter::default(),
+            cluster: Arc::clone(cluster),
+            settings: Arc::clone(settings),
+            random: Arc::clone(random),
+        }
+    }
+
+    /// A random topic id, which is none of the ids that Kafka reserves.
+    pub(crate) fn new_topic_id(&self) -> TopicId {
+        TopicId(self.random.uuid())
+    }
+}
+
 /// Creates a topic in the background (`auto.create.topics.enable`).
-pub(crate) fn auto_create_topic(broker: &Arc<Broker>, name: &str) {
+pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, name: &str) {
     {
-        let mut creations = broker.auto_creations.lock();
+        let mut creations = creator.auto_creations.lock();
         if creations.len() >= MAX_AUTO_CREATIONS || !creations.insert(name.to_owned()) {
             return;
         }
     }
-    let broker = Arc::clone(broker);
+    let creator = Arc::clone(creator);
     let name = name.to_owned();
     #[expect(clippy::disallowed_methods, reason = "a panic ends only this creation")]
     tokio::spawn(async move {
-        let _ = catch_panic(create_topic(&broker, &name, -1, -1, Vec::new())).await;
-        broker.auto_creations.lock().remove(&name);
+        let _ = catch_panic(create_topic(&creator, &name, -1, -1, Vec::new())).await;
+        creator.auto_creations.lock().remove(&name);
     });
 }
 
 /// Creates the topic of the coordinators if it does not exist.
-pub(crate) async fn create_internal_topic(broker: &Broker, kind: CoordinatorKind) {
+pub(crate) async fn create_internal_topic(creator: &TopicCreator, kind: CoordinatorKind) {
     let description = CoordinatorDescription::of(kind);
-    let segment_bytes = broker.settings.number(description.segment_bytes_setting);
+    let segment_bytes = creator.settings.number(description.segment_bytes_setting);
     let mut settings = vec![("cleanup.policy", "compact".to_owned()), ("segment.bytes", segment_bytes.to_string())];
     if let Some(min_isr) = description.min_isr_setting {
         // The effective minimum is never above the number of replicas.
-        settings.push(("min.insync.replicas", broker.settings.number(min_isr).to_string()));
+        settings.push(("min.insync.replicas", creator.settings.number(min_isr).to_string()));
         settings.push(("unclean.leader.election.enable", "false".to_owned()));
     }
     let settings = settings.into_iter().map(|(name, value)| (name.to_owned(), Some(value))).collect();
-    let partitions = broker.settings.number(description.partitions_setting) as i32;
-    create_topic(broker, kind.topic(), partitions, -1, settings).await;
+    let partitions = creator.settings.number(description.partitions_setting) as i32;
+    create_topic(creator, kind.topic(), partitions, -1, settings).await;
 }
 
 async fn create_topic(
-    broker: &Broker,
+    creator: &TopicCreator,
     name: &str,
     partitions: i32,
     replication_factor: i16,
     settings: Vec<(String, Option<String>)>,
 ) {
-    if !broker.controller_client.is_controller() {
+    if !creator.cluster.controller_client.is_controller() {
         let given = settings.clone();
-        match request_topic(broker, name, partitions, replication_factor, given).await {
+        match request_topic(creator, name, partitions, replication_factor, given).await {
             // This broker has become the controller.
-            Err(_) if broker.controller_client.is_controller() => {}
+            Err(_) if creator.cluster.controller_client.is_controller() => {}
             outcome => {
                 match outcome {
                     Ok(()) => tracing::info!(topic = name, "topic created automatically"),
-                    Err(error) => log_refusal(broker, name, &error),
+                    Err(error) => log_refusal(creator, name, &error),
                 }
                 return;
             }
@@ -78,19 +113,19 @@ async fn create_topic(
     }
     let topic = NewTopic {
         name: name.to_owned(),
-        id: broker.new_topic_id(),
+        id: creator.new_topic_id(),
         partitions,
         replication_factor,
         assignments: Vec::new(),
         settings,
     };
-    let command = CreateTopics { topics: vec![topic], validate_only: false, placement_seed: broker.random.number() };
-    match broker.execute_creation(None, command, i32::MAX).await {
+    let command = CreateTopics { topics: vec![topic], validate_only: false, placement_seed: creator.random.number() };
+    match creator.cluster.execute_creation(None, command, i32::MAX).await {
         Ok(outcomes) => {
             for (name, outcome) in outcomes {
                 match outcome {
                     Ok(_) => tracing::info!(topic = %name, "topic created automatically"),
-                    Err(error) => log_refusal(broker, &name, &error.to_string()),
+                    Err(error) => log_refusal(creator, &name, &error.to_string()),
                 }
             }
         }
@@ -99,10 +134,10 @@ async fn create_topic(
 }
 
 /// An internal topic that is still missing is a warning: no client finds a coordinator without it.
-fn log_refusal(broker: &Broker, topic: &str, error: &str) {
-    if !MANAGED_TOPICS.contains(&topic) || broker.image().topic(topic).is_some() {
+fn log_refusal(creator: &TopicCreator, topic: &str, error: &str) {
+    if !MANAGED_TOPICS.contains(&topic) || creator.cluster.metadata.image().topic(topic).is_some() {
         tracing::info!(topic, error, "automatic topic creation failed");
-    } else if let Some(suppressed) = broker.internal_topic_failures.admit() {
+    } else if let Some(suppressed) = creator.internal_topic_failures.admit() {
         tracing::warn!(
             topic,
             error,
@@ -115,7 +150,7 @@ fn log_refusal(broker: &Broker, topic: &str, error: &str) {
 /// Creates a topic on the controller, another broker; returns when this broker has applied it. The error is only
 /// logged.
 async fn request_topic(
-    broker: &Broker,
+    creator: &TopicCreator,
     name: &str,
     partitions: i32,
     replication_factor: i16,
@@ -139,10 +174,10 @@ async fn request_topic(
     // The request is the broker's own, so it has no client address.
     let no_address = std::net::SocketAddr::from(([0, 0, 0, 0], 0));
     let peer = ConnectionContext::new(PRIVATE_LISTENER.into(), no_address, CancellationToken::new());
-    peer.authenticate(broker_principal(broker));
-    let response = broker.controller_client.request(&peer, &request, FORWARDING_TIMEOUT).await;
+    peer.authenticate(creator.cluster.own_principal());
+    let response = creator.cluster.controller_client.request(&peer, &request, FORWARDING_TIMEOUT).await;
     let (response, end) = response.map_err(|error| error.to_string())?;
-    broker.metadata.wait_until_applied(end).await;
+    creator.cluster.metadata.wait_until_applied(end).await;
     match response.topics.first() {
         Some(topic) if topic.error_code == ErrorCode::None.code() => Ok(()),
         Some(topic) => {

@@ -6,7 +6,7 @@
 use arbitrary::{Result, Unstructured};
 use odradek_records::{RecordPart, SchemaId};
 use odradek_registry::{Config, Deleted, Mode, SchemaRequest, Store, VersionSelector};
-use odradek_server::schema_ids::{SchemaIndex, SchemaRecord};
+use odradek_server::schema_validation::{SchemaIndex, SchemaRecord};
 
 use crate::edits::edit_text;
 

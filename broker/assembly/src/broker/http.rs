@@ -32,7 +32,7 @@ pub(super) async fn with_probes<T>(
 /// requests of clients.
 pub(super) fn start(socket: TcpListener, process: &Process, broker: &Arc<Broker>, requests: &Arc<Budget>) {
     let collector = Arc::new(Collector::new(
-        Arc::clone(broker),
+        broker.metric_sources(),
         Arc::clone(requests),
         &process.client_runtime,
         process.config.version,

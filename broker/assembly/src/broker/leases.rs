@@ -64,13 +64,13 @@ impl Leases {
         match self {
             Self::Local(lease) => Box::new(LocalLeaseClient {
                 lease: Arc::clone(lease),
-                cluster_id: broker.cluster_id.clone(),
+                cluster_id: broker.cluster.id.clone(),
                 random: Arc::clone(&process.random),
             }),
             Self::Kubernetes(leases) => {
                 let hold = Arc::clone(leases).hold(Arc::clone(&process.failure), process.stopped.clone());
                 process.spawn("broker Lease", hold);
-                let (node, stopped) = (broker.controller.clone(), process.stopped.clone());
+                let (node, stopped) = (broker.cluster.controller.clone(), process.stopped.clone());
                 let watch = Arc::clone(leases).watch_controller_lease(node, stopped);
                 process.spawn("watch of the controller Lease", watch);
                 leases.client(Arc::clone(&process.failure))

@@ -85,7 +85,7 @@ impl ListenerGroup {
         let limits = Arc::new(ConnectionLimits {
             max_request_bytes: broker.settings.number("socket.request.max.bytes") as usize,
             idle: broker.settings.time("connections.max.idle.ms"),
-            responses: Arc::clone(&broker.reads),
+            responses: Arc::clone(&broker.limits.reads),
             fair_queue: FairQueue::new(threads.metrics().num_workers()),
             ..ConnectionLimits::new(requests)
         });
@@ -116,7 +116,7 @@ impl ListenerGroup {
                 stopping: self.stopping.clone(),
             };
             let accept = tasks.track_future(dispatch::serve(listener, socket));
-            self.service.broker().failure.spawn(&self.threads, "listener", accept);
+            self.service.broker().platform.failure.spawn(&self.threads, "listener", accept);
         }
         Ok(tasks)
     }
@@ -131,7 +131,7 @@ pub(super) fn request_budget(process: &Process) -> Arc<Budget> {
 
 /// The certificates and keys of each listener, by name. Tasks read them again until the broker has stopped.
 fn load_security(process: &Process, broker: &Broker) -> Result<BTreeMap<String, ListenerSecurity>, StartError> {
-    let (config, disk, peers) = (&process.config, &process.disk, &broker.peers);
+    let (config, disk, peers) = (&process.config, &process.disk, &broker.cluster.peers);
     let passwords = listener_security::password_checker(peers.identity());
     if let (Some(secret), Some(path)) = (&peers.identity().secret, config.cluster_secret_file.clone()) {
         let (secret, passwords, stopped) = (secret.clone(), Arc::clone(&passwords), process.stopped.clone());

@@ -43,7 +43,7 @@ fn read_levels(path: &Path, disk: &dyn Disk) -> Result<Option<String>, ConfigErr
 
 /// Applies changes of the levels in the operator's settings, until the broker has stopped.
 pub(super) fn follow_metadata(process: &Process, broker: &Broker) {
-    let (metadata, stopped) = (Arc::clone(&broker.metadata), process.stopped.clone());
+    let (metadata, stopped) = (Arc::clone(&broker.replicas.metadata), process.stopped.clone());
     let mut applied = metadata.applied();
     let follow = async move {
         let mut last = None;

@@ -62,16 +62,16 @@ pub(super) fn start(
     if let Some(discovery) = process.config.discovery.clone() {
         node.await_discovery();
         // Names in registrations outlive pods, also those that are not known to be committed.
-        broker.peers.set_addresses(private_addresses(&node.uncommitted_image().map_err(StorageError::from)?));
+        broker.cluster.peers.set_addresses(private_addresses(&node.uncommitted_image().map_err(StorageError::from)?));
         process.spawn("discovery", discovery::run(Arc::clone(broker), discovery, process.stopped.clone()));
     }
     let (images_sender, images) = watch::channel(Arc::new(Image::empty()));
     let parts = NodeParts {
         node,
         inbox,
-        handle: broker.controller.clone(),
+        handle: broker.cluster.controller.clone(),
         lease: leases.start(process, broker),
-        network: Arc::clone(&broker.peers) as _,
+        network: Arc::clone(&broker.cluster.peers) as _,
         clock: Arc::clone(&process.clock),
         random: Arc::clone(&process.random),
         images: images_sender,
@@ -81,7 +81,7 @@ pub(super) fn start(
         exclusion,
         gate: Arc::clone(&process.gate),
     };
-    let stop_node = stop_node_with_tasks(StopNodeOnDrop(broker.controller.clone()), process.stopped.clone());
+    let stop_node = stop_node_with_tasks(StopNodeOnDrop(broker.cluster.controller.clone()), process.stopped.clone());
     process.spawn("stop of the metadata node", stop_node);
     metadata_node::spawn(parts)
         .map_err(|error| StartError::Thread(format!("cannot start the metadata thread: {error}")))?;

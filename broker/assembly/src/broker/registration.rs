@@ -25,7 +25,7 @@ pub(super) fn new(
 ) -> RegisterBroker {
     RegisterBroker {
         broker_id: broker.id,
-        cluster_id: broker.cluster_id.clone(),
+        cluster_id: broker.cluster.id.clone(),
         incarnation: storage.incarnation,
         directory_id: storage.folder.identity().directory_id,
         endpoints: addresses.advertised.clone(),
@@ -69,7 +69,7 @@ pub(super) async fn start(
         process.stopping.cancel();
         process.stopped.cancel();
         // This broker may have become the controller.
-        broker.controller.stop(matches!(error, StartError::Stopped)).await;
+        broker.cluster.controller.stop(matches!(error, StartError::Stopped)).await;
         return Err(error);
     }
     Ok(lifecycle)

@@ -51,12 +51,12 @@ impl RunningBroker {
 
     /// The active controller as far as this broker knows, and the state of the quorum.
     pub fn controller(&self) -> ControllerStatus {
-        self.broker.controller.status().borrow().clone()
+        self.broker.cluster.controller.status().borrow().clone()
     }
 
     /// This broker's view of the cluster.
     pub fn summary(&self) -> ClusterSummary {
-        ClusterSummary::new(&self.broker.image(), &self.broker.controller.status().borrow())
+        ClusterSummary::new(&self.broker.image(), &self.broker.cluster.controller.status().borrow())
     }
 
     /// Creates a user for SASL, or changes the password. Only the active controller can do this.
@@ -73,7 +73,7 @@ impl RunningBroker {
         let command = AlterScramCredentials { changes: vec![change] };
         let broker = Arc::clone(&self.broker);
         async move {
-            match broker.execute(None, command).await {
+            match broker.cluster.execute(None, command).await {
                 Ok(mut outcomes) => match outcomes.pop() {
                     Some((_, Err(error))) => Err(error.to_string()),
                     _ => Ok(()),

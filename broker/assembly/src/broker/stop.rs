@@ -44,7 +44,7 @@ impl RunningBroker {
         if clean && tokio::time::timeout(DRAIN_TIMEOUT, self.connections.wait()).await.is_err() {
             tracing::warn!("timed out while waiting for requests in flight; closing their connections");
         }
-        self.broker.controller.stop(hand_over).await;
+        self.broker.cluster.controller.stop(hand_over).await;
         let clean = self.process.failure.reason().is_none();
         let broker = Arc::clone(&self.broker);
         let closed = blocking(move || {
@@ -65,7 +65,7 @@ impl RunningBroker {
     /// marker. For tests.
     pub async fn kill(self) {
         self.process.stopping.cancel();
-        self.broker.controller.stop(false).await;
+        self.broker.cluster.controller.stop(false).await;
         self.end().await;
     }
 

@@ -73,7 +73,7 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
     let started = Instant::now();
     let (event_sender, mut events) = mpsc::channel(EVENT_QUEUE);
     let mut lifecycle = BrokerLifecycle::new(parts.broker.id);
-    let mut applied = parts.broker.metadata.applied();
+    let mut applied = parts.broker.replicas.metadata.applied();
     let mut serving = Some(serving);
     let (mut is_stopping, mut has_warned, mut was_stuck) = (false, false, false);
     let mut damage = DamageReport::default();
@@ -83,13 +83,13 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
         for effect in lifecycle.handle(now_ms, input) {
             match effect {
                 LifecycleEffect::Register => {
-                    parts.broker.health.wait_for(Some("a controller"));
+                    parts.broker.platform.health.wait_for(Some("a controller"));
                     parts.registration.metadata_seen = Some(parts.images.borrow().end_offset());
                     parts.registration.damaged_logs = damage.start_registration();
                     send_request(&parts, &event_sender, register);
                 }
                 LifecycleEffect::Heartbeat(heartbeat) => {
-                    let is_stuck = parts.broker.health.is_stuck();
+                    let is_stuck = parts.broker.platform.health.is_stuck();
                     if is_stuck && !was_stuck {
                         tracing::error!("the metadata threads make no progress; sending no heartbeats until they do");
                     }
@@ -100,11 +100,11 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
                     });
                 }
                 LifecycleEffect::Recover => {
-                    parts.broker.health.wait_for(None);
+                    parts.broker.platform.health.wait_for(None);
                     recover(&mut parts, &event_sender);
                 }
                 LifecycleEffect::Serve => {
-                    parts.broker.health.wait_for(None);
+                    parts.broker.platform.health.wait_for(None);
                     let _ = serving.take().map(|serving| serving.send(Ok(())));
                 }
                 LifecycleEffect::MayStop => return,
@@ -138,7 +138,7 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
                     input
                 }
                 LifecycleEvent::Recovered(damaged) => {
-                    parts.broker.health.wait_for(Some("the controller to unfence this broker"));
+                    parts.broker.platform.health.wait_for(Some("the controller to unfence this broker"));
                     let is_damaged = damage.complete_recovery(damaged);
                     if is_damaged { LifecycleInput::RecoveredWithDamage } else { LifecycleInput::Recovered }
                 }
@@ -149,7 +149,7 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
             },
             Ok(()) = parts.images.changed() => {
                 let image = Arc::clone(&parts.images.borrow_and_update());
-                parts.broker.peers.set_addresses(private_addresses(&image));
+                parts.broker.cluster.peers.set_addresses(private_addresses(&image));
                 LifecycleInput::ImagePublished(OwnRegistration::of(&image, &parts.registration))
             }
             Ok(()) = applied.changed() => {
@@ -190,7 +190,7 @@ fn send_request<F>(
 }
 
 async fn register(broker: Arc<Broker>, registration: RegisterBroker) -> LifecycleInput {
-    let result = broker.controller_client.register(&registration, REQUEST_TIMEOUT).await;
+    let result = broker.cluster.controller_client.register(&registration, REQUEST_TIMEOUT).await;
     let outcome = result.inspect_err(|error| tracing::debug!(%error, "registration failed; retrying")).ok();
     if matches!(outcome, Some(Ok(_))) && !registration.damaged_logs.is_empty() {
         // If this fails, the next start reports the remaining markers again.
@@ -204,13 +204,14 @@ async fn register(broker: Arc<Broker>, registration: RegisterBroker) -> Lifecycl
 
 /// A broker that cannot do its work sends no heartbeats, so that the controller fences it.
 async fn send_heartbeat(broker: &Broker, mut heartbeat: Heartbeat) -> LifecycleInput {
-    if broker.health.is_stuck() || broker.failure.reason().is_some() {
+    if broker.platform.health.is_stuck() || broker.platform.failure.reason().is_some() {
         return LifecycleInput::HeartbeatCompleted(Err(HeartbeatError::NoResponse));
     }
     // While its logs are being recovered, the broker has no replicas.
     let log_of = |key| broker.replicas.replica(key).map(|replica| replica.describe_log());
     heartbeat.leaderless_logs = leaderless_logs(&broker.image(), broker.id, log_of);
-    LifecycleInput::HeartbeatCompleted(match broker.controller_client.heartbeat(&heartbeat, REQUEST_TIMEOUT).await {
+    let response = broker.cluster.controller_client.heartbeat(&heartbeat, REQUEST_TIMEOUT).await;
+    LifecycleInput::HeartbeatCompleted(match response {
         Ok((_, Ok(reply))) => Ok(reply),
         Ok((_, Err(stale))) => {
             tracing::warn!(error = %stale, "the controller does not know this registration; registering again");
@@ -228,7 +229,7 @@ async fn send_heartbeat(broker: &Broker, mut heartbeat: Heartbeat) -> LifecycleI
 async fn report_offline_replicas(broker: &Broker, mut registration: RegisterBroker) {
     registration.damaged_logs = broker.replica_manager.replaceable_offline_replicas();
     if !registration.damaged_logs.is_empty()
-        && let Err(error) = broker.controller_client.register(&registration, REQUEST_TIMEOUT).await
+        && let Err(error) = broker.cluster.controller_client.register(&registration, REQUEST_TIMEOUT).await
     {
         tracing::debug!(%error, "cannot report offline replicas; retrying with the next heartbeat");
     }

@@ -60,10 +60,10 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<AddPartitionsToTxnResponse> {
     let (broker, version) = (Arc::clone(broker), context.version);
     if version >= FOR_BROKERS {
-        return HandlerOutcome::pending(async move { answer_brokers(&broker, request).await.into() });
+        return HandlerOutcome::pending(async move { answer_brokers(&broker.transactions, request).await.into() });
     }
     let topics = request.v3_and_below_topics;
-    if let Some(refused) = refuse_unknown(&broker, &topics) {
+    if let Some(refused) = refuse_unknown(&broker.transactions, &topics) {
         return HandlerOutcome::ready(to_client(refused));
     }
     let id = (*request.v3_and_below_transactional_id).into();

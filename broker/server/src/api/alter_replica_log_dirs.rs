@@ -13,7 +13,8 @@ use odradek_wire::messages::{
 };
 
 use crate::authorization::{Access, Authorization, Authorize};
-use crate::broker::{Broker, replica_of};
+use crate::broker::Broker;
+use crate::error_table::replica_of;
 use crate::request::{HandlerOutcome, RequestContext};
 
 impl Authorize for AlterReplicaLogDirsRequest {

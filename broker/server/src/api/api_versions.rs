@@ -67,7 +67,7 @@ pub(crate) fn handle(
         let code = match (&request.cluster_id, request.node_id) {
             (None, -1) => ErrorCode::None,
             (Some(_), -1) | (None, _) => ErrorCode::InvalidRequest,
-            (Some(cluster), node) if **cluster == *broker.cluster_id.as_str() && node == broker.id.0 => ErrorCode::None,
+            (Some(cluster), node) if **cluster == *broker.cluster.id.as_str() && node == broker.id.0 => ErrorCode::None,
             (Some(_), _) => ErrorCode::RebootstrapRequired,
         };
         if code != ErrorCode::None {

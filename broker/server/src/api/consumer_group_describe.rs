@@ -29,7 +29,7 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<ConsumerGroupDescribeResponse> {
     let (image, access) = (broker.image(), &context.access);
     let groups = describe_groups(broker, GroupType::Consumer, &request.group_ids, failed, |id| {
-        let described = describe(id, &broker.coordinators.describe_consumer_group(id)?, &image, access)?;
+        let described = describe(id, &broker.groups.coordinators.describe_consumer_group(id)?, &image, access)?;
         let authorized_operations = authorized_operations(access, id, request.include_authorized_operations);
         Ok(DescribedConsumerGroup { authorized_operations, ..described })
     });

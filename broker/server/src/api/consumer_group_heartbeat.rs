@@ -40,7 +40,11 @@ pub(crate) fn handle(
         context.version == 0 && request.member_id.is_empty() && request.member_epoch == ConsumerHeartbeat::JOIN_EPOCH;
     let mut heartbeat = ConsumerHeartbeat {
         group_id: (*request.group_id).into(),
-        member_id: if needs_id { broker.random.uuid().to_string().into() } else { (*request.member_id).into() },
+        member_id: if needs_id {
+            broker.platform.random.uuid().to_string().into()
+        } else {
+            (*request.member_id).into()
+        },
         member_epoch: request.member_epoch,
         instance_id: request.instance_id.as_deref().map(Into::into),
         rack_id: request.rack_id.as_deref().map(Into::into),

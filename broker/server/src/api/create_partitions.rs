@@ -53,12 +53,12 @@ pub(crate) fn handle(
     let command = CreatePartitions {
         topics: topics.collect(),
         validate_only: request.validate_only,
-        placement_seed: broker.random.number(),
+        placement_seed: broker.platform.random.number(),
     };
     let (broker, throttle) = (Arc::clone(broker), Arc::clone(&context.connection.throttle));
     let client = Some(context.client());
     HandlerOutcome::pending(async move {
-        let mut results: Vec<_> = match broker.execute_creation(client, command, timeout_ms).await {
+        let mut results: Vec<_> = match broker.cluster.execute_creation(client, command, timeout_ms).await {
             Ok(outcomes) => outcomes.into_iter().map(|(name, outcome)| result(&name, outcome)).collect(),
             Err(error) => {
                 let (code, message) = (controller_code(&error), error.to_string());

@@ -58,7 +58,7 @@ pub(crate) fn handle(
     let names: Vec<String> = request.topics.iter().map(|t| t.name.to_string()).collect();
     let topics = request.topics.iter().map(|topic| NewTopic {
         name: topic.name.to_string(),
-        id: broker.new_topic_id(),
+        id: broker.topic_creator.new_topic_id(),
         partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         assignments: topic.assignments.iter().map(|a| (a.partition_index, a.broker_ids.clone())).collect(),
@@ -71,12 +71,12 @@ pub(crate) fn handle(
     let command = CreateTopics {
         topics: topics.collect(),
         validate_only: request.validate_only,
-        placement_seed: broker.random.number(),
+        placement_seed: broker.platform.random.number(),
     };
     let (broker, throttle) = (Arc::clone(broker), Arc::clone(&context.connection.throttle));
     let client = Some(context.client());
     HandlerOutcome::PendingOutcome(Box::pin(async move {
-        let reply = broker.execute_creation(client, command, timeout_ms).await;
+        let reply = broker.cluster.execute_creation(client, command, timeout_ms).await;
         // The response has all settings of each topic.
         HandlerOutcome::Expensive(Box::new(move || {
             let mut topics: Vec<_> = match reply {
@@ -98,7 +98,7 @@ fn results(
     version: i16,
     outcomes: Vec<(String, Result<CreatedTopic, CreateTopicError>)>,
 ) -> Vec<CreatableTopicResult> {
-    let mut space = broker.request_memory.response();
+    let mut space = broker.limits.memory.response();
     let result = |(name, outcome): (String, _)| {
         let has_space = !space.is_full();
         let mut result = result(broker, version >= 5 && has_space, &name, outcome);

@@ -73,7 +73,7 @@ impl Administrator {
         } else if !self.access.topic(Operation::Write, topic) {
             return refuse(ErrorCode::TopicAuthorizationFailed, "Write on the dead letter topic");
         }
-        let Ok(sources) = client::group_topics(broker, group).await else {
+        let Ok(sources) = client::group_topics(&broker.queues, group).await else {
             return refuse(ErrorCode::CoordinatorNotAvailable, "the coordinator of the group; try again");
         };
         let image = broker.image();
@@ -110,14 +110,15 @@ impl Administrator {
         }
         let topic = NewTopic {
             name: name.to_owned(),
-            id: broker.new_topic_id(),
+            id: broker.topic_creator.new_topic_id(),
             partitions: -1,
             replication_factor: -1,
             assignments: Vec::new(),
             settings: vec![(ACCEPTS_DEAD_LETTERS.to_owned(), Some("true".to_owned()))],
         };
-        let command = CreateTopics { topics: vec![topic], validate_only, placement_seed: broker.random.number() };
-        match broker.execute_creation(Some(self.client.clone()), command, i32::MAX).await.as_deref() {
+        let command =
+            CreateTopics { topics: vec![topic], validate_only, placement_seed: broker.platform.random.number() };
+        match broker.cluster.execute_creation(Some(self.client.clone()), command, i32::MAX).await.as_deref() {
             Err(error) => refuse(controller_code(error), &error.to_string()),
             Ok([(_, Err(error))]) if !matches!(error, CreateTopicError::AlreadyExists { .. }) => {
                 refuse(ErrorCode::InvalidConfig, &error.to_string())

@@ -37,7 +37,7 @@ pub(crate) fn handle(
     let mut deletions = Vec::new();
     for id in request.groups_names.iter().filter(|id| distinct.insert(&***id)) {
         let deletion = DeleteGroup { group_id: (**id).into() };
-        deletions.push((id.detached(), broker.coordinators.start(id, deletion)));
+        deletions.push((id.detached(), broker.groups.coordinators.start(id, deletion)));
     }
     HandlerOutcome::pending(async move {
         let mut results = Vec::with_capacity(deletions.len());

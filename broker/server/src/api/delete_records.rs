@@ -17,8 +17,8 @@ use odradek_wire::{ErrorCode, Text};
 use tokio::time::{Instant, timeout_at};
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
-use crate::broker::{Broker, replica_of};
-use crate::error_table::delete_records_code;
+use crate::broker::Broker;
+use crate::error_table::{delete_records_code, replica_of};
 use crate::request::{HandlerOutcome, RequestContext};
 
 /// The offset that stands for the high watermark.

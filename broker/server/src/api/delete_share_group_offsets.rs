@@ -40,7 +40,7 @@ fn start(
         let reason = format!("a share group has at most {MAX_SHARE_PARTITIONS} topics");
         return Err(Failure::new(ErrorCode::InvalidRequest, reason));
     }
-    let stored: BTreeSet<_> = broker.coordinators.describe_share_group(&request.group_id)?.topics().collect();
+    let stored: BTreeSet<_> = broker.groups.coordinators.describe_share_group(&request.group_id)?.topics().collect();
     let (image, mut deleted, mut responses) = (broker.image(), BTreeSet::new(), Vec::new());
     for name in request.topics.iter().map(|topic| &topic.topic_name) {
         let (id, Failure { error_code, error_message }) = match image.topic(name).map(|topic| topic.id) {

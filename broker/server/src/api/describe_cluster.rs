@@ -36,7 +36,7 @@ pub(crate) fn handle(
     }
     let mut response = DescribeClusterResponse {
         endpoint_type: BROKERS,
-        cluster_id: broker.cluster_id.as_str().into(),
+        cluster_id: broker.cluster.id.as_str().into(),
         // As in Kafka, any live broker is named here, since each one forwards requests to the controller.
         controller_id: broker.id.0,
         ..DescribeClusterResponse::default()

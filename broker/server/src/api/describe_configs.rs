@@ -56,7 +56,7 @@ pub(crate) fn handle(
     _context: &RequestContext<'_>,
     request: DescribeConfigsRequest,
 ) -> HandlerOutcome<DescribeConfigsResponse> {
-    let mut space = broker.request_memory.response();
+    let mut space = broker.limits.memory.response();
     let mut distinct = HashSet::new();
     let resources = request.resources.iter();
     let results = resources.filter(|one| distinct.insert((one.resource_type, &*one.resource_name))).map(|resource| {

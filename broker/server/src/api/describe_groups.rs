@@ -38,13 +38,13 @@ pub(crate) fn handle(
     request: DescribeGroupsRequest,
 ) -> HandlerOutcome<DescribeGroupsResponse> {
     let version = context.version;
-    let mut space = broker.request_memory.response();
+    let mut space = broker.limits.memory.response();
     let mut distinct = HashSet::new();
     let groups = request.groups.iter().filter(|id| distinct.insert(&***id)).map(|id| {
         if space.is_full() {
             return postponed(version, id);
         }
-        let mut described = match broker.coordinators.describe(id) {
+        let mut described = match broker.groups.coordinators.describe(id) {
             Ok(group) => describe(group),
             Err(error) => failed(broker, version, id, error),
         };
@@ -95,7 +95,7 @@ fn failed(broker: &Broker, version: i16, id: &str, error: GroupError) -> Describ
     if version < 6 {
         return dead;
     }
-    let message = match broker.coordinators.group_type(id) {
+    let message = match broker.groups.coordinators.group_type(id) {
         Some(other) => format!("group {id} is a {} group", other.name()),
         None => format!("group {id} not found"),
     };

@@ -15,8 +15,8 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Text};
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
-use crate::broker::{Broker, replica_of};
-use crate::error_table::leadership_code;
+use crate::broker::Broker;
+use crate::error_table::{leadership_code, replica_of};
 use crate::request::{HandlerOutcome, RequestContext};
 use crate::request_memory::{ASK_FOR_FEWER, ResponseSpace};
 
@@ -48,7 +48,7 @@ pub(crate) fn handle(
 
 /// Each partition once. Blocks.
 fn describe(broker: &Broker, request: &DescribeProducersRequest) -> Vec<DescribeProducersTopicResponse> {
-    let mut space = broker.request_memory.response();
+    let mut space = broker.limits.memory.response();
     let mut distinct = HashSet::new();
     let topics = request.topics.iter().map(|topic| {
         let indexes = topic.partition_indexes.iter().filter(|index| distinct.insert((&*topic.name, **index)));

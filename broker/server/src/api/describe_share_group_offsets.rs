@@ -79,7 +79,7 @@ fn list_partitions(
     {
         return Err(Failure::new(ErrorCode::InvalidRequest, Text::from_static(ASK_FOR_FEWER)));
     }
-    let group = match broker.coordinators.describe_share_group(&requested.group_id) {
+    let group = match broker.groups.coordinators.describe_share_group(&requested.group_id) {
         Err(refusal) if refusal.error == GroupError::GroupIdNotFound => None,
         described => Some(described?),
     };
@@ -139,7 +139,7 @@ async fn answer_all(broker: &Arc<Broker>, groups: &mut [DescribedGroup]) {
 async fn answer(broker: &Broker, key: ShareKey) -> DescribedPartition {
     let none = without_offset(key.partition.partition, ErrorCode::None);
     let leader_epoch = broker.image().partition(key.partition).map_or(-1, |partition| partition.leader_epoch);
-    if let Ok(report) = client::counts(broker, key.clone()).await {
+    if let Ok(report) = client::counts(&broker.queues, key.clone()).await {
         return DescribedPartition {
             start_offset: report.start_offset,
             leader_epoch,
@@ -148,7 +148,7 @@ async fn answer(broker: &Broker, key: ShareKey) -> DescribedPartition {
             ..none
         };
     }
-    match client::read(broker, key).await {
+    match client::read(&broker.queues, key).await {
         Ok(stored) => DescribedPartition { start_offset: stored.start_offset, leader_epoch, ..none },
         Err(StateError::NotInitialized | StateError::UnknownPartition) => none,
         Err(_) => without_offset(none.partition_index, ErrorCode::CoordinatorNotAvailable),

@@ -42,7 +42,7 @@ pub(crate) fn handle(
     _context: &RequestContext<'_>,
     request: DescribeTransactionsRequest,
 ) -> HandlerOutcome<DescribeTransactionsResponse> {
-    let mut space = broker.request_memory.response();
+    let mut space = broker.limits.memory.response();
     let mut distinct = HashSet::new();
     let transactions = request.transactional_ids.iter().filter(|id| distinct.insert(&***id)).map(|id| {
         let described = if id.is_empty() {

@@ -84,7 +84,7 @@ fn start(
     request: &FetchRequest,
     follower: Option<BrokerId>,
 ) -> HandlerOutcome<FetchResponse> {
-    let now = broker.clock.monotonic();
+    let now = broker.platform.clock.monotonic();
     let requested = match begin_request(&broker.fetch_sessions, request, context.version, follower.is_some(), now) {
         Ok(requested) => requested,
         Err(error) => {
@@ -150,8 +150,8 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
         }
     }
     let read = fetch.partitions.iter().map(|partition| &partition.requested).zip(partitions.iter().map(summary_of));
-    let now = broker.clock.monotonic();
-    let outcome = broker.fetch_sessions.end(&fetch.session, read, now, || broker.random.number());
+    let now = broker.platform.clock.monotonic();
+    let outcome = broker.fetch_sessions.end(&fetch.session, read, now, || broker.platform.random.number());
     if outcome.evicted > 0 {
         broker.metrics.fetch_session_evictions.inc_by(outcome.evicted);
     }

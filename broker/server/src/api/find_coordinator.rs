@@ -17,7 +17,8 @@ use odradek_wire::messages::{Coordinator, FindCoordinatorRequest, FindCoordinato
 use odradek_wire::{ErrorCode, Text};
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
-use crate::broker::{Broker, CoordinatorDescription};
+use crate::broker::Broker;
+use crate::coordinator_kinds::CoordinatorDescription;
 use crate::request::{HandlerOutcome, RequestContext};
 use crate::topic_creation::create_internal_topic;
 
@@ -67,7 +68,7 @@ pub(crate) fn handle(
     let keys: Vec<Text> = keys.iter().map(Text::detached).collect();
     HandlerOutcome::pending(async move {
         // If this fails, the response is `COORDINATOR_NOT_AVAILABLE` and clients retry.
-        create_internal_topic(&broker, kind).await;
+        create_internal_topic(&broker.topic_creator, kind).await;
         locate(&broker, kind, version, &keys, &listener).into()
     })
 }

@@ -64,7 +64,7 @@ pub(crate) fn handle(
             started.map_or_else(|failed| failed, allocated).into()
         });
     }
-    if let Some(id) = broker.producer_ids.next() {
+    if let Some(id) = broker.transactions.producer_ids.next() {
         return HandlerOutcome::ready(allocated(ProducerIdAndEpoch { id, epoch: 0 }));
     }
     let broker = Arc::clone(broker);
@@ -76,12 +76,12 @@ pub(crate) fn handle(
 
 /// A new producer id; `None` if the controller returns none.
 pub(super) async fn allocate(broker: &Arc<Broker>) -> Option<ProducerId> {
-    if let Some(id) = broker.producer_ids.next() {
+    if let Some(id) = broker.transactions.producer_ids.next() {
         return Some(id);
     }
     // Without a registration in the metadata the controller would refuse the request.
     let epoch = || broker.image().broker(broker.id).map(|own| own.epoch);
-    broker.producer_ids.refill(&broker.controller_client, broker.id, epoch).await
+    broker.transactions.producer_ids.refill(&broker.cluster.controller_client, broker.id, epoch).await
 }
 
 fn allocated(producer: ProducerIdAndEpoch) -> InitProducerIdResponse {

@@ -52,7 +52,7 @@ pub(crate) fn handle(
         client_host: format!("/{}", context.connection.address.ip()).into(),
         requires_known_member_id: version >= 4,
         supports_skipping_assignment: version >= 9,
-        new_member_suffix: broker.random.uuid().to_string().into(),
+        new_member_suffix: broker.platform.random.uuid().to_string().into(),
     };
     let group_id = Arc::clone(&join.group_id);
     handle_sized_group_request(broker, &group_id, join, response_bytes, move |outcome| {

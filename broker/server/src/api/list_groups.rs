@@ -35,7 +35,7 @@ pub(crate) fn handle(
     let lower_case = |names: &[Text]| names.iter().map(|name| name.trim().to_lowercase()).collect();
     let (states, types) = (lower_case(&request.states_filter), lower_case(&request.types_filter));
     let matches = |filter: &HashSet<String>, name: &str| filter.is_empty() || filter.contains(&name.to_lowercase());
-    let groups = match broker.coordinators.list() {
+    let groups = match broker.groups.coordinators.list() {
         Ok(groups) => groups,
         Err(error) => {
             let error_code = group_code(Some(error));

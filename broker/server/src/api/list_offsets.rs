@@ -23,8 +23,8 @@ use odradek_wire::{ErrorCode, Text};
 use tokio::time::{Instant, timeout};
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
-use crate::broker::{Broker, replica_of};
-use crate::error_table::{leadership_code, list_offsets_code};
+use crate::broker::Broker;
+use crate::error_table::{leadership_code, list_offsets_code, replica_of};
 use crate::request::{HandlerOutcome, RequestContext};
 
 /// A request that waits longer for others fails with `REQUEST_TIMED_OUT`. Clients wait 30 s (`request.timeout.ms`).
@@ -81,7 +81,7 @@ pub(crate) fn handle(
         resolved.look_up(None);
         return HandlerOutcome::ready(resolved.respond());
     }
-    let (turns, flow) = (Arc::clone(&broker.time_lookups), context.connection.flow());
+    let (turns, flow) = (Arc::clone(&broker.limits.time_lookups), context.connection.flow());
     HandlerOutcome::pending(async move {
         let mut is_complete = false;
         while !is_complete {

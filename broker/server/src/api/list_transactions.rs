@@ -48,7 +48,7 @@ pub(crate) fn handle(
         Err(error) => return failed(transaction_code(Some(error), true)),
     };
     if let Some(pattern) = id_pattern {
-        transactions = match pattern.select(transactions, || broker.clock.monotonic()) {
+        transactions = match pattern.select(transactions, || broker.platform.clock.monotonic()) {
             Ok(selected) => selected,
             Err(_) => return failed(ErrorCode::InvalidRegularExpression),
         };

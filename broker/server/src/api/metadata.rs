@@ -15,7 +15,8 @@ use odradek_wire::messages::{
 use uuid::Uuid;
 
 use crate::authorization::{Access, Authorize};
-use crate::broker::{Broker, TopicSelection};
+use crate::broker::Broker;
+use crate::cluster::TopicSelection;
 use crate::request::{HandlerOutcome, RequestContext};
 use crate::request_threads::FEW_PARTITIONS;
 use crate::topic_creation::auto_create_topic;
@@ -33,7 +34,7 @@ pub(crate) fn handle(
     let topics = selected_topics(&request, version);
     let image = broker.image();
     let is_large = topics.partitions(&image) > FEW_PARTITIONS;
-    let has_leaders = broker.remote_leaders(&image, &topics).is_empty();
+    let has_leaders = broker.cluster.remote_leaders(&image, &topics).is_empty();
     let broker = Arc::clone(broker);
     let describe = {
         let broker = Arc::clone(&broker);
@@ -50,7 +51,7 @@ pub(crate) fn handle(
     let stopping = context.connection.stopping.clone();
     HandlerOutcome::PendingOutcome(Box::pin(async move {
         let image = tokio::select! {
-            image = broker.await_leaders(&topics) => image,
+            image = broker.cluster.await_leaders(&topics) => image,
             () = stopping.cancelled() => broker.image(),
         };
         describe(image)
@@ -77,12 +78,12 @@ fn respond(
     request: &MetadataRequest,
 ) -> MetadataResponse {
     let mut response = MetadataResponse {
-        cluster_id: Some(broker.cluster_id.as_str().into()),
+        cluster_id: Some(broker.cluster.id.as_str().into()),
         // As in Kafka, any live broker is named here, since each one forwards requests to the controller.
         controller_id: broker.id.0,
         ..MetadataResponse::default()
     };
-    for member in broker.listed_brokers(image) {
+    for member in broker.cluster.listed_brokers(image) {
         let Some((host, port)) = broker.endpoint(member, listener) else {
             continue;
         };
@@ -236,7 +237,7 @@ impl View<'_> {
         // Internal topics are created by their coordinators, with special settings. As in Kafka, a collision with
         // another topic's name is only logged.
         if may_create && !is_internal {
-            auto_create_topic(self.broker, name);
+            auto_create_topic(&self.broker.topic_creator, name);
         }
         MetadataResponseTopic { error_code: ErrorCode::UnknownTopicOrPartition.code(), is_internal, ..unknown }
     }

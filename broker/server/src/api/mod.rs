@@ -140,7 +140,7 @@ fn cluster_authorization_failed() -> ApiError {
 /// # Errors
 /// The request as a whole fails: there is no controller, or the cluster's feature level is too low.
 async fn execute<C: TypedCommand>(broker: &Broker, client: Flow, command: C) -> Result<C::Reply, ApiError> {
-    broker.execute(Some(client), command).await.map_err(|error| (controller_code(&error), error.to_string()))
+    broker.cluster.execute(Some(client), command).await.map_err(|error| (controller_code(&error), error.to_string()))
 }
 
 /// Sends the valid items of a request to the controller, as one command. Returns the outcome of each item in the order
@@ -201,7 +201,7 @@ fn handle_group_request<R: TypedRequest, T: Send + 'static>(
 where
     R::Response: Send + 'static,
 {
-    match broker.coordinators.start(group_id, request) {
+    match broker.groups.coordinators.start(group_id, request) {
         GroupResponseFuture::Ready(outcome) => HandlerOutcome::ready(respond(*outcome)),
         pending @ GroupResponseFuture::Pending { .. } => {
             HandlerOutcome::pending(async move { PreparedResponse::from(respond(pending.wait().await)) })
@@ -223,7 +223,7 @@ where
     let finish = move |outcome: Result<R::Response, GroupError>| {
         HandlerOutcome::sized(outcome.as_ref().map_or(0, bytes), move || respond(outcome))
     };
-    match broker.coordinators.start(group_id, request) {
+    match broker.groups.coordinators.start(group_id, request) {
         GroupResponseFuture::Ready(outcome) => finish(*outcome),
         pending @ GroupResponseFuture::Pending { .. } => {
             HandlerOutcome::PendingOutcome(Box::pin(async move { finish(pending.wait().await) }))

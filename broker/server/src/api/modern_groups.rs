@@ -111,7 +111,7 @@ pub(super) fn describe_groups<G: Field>(
     describe: impl Fn(&Text) -> Result<G, Failure>,
 ) -> Vec<G> {
     let enabled = check_enabled(broker, group_type);
-    let mut space = broker.request_memory.response();
+    let mut space = broker.limits.memory.response();
     let mut distinct = HashSet::new();
     let groups = ids.iter().filter(|id| distinct.insert(&***id)).map(|id| {
         let described = if space.is_full() {

@@ -150,7 +150,7 @@ fn fetch_groups(
     request: &OffsetFetchRequest,
 ) -> HandlerOutcome<OffsetFetchResponse> {
     let image = broker.image();
-    let mut fetched = FetchedGroups { groups: Vec::new(), space: broker.request_memory.response(), bytes: 0 };
+    let mut fetched = FetchedGroups { groups: Vec::new(), space: broker.limits.memory.response(), bytes: 0 };
     let mut pending = Vec::new();
     let mut distinct = HashSet::new();
     for group in request.groups.iter().filter(|group| distinct.insert(&*group.group_id)) {
@@ -320,7 +320,7 @@ fn start_fetch(
 ) -> GroupFetch {
     let group_id: Arc<str> = group_id.into();
     let fetch = groups::OffsetFetch { group_id: Arc::clone(&group_id), member, topics, require_stable };
-    GroupFetch { group_id, unknown, read: broker.coordinators.read(fetch) }
+    GroupFetch { group_id, unknown, read: broker.groups.coordinators.read(fetch) }
 }
 
 /// The committed offsets of a group. A list of all its offsets omits those of a deleted topic whose name belongs to a new

@@ -10,8 +10,8 @@ use odradek_wire::messages::{
 };
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
-use crate::broker::{Broker, replica_of};
-use crate::error_table::leadership_code;
+use crate::broker::Broker;
+use crate::error_table::{leadership_code, replica_of};
 use crate::request::{HandlerOutcome, RequestContext};
 
 impl Authorize for OffsetForLeaderEpochRequest {

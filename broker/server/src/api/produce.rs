@@ -68,14 +68,14 @@ impl Authorize for ProduceRequest {
 fn record_denied(access: &Access, topic: &TopicProduceData) {
     let Some((broker, principal)) = access.limited_client() else { return };
     for data in &topic.partition_data {
-        broker.refused_batches.record(SentBatch { principal, topic, data }, broker.clock.monotonic());
+        broker.refused_batches.record(SentBatch { principal, topic, data }, broker.platform.clock.monotonic());
     }
 }
 
 /// Remembers a batch that has not reached its partition. Otherwise tells the partition of such a batch before it.
 fn keep_order(broker: &Broker, sent: SentBatch<'_>, validated: Option<&ProducedBatch>) {
-    let Some(batch) = validated else { return broker.refused_batches.record(sent, broker.clock.monotonic()) };
-    if let Some(refusal) = broker.refused_batches.take(sent, || broker.clock.monotonic()) {
+    let Some(batch) = validated else { return broker.refused_batches.record(sent, broker.platform.clock.monotonic()) };
+    if let Some(refusal) = broker.refused_batches.take(sent, || broker.platform.clock.monotonic()) {
         batch.replica.add_early_refusal(refusal);
     }
 }
@@ -102,7 +102,7 @@ pub(crate) fn handle(
         broker: Arc::clone(broker),
         topics: request.topic_data,
         version: context.version,
-        now_ms: broker.clock.now_ms(),
+        now_ms: broker.platform.clock.now_ms(),
         may_write_internal: context.client_id() == ADMIN_CLIENT,
         transactional_id: request.transactional_id.as_deref().map(Arc::from),
         has_transactions,
@@ -139,8 +139,8 @@ fn validate_and_append(
             validate_and_append(validation, client, &connection, Validation::validate_rest)
         })),
         Interruption::UnknownSchema => HandlerOutcome::Starting(Box::pin(async move {
-            validation.schemas_read = Some(validation.broker.schema_ids.catch_up().await);
-            validation.now_ms = validation.broker.clock.now_ms();
+            validation.schemas_read = Some(validation.broker.schemas.catch_up().await);
+            validation.now_ms = validation.broker.platform.clock.now_ms();
             validate_and_append(validation, client, &connection, Validation::validate_first_part)
         })),
     }

@@ -76,8 +76,8 @@ pub(crate) fn handle(
     let account = FetchAccount::new(context.connection, false);
     // A client beyond its share does not wait, and one with too many unread responses gets no records.
     let name_bytes = quota.as_ref().map_or(0, QuotaClient::client_id_bytes);
-    let permit = (!wait.is_zero()).then(|| broker.fetch_limits.permit_wait(&account, partitions.len(), name_bytes));
-    let allowance = broker.reads.read_allowance(&account.flow);
+    let permit = (!wait.is_zero()).then(|| broker.limits.fetches.permit_wait(&account, partitions.len(), name_bytes));
+    let allowance = broker.limits.reads.read_allowance(&account.flow);
     let is_limited = matches!(permit, Some(None)) || allowance.is_none();
     let max_bytes = max_bytes.min(allowance.unwrap_or(0).max(SEND_FROM));
     let fetch = Fetch {
@@ -137,7 +137,7 @@ fn update_session(
         let id = TopicId(topic.topic_id);
         forgotten.extend(topic.partitions.iter().map(|&partition| TopicIdPartition { topic: id, partition }));
     }
-    match session.driver.call(|leader, _| leader.update_session(session.id, added, &forgotten)) {
+    match session.driver().call(|leader, _| leader.update_session(session.id, added, &forgotten)) {
         Ok(partitions) if partitions.len() <= MAX_SHARE_PARTITIONS => Ok(partitions),
         refused => {
             // Clients open a new session after these errors.
@@ -149,10 +149,10 @@ fn update_session(
 
 /// Gives the records back if the client would exceed its quota. It repeats its request after the throttle.
 fn apply_quota(session: &Session, client: &QuotaClient, acquisition: &mut Acquisition) {
-    if acquisition.bytes > 0 && !session.driver.broker.client_quotas.admit_fetch(client, acquisition.bytes) {
+    if acquisition.bytes > 0 && !session.broker.client_quotas.admit_fetch(client, acquisition.bytes) {
         for (partition, delivery) in std::mem::take(&mut acquisition.deliveries) {
             let key = session.key(partition);
-            session.driver.call(|leader, now| leader.give_back(session.id, &key, &delivery.acquired, now));
+            session.driver().call(|leader, now| leader.give_back(session.id, &key, &delivery.acquired, now));
         }
     }
 }
@@ -199,6 +199,6 @@ fn respond(
         node_endpoints,
         ..ShareFetchResponse::default()
     };
-    let charge = (copied > 0).then(|| session.driver.broker.reads.charge_available(copied, copied));
+    let charge = (copied > 0).then(|| session.broker.limits.reads.charge_available(copied, copied));
     PreparedResponse { charge, files, ..response.into() }
 }

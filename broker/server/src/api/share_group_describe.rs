@@ -27,7 +27,7 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<ShareGroupDescribeResponse> {
     let (image, access) = (broker.image(), &context.access);
     let groups = describe_groups(broker, GroupType::Share, &request.group_ids, failed, |id| {
-        let group = broker.coordinators.describe_share_group(id)?;
+        let group = broker.groups.coordinators.describe_share_group(id)?;
         let mut topics = Topics::new(&image, access);
         let members: Option<_> = group.members().map(|member| describe_member(&member, &mut topics)).collect();
         Ok(DescribedShareGroup {

@@ -19,8 +19,8 @@ use uuid::Uuid;
 
 use super::current_leader;
 use crate::authorization::Access;
-use crate::broker::{Broker, replica_of};
-use crate::error_table::share_code;
+use crate::broker::Broker;
+use crate::error_table::{replica_of, share_code};
 use crate::queues::leader::{Driver, group_config, watch_connection};
 use crate::request::RequestContext;
 
@@ -55,7 +55,9 @@ pub(super) type Acknowledgements = BTreeMap<TopicIdPartition, Vec<Acknowledgemen
 
 /// The session of one request.
 pub(super) struct Session {
-    pub(super) driver: Driver,
+    pub(super) broker: Arc<Broker>,
+    /// The index of the group's shard.
+    shard: usize,
     pub(super) id: SessionId,
     pub(super) group: Arc<str>,
     /// The group's settings when the request began.
@@ -85,18 +87,23 @@ impl Session {
         checked?;
         let client = context.client();
         let account = if let Flow::Principal(principal) = &client { Some(principal.name.as_str()) } else { None };
-        let (driver, connection) = (Driver::of(broker, group), context.connection);
+        let (shard, connection) = (broker.queues.shards.index_of(group), context.connection);
         let request = SessionRequest { group, member, epoch, account, connection: connection.end.id() };
-        let id = driver.call(|leader, _| {
+        let id = Driver::new(&broker.queues, shard).call(|leader, _| {
             leader.session(&request).inspect(|id| {
                 if !connection.end.has_lost_response() {
                     leader.responses_sent(*id);
                 }
             })
         })?;
-        watch_connection(broker, &connection.end);
+        watch_connection(&broker.queues, &connection.end);
         let (access, listener) = (context.access.clone(), Arc::clone(&connection.listener));
-        Ok(Self { driver, id, group: group.into(), config: group_config(broker, group), access, listener })
+        let config = group_config(&broker.queues, group);
+        Ok(Self { broker: Arc::clone(broker), shard, id, group: group.into(), config, access, listener })
+    }
+
+    pub(super) fn driver(&self) -> Driver<'_> {
+        Driver::new(&self.broker.queues, self.shard)
     }
 
     pub(super) fn key(&self, partition: TopicIdPartition) -> ShareKey {
@@ -105,7 +112,7 @@ impl Session {
 
     /// This broker's replica of a partition, if the client may read it.
     pub(super) fn replica(&self, partition: TopicIdPartition) -> Result<Arc<Replica>, ErrorCode> {
-        let topic = self.driver.broker.replicas.topic_by_id(partition.topic).ok_or(ErrorCode::UnknownTopicId)?;
+        let topic = self.broker.replicas.topic_by_id(partition.topic).ok_or(ErrorCode::UnknownTopicId)?;
         if !self.access.topic(Operation::Read, &topic.name) {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
@@ -127,7 +134,7 @@ impl Session {
             }
             let (key, batches) = (self.key(partition), batches.iter().map(acknowledgement).collect::<Vec<_>>());
             let (waiter, stored) = oneshot::channel();
-            self.driver.call(|leader, now| {
+            self.driver().call(|leader, now| {
                 leader.configure(&key, &self.config, now);
                 leader.acknowledge(self.id, &key, &batches, may_renew, waiter, now);
             });
@@ -149,7 +156,7 @@ impl Session {
 
     /// Releases the member's records.
     pub(super) fn close(&self, attempt: Attempt) {
-        self.driver.call(|leader, now| leader.close_session(self.id, attempt, now));
+        self.driver().call(|leader, now| leader.close_session(self.id, attempt, now));
     }
 
     /// The current leader, if one of the error codes sends the client there (KIP-951). Adds its endpoint.
@@ -162,8 +169,7 @@ impl Session {
         if !codes.contains(&ErrorCode::NotLeaderOrFollower.code()) {
             return ShareLeaderIdAndEpoch::default();
         }
-        let (leader, endpoint) =
-            current_leader(&self.driver.broker, &self.listener, partition.topic, partition.partition);
+        let (leader, endpoint) = current_leader(&self.broker, &self.listener, partition.topic, partition.partition);
         endpoints.extend(endpoint.filter(|new| !endpoints.contains(new)));
         ShareLeaderIdAndEpoch { leader_id: leader.leader_id, leader_epoch: leader.leader_epoch }
     }

@@ -33,7 +33,7 @@ pub(crate) fn handle(
     use TopologyDescriptionStatus::{NotRequested, NotStored};
     let description_status = if request.include_topology_description { NotStored } else { NotRequested };
     let groups = describe_groups(broker, GroupType::Streams, &request.group_ids, failed, |id| {
-        let group = broker.coordinators.describe_streams_group(id)?;
+        let group = broker.groups.coordinators.describe_streams_group(id)?;
         authorize_topics(&context.access, topics(&group))?;
         Ok(DescribedStreamsGroup {
             error_message: blocked_by(broker, id, &group),
@@ -59,7 +59,7 @@ fn topics(group: &StreamsGroupDescription) -> impl Iterator<Item = &Arc<str>> {
 /// The coordinator's reason, and why a topic that the group waits for was not created.
 fn blocked_by(broker: &Broker, id: &str, group: &StreamsGroupDescription) -> Option<Text> {
     let reason = group.blocked_by.as_deref()?;
-    let error = broker.streams_creations.last_error(id).filter(|error| {
+    let error = broker.groups.streams_creations.last_error(id).filter(|error| {
         group.state == ModernState::NotReady
             && broker.image().topic(&error.topic).is_none()
             && topics(group).any(|topic| *topic == error.topic)

@@ -87,9 +87,9 @@ fn respond(member: &Member, version: i16, response: &StreamsHeartbeatResponse) -
 
 /// Empty if they exceed the memory of a response. The member still gets its tasks.
 fn endpoints(member: &Member, endpoints: &Endpoints) -> Vec<EndpointToPartitions> {
-    let (bytes, limit) = (endpoints.approximate_bytes(), member.broker.request_memory.response_bytes);
+    let (bytes, limit) = (endpoints.approximate_bytes(), member.broker.limits.memory.response_bytes);
     if bytes > limit {
-        if let Some(suppressed) = member.broker.streams_warnings.admit() {
+        if let Some(suppressed) = member.broker.groups.streams_creations.warnings.admit() {
             tracing::warn!(
                 group = &*member.group_id,
                 bytes,

@@ -154,7 +154,7 @@ async fn commit(
         topics,
     };
     let group_id = Arc::clone(&commit.group_id);
-    broker.coordinators.start(&group_id, commit).wait().await.map_err(|error| error_code(Some(error)))
+    broker.groups.coordinators.start(&group_id, commit).wait().await.map_err(|error| error_code(Some(error)))
 }
 
 fn error_code(error: Option<groups::GroupError>) -> ErrorCode {

@@ -34,9 +34,9 @@ pub(crate) fn handle(
     _context: &RequestContext<'_>,
     request: WriteTxnMarkersRequest,
 ) -> HandlerOutcome<WriteTxnMarkersResponse> {
-    let broker = Arc::clone(broker);
+    let transactions = Arc::clone(&broker.transactions);
     HandlerOutcome::pending(async move {
-        let written = write_markers(&broker, request.markers.iter().map(from_wire).collect()).await;
+        let written = write_markers(&transactions, request.markers.iter().map(from_wire).collect()).await;
         // The first result counts if the request has several markers for one producer and partition.
         let codes: BTreeMap<_, _> = written
             .iter()

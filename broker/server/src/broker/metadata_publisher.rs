@@ -45,19 +45,14 @@ impl Broker {
         let has_created = self.replica_manager.create_next_logs();
         if has_created {
             // Wakes the requests and tasks that wait for the new replicas.
-            self.metadata.set_applied(self.image().end_offset());
-            self.health.end_steps(VitalThread::MetadataPublisher);
+            self.replicas.metadata.set_applied(self.image().end_offset());
+            self.platform.health.end_steps(VitalThread::MetadataPublisher);
         }
         has_created
     }
 
-    /// Whether an image is being applied.
-    pub(crate) fn is_publishing(&self) -> bool {
-        self.publishing.is_locked()
-    }
-
     fn apply(&self, image: &Arc<Image>, is_new: bool) {
-        self.health.begin_step(VitalThread::MetadataPublisher);
+        self.platform.health.begin_step(VitalThread::MetadataPublisher);
         let _one_at_a_time = self.publishing.lock();
         let before = self.image();
         let delta = MetadataDelta::new(self.id, &before, image, &self.settings.topic_defaults);
@@ -70,13 +65,13 @@ impl Broker {
             if delta.changes.iter().any(|change| MANAGED_TOPICS.contains(&change.topic.name.as_str())) {
                 // During a start this broker may lead only after further images, and no clients are connected before all
                 // are applied.
-                let is_starting = self.health.phase() == Phase::Starting;
+                let is_starting = self.platform.health.phase() == Phase::Starting;
                 self.lead_coordinators(if is_starting { LoadMode::Blocking } else { LoadMode::Background });
             }
         };
         self.replica_manager.apply(&delta, image, is_new, update_coordinators);
         if delta.brokers_changed {
-            self.reconnect_clients_of_silent_brokers(&before, image);
+            self.cluster.reconnect_clients_of_silent_brokers(&before, image);
         }
         if !delta.deleted_topics.is_empty() {
             let deleted: Vec<_> = delta.deleted_topics.iter().map(|topic| (&*topic.name, topic.id)).collect();
@@ -85,10 +80,10 @@ impl Broker {
                     coordinators.unload_topic(*id);
                 }
             }
-            self.coordinators.topics_deleted(&deleted);
+            self.groups.coordinators.topics_deleted(&deleted);
         }
-        self.metadata.set_applied(image.end_offset());
-        self.health.end_steps(VitalThread::MetadataPublisher);
+        self.replicas.metadata.set_applied(image.end_offset());
+        self.platform.health.end_steps(VitalThread::MetadataPublisher);
     }
 
     /// Starts and stops coordinators as this broker's replicas of their journals lead.
@@ -103,14 +98,18 @@ impl Broker {
     fn update_throttles(&self, image: &Image) {
         let number = |name| self.settings.current_number(image, self.id, name);
         let rate = |name| u64::try_from(number(name)).ok().filter(|rate| *rate < i64::MAX as u64);
-        self.replication.set_throttles(rate(FOLLOWER_RATE), rate(LEADER_RATE), self.clock.monotonic());
+        self.replica_manager.replication.set_throttles(
+            rate(FOLLOWER_RATE),
+            rate(LEADER_RATE),
+            self.platform.clock.monotonic(),
+        );
     }
 
     /// See [`odradek_replication_tasks::ReplicaManager::replace_log`]. Blocks on the disk.
     pub(super) fn replace_log(&self, key: TopicIdPartition, partition_epoch: PartitionEpoch) -> bool {
         let _one_at_a_time = self.publishing.lock();
         let is_replaced = self.replica_manager.replace_log(key, partition_epoch);
-        self.health.end_steps(VitalThread::MetadataPublisher);
+        self.platform.health.end_steps(VitalThread::MetadataPublisher);
         is_replaced
     }
 
@@ -119,7 +118,7 @@ impl Broker {
         let _one_at_a_time = self.publishing.lock();
         let mut retried = self.replica_manager.retry_role_changes();
         retried.extend(self.replica_manager.retry_postponed_replicas());
-        self.health.end_steps(VitalThread::MetadataPublisher);
+        self.platform.health.end_steps(VitalThread::MetadataPublisher);
         // A journal may have a leader only now.
         let image = self.image();
         let journals = MANAGED_TOPICS.map(|name| image.topic(name).map(|topic| topic.id));

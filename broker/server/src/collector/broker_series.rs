@@ -7,10 +7,9 @@ use odradek_platform::health::Phase;
 use odradek_replication_tasks::RepairState;
 use odradek_replication_tasks::metrics::{LogCleanerMetrics, ReplicaMetrics};
 
-use super::Collector;
 use super::measurements::Measurements;
 use super::text::Exposition;
-use crate::broker::Broker;
+use super::{Collector, MetricSources};
 
 pub(super) fn write(
     text: &mut Exposition,
@@ -18,26 +17,29 @@ pub(super) fn write(
     controller: &ControllerStatus,
     measurements: &Measurements,
 ) {
-    let broker = &*collector.broker;
+    let sources = &collector.sources;
     text.gauge("odradek_build_info", "The version of the broker").series(&[("version", collector.version)], 1);
     let help = "1 starting, 3 running, 6 handing over its partitions, 7 stopping";
-    text.gauge("kafka_server_kafkaserver_brokerstate", help).value(broker_state(broker));
-    write_quorum(text, broker, controller);
+    text.gauge("kafka_server_kafkaserver_brokerstate", help).value(broker_state(sources));
+    write_quorum(text, sources, controller);
     write_memory(text, collector);
     write_storage(text, measurements);
-    write_set_aside(text, broker);
-    write_idle_costs(text, broker);
-    write_replicas(text, &broker.metrics.replicas);
-    write_transactions(text, broker);
-    write_log_cleaner(text, &broker.metrics.replicas.log_cleaner);
-    write_repairs(text, broker);
+    write_set_aside(text, sources);
+    write_idle_costs(text, sources);
+    write_replicas(text, &sources.metrics.replicas);
+    write_transactions(text, sources);
+    write_log_cleaner(text, &sources.metrics.replicas.log_cleaner);
+    write_repairs(text, sources);
 }
 
 /// The numbers of Kafka's `BrokerState`.
-fn broker_state(broker: &Broker) -> u8 {
-    let is_handing_over =
-        broker.image().broker(broker.id).is_some_and(|own| own.shutting_down_at.is_some() && !own.fenced);
-    match broker.health.phase() {
+fn broker_state(sources: &MetricSources) -> u8 {
+    let is_handing_over = sources
+        .replicas
+        .image()
+        .broker(sources.replicas.id)
+        .is_some_and(|own| own.shutting_down_at.is_some() && !own.fenced);
+    match sources.health.phase() {
         Phase::Starting => 1,
         Phase::Serving => 3,
         Phase::Stopping if is_handing_over => 6,
@@ -45,12 +47,12 @@ fn broker_state(broker: &Broker) -> u8 {
     }
 }
 
-fn write_quorum(text: &mut Exposition, broker: &Broker, status: &ControllerStatus) {
+fn write_quorum(text: &mut Exposition, sources: &MetricSources, status: &ControllerStatus) {
     text.gauge("kafka_controller_kafkacontroller_activecontrollercount", "1 on the active controller")
         .value(u8::from(status.is_controller));
     let help = "Elections of a leader that may lack committed records";
     text.counter("kafka_controller_controllerstats_uncleanleaderelections_total", help)
-        .value(broker.metrics.unclean_elections.get());
+        .value(sources.metrics.unclean_elections.get());
     text.gauge("odradek_controller_epoch", "Highest known controller epoch").value(status.epoch);
     let help = "Time since this broker last observed the controller Lease; -1 if it never did";
     text.gauge("odradek_lease_age_seconds", help)
@@ -64,7 +66,7 @@ fn write_quorum(text: &mut Exposition, broker: &Broker, status: &ControllerStatu
         "leader"
     } else if !status.in_contact {
         "unattached"
-    } else if status.voters.contains(&broker.id) {
+    } else if status.voters.contains(&sources.replicas.id) {
         "follower"
     } else {
         "observer"
@@ -77,12 +79,12 @@ fn write_quorum(text: &mut Exposition, broker: &Broker, status: &ControllerStatu
 }
 
 fn write_memory(text: &mut Exposition, collector: &Collector) {
-    let (requests, reads) = (&collector.requests, &collector.broker.reads);
+    let (requests, reads) = (&collector.requests, &collector.sources.reads);
     text.gauge("odradek_request_budget_bytes", "Memory budget for requests").value(requests.total());
     text.gauge("odradek_request_budget_used_bytes", "Memory used by requests").value(requests.used());
     text.gauge("odradek_read_budget_bytes", "Memory budget for reads and their responses").value(reads.total());
     text.gauge("odradek_read_budget_used_bytes", "Memory used by reads and their responses").value(reads.used());
-    let counts = collector.broker.fetch_sessions.counts();
+    let counts = collector.sources.fetch_sessions.counts();
     text.gauge("kafka_server_fetchsessioncache_numincrementalfetchsessions", "Fetch sessions").value(counts.sessions);
     text.gauge("kafka_server_fetchsessioncache_numincrementalfetchpartitionscached", "Partitions in fetch sessions")
         .value(counts.partitions);
@@ -104,22 +106,22 @@ fn write_storage(text: &mut Exposition, measurements: &Measurements) {
         .value(measurements.reassignment_remaining_bytes);
 }
 
-fn write_set_aside(text: &mut Exposition, broker: &Broker) {
-    let directories = broker.replicas.folder.set_aside();
+fn write_set_aside(text: &mut Exposition, sources: &MetricSources) {
+    let directories = sources.replicas.folder.set_aside();
     text.gauge("odradek_set_aside_directories", "Directories that the broker keeps without using them")
         .value(directories.len());
     text.gauge("odradek_set_aside_bytes", "Size of the directories that are set aside")
         .value(directories.iter().map(|directory| directory.bytes).sum::<u64>());
 }
 
-fn write_idle_costs(text: &mut Exposition, broker: &Broker) {
-    let files = broker.replicas.folder.cache().file_counts();
+fn write_idle_costs(text: &mut Exposition, sources: &MetricSources) {
+    let files = sources.replicas.folder.cache().file_counts();
     text.gauge("odradek_file_cache_files", "Open files of active segments").value(files.open);
     text.gauge("odradek_file_cache_max_files", "Limit of the open files of active segments").value(files.capacity);
     text.counter("odradek_file_cache_evictions_total", "Files that were closed to open another one")
         .value(files.evictions);
     text.counter("odradek_replica_visits_total", "Visits of replicas by periodic tasks")
-        .value(broker.replicas.periodic_visits());
+        .value(sources.replicas.periodic_visits());
 }
 
 fn write_replicas(text: &mut Exposition, metrics: &ReplicaMetrics) {
@@ -146,8 +148,8 @@ fn write_replicas(text: &mut Exposition, metrics: &ReplicaMetrics) {
     }
 }
 
-fn write_transactions(text: &mut Exposition, broker: &Broker) {
-    let metrics = &broker.metrics.transactions;
+fn write_transactions(text: &mut Exposition, sources: &MetricSources) {
+    let metrics = &sources.metrics.transactions;
     let name = "kafka_server_addpartitionstotxnmanager_verificationtimems";
     text.histogram(name, "Time until a transaction coordinator has answered a partition, in milliseconds").histogram(
         &[],
@@ -161,15 +163,15 @@ fn write_transactions(text: &mut Exposition, broker: &Broker) {
     let name = "kafka_coordinator_transaction_transactionmarkerchannelmanager_unknowndestinationqueuesize";
     text.gauge(name, "Transaction markers that wait for a partition's leader or for a retry")
         .value(metrics.waiting_markers.get());
-    let (max, average) = broker.transactions.coordinators.load_times_ms();
+    let (max, average) = sources.transactions.coordinators.load_times_ms();
     let name = "kafka_server_transaction_coordinator_metrics_partition_load_time_max";
     text.gauge(name, "Longest time to read a partition of __transaction_state, in milliseconds").value(max);
     let name = "kafka_server_transaction_coordinator_metrics_partition_load_time_avg";
     text.gauge(name, "Average time to read a partition of __transaction_state, in milliseconds").value(average);
 }
 
-fn write_repairs(text: &mut Exposition, broker: &Broker) {
-    let (metrics, damaged) = (&broker.metrics.replicas.repair, broker.replica_manager.damaged_replicas());
+fn write_repairs(text: &mut Exposition, sources: &MetricSources) {
+    let (metrics, damaged) = (&sources.metrics.replicas.repair, sources.replica_manager.damaged_replicas());
     let mut family =
         text.gauge("odradek_damaged_replicas", "Replicas with a damaged log, by the state of their repair");
     for state in RepairState::ALL {

@@ -4,20 +4,20 @@
 use std::sync::Arc;
 
 use odradek_platform::threads::on_blocking_thread;
+use odradek_replication_tasks::Replicas;
 use odradek_replication_tasks::folder::VolumeSpace;
 use parking_lot::MutexGuard;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::Collector;
-use super::share_series::{self, Queues};
-use crate::broker::Broker;
+use super::share_series::{self, QueueMeasurement};
 use crate::consumer_lag::{self, LagReport};
 
 /// The last results.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Measurements {
     pub(super) lag: Arc<LagReport>,
-    pub(super) queues: Arc<Queues>,
+    pub(super) queues: Arc<QueueMeasurement>,
     /// `None` before the first measurement, and after one that failed.
     pub(super) volume: Option<VolumeSpace>,
     pub(super) has_volume_failed: bool,
@@ -36,7 +36,7 @@ impl Collector {
         loop {
             interval.tick().await;
             let previous = Arc::clone(&self.measurements().queues);
-            let queues = share_series::measure(&self.broker, &previous).await;
+            let queues = share_series::measure(&self.sources, &previous).await;
             self.measurements().queues = Arc::new(queues);
         }
     }
@@ -46,7 +46,7 @@ impl Collector {
         loop {
             interval.tick().await;
             let previous = Arc::clone(&self.measurements().lag);
-            let report = consumer_lag::measure(&self.broker, previous).await;
+            let report = consumer_lag::measure(&self.sources.lag, previous).await;
             // The previous report is freed after the lock is released.
             let _previous = std::mem::replace(&mut self.measurements().lag, Arc::new(report));
         }
@@ -57,9 +57,9 @@ impl Collector {
         let mut interval = self.interval();
         loop {
             interval.tick().await;
-            let broker = Arc::clone(&self.broker);
+            let replicas = Arc::clone(&self.sources.replicas);
             let (volume, remaining) =
-                on_blocking_thread(move || (broker.replicas.folder.space(), remaining_bytes(&broker))).await;
+                on_blocking_thread(move || (replicas.folder.space(), remaining_bytes(&replicas))).await;
             let mut measurements = self.measurements();
             measurements.has_volume_failed = volume.is_err();
             measurements.volume = volume.ok();
@@ -68,7 +68,7 @@ impl Collector {
     }
 
     fn interval(&self) -> Interval {
-        let mut interval = tokio::time::interval(self.broker.settings.time("metrics.refresh.interval.ms"));
+        let mut interval = tokio::time::interval(self.sources.settings.time("metrics.refresh.interval.ms"));
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         interval
     }
@@ -79,11 +79,11 @@ impl Collector {
 }
 
 /// The bytes that new replicas have yet to copy from this broker.
-fn remaining_bytes(broker: &Broker) -> u64 {
-    let image = broker.image();
+fn remaining_bytes(replicas: &Replicas) -> u64 {
+    let image = replicas.image();
     let mut bytes = 0;
     for (key, _, partition) in image.reassigning_partitions() {
-        if let Some(replica) = broker.replicas.replica(key).filter(|_| partition.leader == Some(broker.id)) {
+        if let Some(replica) = replicas.replica(key).filter(|_| partition.leader == Some(replicas.id)) {
             let copying = partition.adding.iter().filter(|new| !partition.isr.contains(new));
             bytes += copying.map(|new| replica.bytes_missing_on(*new)).sum::<u64>();
         }

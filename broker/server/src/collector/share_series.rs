@@ -11,8 +11,8 @@ use odradek_wire::messages::QueueCounts;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::MetricSources;
 use super::text::Exposition;
-use crate::broker::Broker;
 use crate::consumer_lag::{MAX_GROUP_ID_BYTES, MAX_GROUP_TOPICS};
 use crate::queues::client::{self, TIMEOUT};
 
@@ -21,7 +21,7 @@ const MAX_CALLS: usize = 256;
 
 /// The last measurement.
 #[derive(Debug, Default)]
-pub(super) struct Queues {
+pub(super) struct QueueMeasurement {
     partitions: BTreeMap<ShareKey, QueueCounts>,
     /// Share partitions beyond the limits, or without any answer yet.
     omitted: usize,
@@ -29,10 +29,10 @@ pub(super) struct Queues {
 }
 
 /// Measures once. What a leader does not answer stays as it is in `previous`.
-pub(super) async fn measure(broker: &Arc<Broker>, previous: &Queues) -> Queues {
-    let coordinators = Arc::clone(&broker.share_state.coordinators);
+pub(super) async fn measure(sources: &MetricSources, previous: &QueueMeasurement) -> QueueMeasurement {
+    let coordinators = Arc::clone(&sources.queues.coordinators);
     let mut backlogs = on_blocking_thread(move || coordinators.backlogs()).await;
-    let (all, measured_ms) = (backlogs.len(), broker.clock.now_ms());
+    let (all, measured_ms) = (backlogs.len(), sources.replicas.clock.now_ms());
     backlogs.retain(|(key, _)| key.group.len() <= MAX_GROUP_ID_BYTES);
     // New groups cannot displace those that have series.
     backlogs.sort_by_cached_key(|(key, _)| !previous.partitions.contains_key(key));
@@ -40,15 +40,15 @@ pub(super) async fn measure(broker: &Arc<Broker>, previous: &Queues) -> Queues {
     let known = backlogs.iter().filter_map(|(key, _)| Some((key.clone(), previous.partitions.get(key)?.clone())));
     let mut partitions: BTreeMap<_, _> = known.collect();
     // If the time is too short for all, others are left out next time.
-    let first = (broker.random.number() as usize).checked_rem(backlogs.len()).unwrap_or(0);
+    let first = (sources.random.number() as usize).checked_rem(backlogs.len()).unwrap_or(0);
     backlogs.rotate_left(first);
     let ask_leaders = async {
         let (mut calls, mut backlogs) = (JoinSet::new(), backlogs.into_iter());
         loop {
             for (key, stored) in backlogs.by_ref().take(MAX_CALLS - calls.len()) {
-                let broker = Arc::clone(broker);
+                let queues = Arc::clone(&sources.queues);
                 calls.spawn(
-                    async move { client::measure(&broker, &key, stored).await.ok().map(|counts| (key, counts)) },
+                    async move { client::measure(&queues, &key, stored).await.ok().map(|counts| (key, counts)) },
                 );
             }
             let Some(called) = calls.join_next().await else { return };
@@ -56,11 +56,11 @@ pub(super) async fn measure(broker: &Arc<Broker>, previous: &Queues) -> Queues {
         }
     };
     let _ = timeout(TIMEOUT, ask_leaders).await;
-    Queues { omitted: all - partitions.len(), partitions, measured_ms }
+    QueueMeasurement { omitted: all - partitions.len(), partitions, measured_ms }
 }
 
-pub(super) fn write(text: &mut Exposition, broker: &Broker, queues: &Queues) {
-    let metrics = &broker.metrics.share;
+pub(super) fn write(text: &mut Exposition, sources: &MetricSources, queues: &QueueMeasurement) {
+    let metrics = &sources.metrics.share;
     for (name, help, counter) in [
         ("odradek_share_expired_locks_total", "Locks of share groups that have expired", &metrics.expired_locks),
         ("odradek_share_dead_letters_total", "Written dead letters", &metrics.dead_letters),
@@ -73,12 +73,12 @@ pub(super) fn write(text: &mut Exposition, broker: &Broker, queues: &Queues) {
     ] {
         text.counter(name, help).value(counter.get());
     }
-    let budget = &broker.share_leaders.budget;
+    let budget = &sources.queues.shards.budget;
     text.gauge("odradek_share_sessions", "Open share sessions").value(budget.sessions());
     text.gauge("odradek_share_ranges", "Ranges of unfinished records in memory").value(budget.ranges());
     text.gauge("odradek_share_omitted_partitions", "Share partitions that are in no series").value(queues.omitted);
 
-    let image = broker.image();
+    let image = sources.replicas.image();
     let mut topics = BTreeMap::<(&str, &TopicName), Vec<&QueueCounts>>::new();
     for (key, counts) in &queues.partitions {
         if let Some(topic) = image.topic_by_id(key.partition.topic) {

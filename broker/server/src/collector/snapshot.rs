@@ -9,9 +9,8 @@ use odradek_peers::PRIVATE_LISTENER;
 use odradek_replication_tasks::ReplicaStatus;
 use odradek_replication_tasks::metrics::TopicTraffic;
 
-use crate::broker::Broker;
+use super::MetricSources;
 use crate::consumer_lag::{GroupLag, LagReport};
-use crate::transactions::late_after_ms;
 
 /// With more topics, the replicas of each are not counted. Their four series are 20,000 at this number.
 pub(super) const MAX_DESCRIBED_TOPICS: usize = 5_000;
@@ -81,11 +80,11 @@ pub(super) struct TopicFacts {
 }
 
 impl Snapshot {
-    pub(super) fn of(broker: &Broker, is_controller: bool, lag: Arc<LagReport>) -> Self {
-        let image = broker.image();
+    pub(super) fn of(sources: &MetricSources, is_controller: bool, lag: Arc<LagReport>) -> Self {
+        let image = sources.replicas.image();
         let mut snapshot = Self {
-            now: broker.clock.monotonic(),
-            traffic: broker.metrics.replicas.traffic(),
+            now: sources.replicas.clock.monotonic(),
+            traffic: sources.metrics.replicas.traffic(),
             topics: Vec::new(),
             offline_replicas: 0,
             replicas_refusing_truncation: 0,
@@ -94,8 +93,8 @@ impl Snapshot {
             cluster: is_controller.then(|| ClusterFacts::of(&image)),
             lag,
         };
-        let late = broker.clock.now_ms() - late_after_ms(broker);
-        let mut topics = broker.replicas.topics();
+        let late = sources.replicas.clock.now_ms() - sources.transactions.late_after_ms;
+        let mut topics = sources.replicas.topics();
         // While a topic is created again, both may be there, and their series would have the same labels.
         topics.retain(|topic| image.topic(&topic.name).is_none_or(|named| named.id == topic.id));
         topics.sort_unstable_by(|one, other| one.name.cmp(&other.name));
@@ -111,7 +110,7 @@ impl Snapshot {
                 snapshot.late_transactions +=
                     usize::from(status.oldest_transaction_timestamp.is_some_and(|at| at < late));
                 let partition = partitions.filter(|_| status.is_leader).and_then(|all| all.get(replica.index as usize));
-                let led = partition.and_then(|partition| LedPartition::of(broker.id, partition, &status));
+                let led = partition.and_then(|partition| LedPartition::of(sources.replicas.id, partition, &status));
                 replicas.push(LocalReplica { index: replica.index, size_bytes: status.size_bytes, led });
             }
             snapshot.offline_replicas += topic.offline.len();

@@ -11,16 +11,16 @@ use odradek_records::{COUNTED_OFFSETS, UnreadCounter};
 use odradek_replication_tasks::{Replica, Replicas};
 use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse, LedPartition, ReadableRange, UnreadOffset};
 
-use crate::broker::Broker;
+use super::ConsumerLag;
 
 /// No lookup starts later than this after the request has arrived: under 2 % of the interval between the requests of a
 /// coordinator. It is enough for 20,000 lookups in the page cache, or some dozens on a slow disk.
 const LOOKUP_TIME: Duration = Duration::from_millis(250);
 
 /// The response to a request.
-pub(crate) async fn answer(broker: &Broker, request: Arc<ConsumerLagRequest>) -> ConsumerLagResponse {
-    let (replicas, deadline) = (Arc::clone(&broker.replicas), Instant::now() + LOOKUP_TIME);
-    finished(broker.lag_thread.run(move || look_up(&replicas, &request, deadline))).await
+pub(crate) async fn answer(lag: &ConsumerLag, request: Arc<ConsumerLagRequest>) -> ConsumerLagResponse {
+    let (replicas, deadline) = (Arc::clone(&lag.replicas), Instant::now() + LOOKUP_TIME);
+    finished(lag.thread.run(move || look_up(&replicas, &request, deadline))).await
 }
 
 fn look_up(replicas: &Replicas, request: &ConsumerLagRequest, deadline: Instant) -> ConsumerLagResponse {

@@ -18,18 +18,19 @@ pub(super) fn forward(dispatcher: &Dispatcher, mut inbound: ParsedRequest, peer:
     let (dispatcher, peer) = (dispatcher.clone(), peer.clone());
     StartedRequest::Pending(Box::pin(async move {
         let broker = dispatcher.broker();
-        let forwarded = broker.controller_client.forward(&peer, inbound.bytes.clone(), FORWARDING_TIMEOUT).await;
+        let forwarded =
+            broker.cluster.controller_client.forward(&peer, inbound.bytes.clone(), FORWARDING_TIMEOUT).await;
         match forwarded {
             Ok(forwarded) => {
                 peer.throttle.throttle(forwarded.throttle_time_ms.into());
                 // The client must find the effects of the response on this broker too.
-                broker.metadata.wait_until_applied(forwarded.end).await;
+                broker.replicas.metadata.wait_until_applied(forwarded.end).await;
                 let Some(response) = forwarded.response else {
                     peer.set_refusal(refused_request::describe(&inbound.bytes));
                     return RequestOutcome::Close(CloseReason::Malformed);
                 };
                 let size = Bytes::copy_from_slice(&(response.len() as u32).to_be_bytes());
-                let charge = Some(broker.reads.charge_available(response.len(), response.len()));
+                let charge = Some(broker.limits.reads.charge_available(response.len(), response.len()));
                 RequestOutcome::Reply(EncodedResponse { parts: vec![size.into(), response.into()], charge })
             }
             Err(error) => {

@@ -124,7 +124,7 @@ fn reply<M: Message>(header: PrivateHeader, response: &M) -> Result<EncodedRespo
 fn challenge(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<StartedRequest, CloseReason> {
     let (header, peer) = (request.header, request.peer);
     let ChallengeRequest {} = request.body()?;
-    let challenge = dispatcher.broker().random.uuid();
+    let challenge = dispatcher.broker().platform.random.uuid();
     peer.auth.set_challenge(challenge);
     let (broker_id, highest_key) = (dispatcher.broker().id.0, PrivateApiKey::HIGHEST.code());
     let response = ChallengeResponse { challenge, broker_id, highest_key };
@@ -139,7 +139,7 @@ fn authenticate(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<
     let repeated =
         || AuthError { code: ErrorCode::InvalidRequest, message: "the connection is authenticated already".to_owned() };
     let verified = peer.auth.take_challenge().ok_or_else(no_challenge);
-    let identity = dispatcher.broker().peers.identity();
+    let identity = dispatcher.broker().cluster.peers.identity();
     let verified = verified.and_then(|challenge| identity.verify_request(&body, challenge, peer.auth.channel()));
     let accepted = verified.and_then(|(authenticated, proof)| {
         tracing::debug!(address = %peer.address, broker = %authenticated.broker, "broker authenticated");
@@ -172,7 +172,7 @@ fn find_transactions(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Re
     let request: FindTransactionsRequest = request.body()?;
     let broker = Arc::clone(dispatcher.broker());
     Ok(StartedRequest::Pending(Box::pin(async move {
-        let found = transactions::find(&broker, &request).await;
+        let found = transactions::find(&broker.transactions, &request).await;
         reply(header, &found).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }
@@ -182,7 +182,7 @@ fn answer_lag(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<St
     let request: ConsumerLagRequest = request.body()?;
     let broker = Arc::clone(dispatcher.broker());
     Ok(StartedRequest::Pending(Box::pin(async move {
-        let response = consumer_lag::answer(&broker, Arc::new(request)).await;
+        let response = consumer_lag::answer(&broker.lag, Arc::new(request)).await;
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }
@@ -192,7 +192,7 @@ fn answer_share_calls(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> R
     let request: ShareCallsRequest = request.body()?;
     let broker = Arc::clone(dispatcher.broker());
     Ok(StartedRequest::Pending(Box::pin(async move {
-        let response = calls::answer_all(&broker, request).await;
+        let response = calls::answer_all(&broker.queues, request).await;
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }
@@ -229,6 +229,6 @@ fn quorum(
     if message.sender != sender.broker || message.directory_id != sender.directory_id {
         return Err(CloseReason::NotAuthenticated);
     }
-    dispatcher.broker().controller.receive(message);
+    dispatcher.broker().cluster.controller.receive(message);
     Ok(StartedRequest::Complete(RequestOutcome::NoResponse))
 }

@@ -128,8 +128,8 @@ fn choose_mechanism(
 
 fn nonce(broker: &Broker) -> [u8; 24] {
     let mut nonce = [0; 24];
-    nonce[..16].copy_from_slice(&broker.random.bytes());
-    nonce[16..].copy_from_slice(&broker.random.bytes()[..8]);
+    nonce[..16].copy_from_slice(&broker.platform.random.bytes());
+    nonce[16..].copy_from_slice(&broker.platform.random.bytes()[..8]);
     nonce
 }
 
@@ -216,7 +216,7 @@ impl Attempt {
     /// Checks a token. What takes long runs on a thread that serves no sockets, and addresses take turns.
     async fn answer(self, broker: Arc<Broker>, token: Bytes) -> Answer {
         let Self { mechanism, mut exchange, has_headers, session, connection } = self;
-        let (settings, now_ms) = (Arc::clone(&session.settings), broker.clock.now_ms());
+        let (settings, now_ms) = (Arc::clone(&session.settings), broker.platform.clock.now_ms());
         let users = |image| ScramUsers { image, passwords: &settings.passwords };
         let at_once = exchange.respond_at_once(&token, &users(&broker.image()));
         let (exchange, step) = if let Some(step) = at_once {

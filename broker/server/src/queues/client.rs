@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::encoding::{call_about, decode_result, encode_operation};
-use crate::broker::{Broker, QueuedCall, SHARE_CALL_TIMEOUT_MS};
+use super::{QueuedCall, Queues, SHARE_CALL_TIMEOUT_MS};
 use crate::topic_creation::create_internal_topic;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(SHARE_CALL_TIMEOUT_MS as u64);
@@ -38,27 +38,27 @@ const MAX_PAUSE: Duration = Duration::from_millis(250);
 ///
 /// # Errors
 /// [`StateError`]
-pub async fn execute(broker: &Broker, key: ShareKey, operation: Operation) -> StateResult {
-    retry(|| execute_once(broker, &key, &operation)).await
+pub async fn execute(queues: &Queues, key: ShareKey, operation: Operation) -> StateResult {
+    retry(|| execute_once(queues, &key, &operation)).await
 }
 
-async fn execute_once(broker: &Broker, key: &ShareKey, operation: &Operation) -> StateResult {
-    if broker.image().partition(key.partition).is_none() {
+async fn execute_once(queues: &Queues, key: &ShareKey, operation: &Operation) -> StateResult {
+    if queues.replicas.image().partition(key.partition).is_none() {
         return Err(StateError::UnknownPartition);
     }
-    if broker.image().topic(SHARE_STATE_TOPIC).is_none() {
+    if queues.replicas.image().topic(SHARE_STATE_TOPIC).is_none() {
         if !matches!(operation, Operation::Initialize { .. } | Operation::Delete { .. }) {
             return Err(StateError::NotInitialized);
         }
         // Boxed, since it would be most of the size of every write's future.
-        Box::pin(create_topic(broker)).await;
+        Box::pin(create_topic(queues)).await;
     }
-    let to =
-        leader_of(&broker.image(), CoordinatorKind::Share, &key.coordinator_key()).ok_or(StateError::Unavailable)?;
-    let result = if to == broker.id {
-        broker.share_state.coordinators.execute(key.clone(), operation.clone()).await
+    let to = leader_of(&queues.replicas.image(), CoordinatorKind::Share, &key.coordinator_key())
+        .ok_or(StateError::Unavailable)?;
+    let result = if to == queues.replicas.id {
+        queues.coordinators.execute(key.clone(), operation.clone()).await
     } else {
-        let answer = send(broker, to, encode_operation(key, operation)).await.ok_or(StateError::Unavailable)?;
+        let answer = send(queues, to, encode_operation(key, operation)).await.ok_or(StateError::Unavailable)?;
         decode_result(operation, &answer)
     };
     // One of the two brokers has older metadata.
@@ -66,12 +66,13 @@ async fn execute_once(broker: &Broker, key: &ShareKey, operation: &Operation) ->
 }
 
 /// One attempt for all partitions that need the topic at the same time.
-async fn create_topic(broker: &Broker) {
-    let mut attempted = broker.share_state.topic_creation.lock().await;
-    let is_needed = broker.has_feature(Feature::ShareGroups) && broker.image().topic(SHARE_STATE_TOPIC).is_none();
+async fn create_topic(queues: &Queues) {
+    let mut attempted = queues.topic_creation.lock().await;
+    let is_needed = queues.replicas.image().has_feature(Feature::ShareGroups)
+        && queues.replicas.image().topic(SHARE_STATE_TOPIC).is_none();
     if is_needed && attempted.is_none_or(|at| at.elapsed() >= MAX_PAUSE) {
         *attempted = Some(Instant::now());
-        create_internal_topic(broker, CoordinatorKind::Share).await;
+        create_internal_topic(&queues.topic_creator, CoordinatorKind::Share).await;
     }
 }
 
@@ -79,15 +80,15 @@ async fn create_topic(broker: &Broker) {
 ///
 /// # Errors
 /// [`StateError`], but never `EpochEndNeeded`.
-pub async fn load(broker: &Broker, key: ShareKey, leader_epoch: LeaderEpoch) -> Result<Loaded, StateError> {
+pub async fn load(queues: &Queues, key: ShareKey, leader_epoch: LeaderEpoch) -> Result<Loaded, StateError> {
     retry(|| async {
-        let mut result = execute_once(broker, &key, &Operation::Load { leader_epoch, epoch_end: None }).await;
+        let mut result = execute_once(queues, &key, &Operation::Load { leader_epoch, epoch_end: None }).await;
         if let Err(StateError::EpochEndNeeded { leader_epoch: stored }) = result {
-            let replica = broker.replicas.replica(key.partition).ok_or(StateError::FencedLeaderEpoch)?;
+            let replica = queues.replicas.replica(key.partition).ok_or(StateError::FencedLeaderEpoch)?;
             let end = replica.epoch_end(stored, Some(leader_epoch)).or(Err(StateError::FencedLeaderEpoch))?;
             let offset = end.map_or_else(|| replica.log_end(), |(_, end)| end);
             let epoch_end = Some(EpochOffset { leader_epoch: stored, offset });
-            result = execute_once(broker, &key, &Operation::Load { leader_epoch, epoch_end }).await;
+            result = execute_once(queues, &key, &Operation::Load { leader_epoch, epoch_end }).await;
         }
         match result {
             Ok(Outcome::Loaded(loaded)) => Ok(loaded),
@@ -102,8 +103,8 @@ pub async fn load(broker: &Broker, key: ShareKey, leader_epoch: LeaderEpoch) -> 
 ///
 /// # Errors
 /// [`StateError`]
-pub async fn read(broker: &Broker, key: ShareKey) -> Result<Summary, StateError> {
-    match execute(broker, key, Operation::Read).await? {
+pub async fn read(queues: &Queues, key: ShareKey) -> Result<Summary, StateError> {
+    match execute(queues, key, Operation::Read).await? {
         Outcome::Summary(summary) => Ok(summary),
         Outcome::Done | Outcome::Loaded(_) => Err(StateError::Invalid),
     }
@@ -114,34 +115,34 @@ pub async fn read(broker: &Broker, key: ShareKey) -> Result<Summary, StateError>
 /// # Errors
 /// [`StateError`]
 pub async fn initialize(
-    broker: &Broker,
+    queues: &Queues,
     key: ShareKey,
     state_epoch: StateEpoch,
     start: StartAt,
 ) -> Result<(), StateError> {
-    let start = resolve(broker, key.clone(), start).await?;
-    execute(broker, key.clone(), Operation::Initialize { state_epoch, start }).await?;
-    invalidate(broker, &key, state_epoch).await
+    let start = resolve(queues, key.clone(), start).await?;
+    execute(queues, key.clone(), Operation::Initialize { state_epoch, start }).await?;
+    invalidate(queues, &key, state_epoch).await
 }
 
 /// Deletes the state. When this returns, the leader no longer serves it.
 ///
 /// # Errors
 /// [`StateError`]
-pub async fn delete(broker: &Broker, key: ShareKey, state_epoch: StateEpoch) -> Result<(), StateError> {
-    match execute(broker, key.clone(), Operation::Delete { state_epoch }).await {
-        Ok(_) => invalidate(broker, &key, state_epoch.saturating_add(1)).await,
+pub async fn delete(queues: &Queues, key: ShareKey, state_epoch: StateEpoch) -> Result<(), StateError> {
+    match execute(queues, key.clone(), Operation::Delete { state_epoch }).await {
+        Ok(_) => invalidate(queues, &key, state_epoch.saturating_add(1)).await,
         // Coordinators remove the state of a deleted topic themselves.
         Err(StateError::UnknownPartition) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-async fn invalidate(broker: &Broker, key: &ShareKey, below: StateEpoch) -> Result<(), StateError> {
+async fn invalidate(queues: &Queues, key: &ShareKey, below: StateEpoch) -> Result<(), StateError> {
     let mut call = call_about(key, ShareCall::INVALIDATE);
     call.writer.state_epoch = below;
     retry(|| async {
-        match ask_leader(broker, key.partition, call.clone()).await {
+        match ask_leader(queues, key.partition, call.clone()).await {
             // The next leader loads the new state.
             Ok(_) | Err(ErrorCode::LeaderNotAvailable | ErrorCode::UnknownTopicOrPartition) => Ok(()),
             Err(_) => Err(StateError::Unavailable),
@@ -154,7 +155,7 @@ async fn invalidate(broker: &Broker, key: &ShareKey, below: StateEpoch) -> Resul
 ///
 /// # Errors
 /// `Unavailable` or `UnknownPartition`.
-pub async fn resolve(broker: &Broker, key: ShareKey, start: StartAt) -> Result<EpochOffset, StateError> {
+pub async fn resolve(queues: &Queues, key: ShareKey, start: StartAt) -> Result<EpochOffset, StateError> {
     let (kind, number) = match start {
         StartAt::Earliest | StartAt::Offset(..=0) => return Ok(EpochOffset::EARLIEST),
         StartAt::Latest => (ShareCall::CLAMP_OFFSET, Offset::MAX),
@@ -162,7 +163,7 @@ pub async fn resolve(broker: &Broker, key: ShareKey, start: StartAt) -> Result<E
         StartAt::Time(timestamp) => (ShareCall::FIND_TIME, timestamp.max(0)),
     };
     retry(|| async {
-        match ask_leader(broker, key.partition, ShareCall { number, ..call_about(&key, kind) }).await {
+        match ask_leader(queues, key.partition, ShareCall { number, ..call_about(&key, kind) }).await {
             Ok(answer) => Ok(EpochOffset { leader_epoch: answer.writer.leader_epoch, offset: answer.number }),
             Err(ErrorCode::UnknownTopicOrPartition) => Err(StateError::UnknownPartition),
             Err(_) => Err(StateError::Unavailable),
@@ -172,28 +173,28 @@ pub async fn resolve(broker: &Broker, key: ShareKey, start: StartAt) -> Result<E
 }
 
 /// The jobs of a share partition as its leader counts them, which loads it for that. One attempt.
-pub(crate) async fn counts(broker: &Broker, key: ShareKey) -> Result<QueueReport, ErrorCode> {
-    Ok(ask_leader(broker, key.partition, call_about(&key, ShareCall::COUNT)).await?.report)
+pub(crate) async fn counts(queues: &Queues, key: ShareKey) -> Result<QueueReport, ErrorCode> {
+    Ok(ask_leader(queues, key.partition, call_about(&key, ShareCall::COUNT)).await?.report)
 }
 
 /// The topics for which a group has state, from its coordinator. None unless it is a share group.
-pub(crate) async fn group_topics(broker: &Broker, group: &str) -> Result<Vec<TopicId>, StateError> {
-    if broker.image().topic(OFFSETS_TOPIC).is_none() {
+pub(crate) async fn group_topics(queues: &Queues, group: &str) -> Result<Vec<TopicId>, StateError> {
+    if queues.replicas.image().topic(OFFSETS_TOPIC).is_none() {
         return Ok(Vec::new());
     }
     retry(|| async {
-        let to = leader_of(&broker.image(), CoordinatorKind::Group, group).ok_or(StateError::Unavailable)?;
+        let to = leader_of(&queues.replicas.image(), CoordinatorKind::Group, group).ok_or(StateError::Unavailable)?;
         let call = ShareCall { kind: ShareCall::GROUP_TOPICS, group: group.into(), ..ShareCall::default() };
-        let answer = send(broker, to, call).await.filter(|answer| answer.error_code == ErrorCode::None.code());
+        let answer = send(queues, to, call).await.filter(|answer| answer.error_code == ErrorCode::None.code());
         Ok(answer.ok_or(StateError::Unavailable)?.topic_ids.into_iter().map(TopicId).collect())
     })
     .await
 }
 
 /// As [`counts`], but loads nothing: a share partition without workers is counted from its stored backlog and its log.
-pub(crate) async fn measure(broker: &Broker, key: &ShareKey, stored: Backlog) -> Result<QueueCounts, ErrorCode> {
+pub(crate) async fn measure(queues: &Queues, key: &ShareKey, stored: Backlog) -> Result<QueueCounts, ErrorCode> {
     let call = ShareCall { number: stored.first_due, ..call_about(key, ShareCall::MEASURE) };
-    let ShareAnswer { number, report, .. } = ask_leader(broker, key.partition, call).await?;
+    let ShareAnswer { number, report, .. } = ask_leader(queues, key.partition, call).await?;
     if number != ShareAnswer::NOT_LOADED {
         return Ok(report.counts);
     }
@@ -208,17 +209,17 @@ pub(crate) async fn measure(broker: &Broker, key: &ShareKey, stored: Backlog) ->
 
 /// Appends a batch with acks=all. One attempt; after an error the batch may still be appended.
 pub(crate) async fn append_dead_letters(
-    broker: &Broker,
+    queues: &Queues,
     partition: TopicIdPartition,
     batch: Bytes,
 ) -> Result<(), ErrorCode> {
     let call = call_about(&ShareKey { group: "".into(), partition }, ShareCall::APPEND_DEAD_LETTERS);
-    ask_leader(broker, partition, ShareCall { batch, ..call }).await.map(drop)
+    ask_leader(queues, partition, ShareCall { batch, ..call }).await.map(drop)
 }
 
-async fn ask_leader(broker: &Broker, partition: TopicIdPartition, call: ShareCall) -> Result<ShareAnswer, ErrorCode> {
-    let leader = broker.image().partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?.leader;
-    let answer = timeout(TIMEOUT, send(broker, leader.ok_or(ErrorCode::LeaderNotAvailable)?, call)).await;
+async fn ask_leader(queues: &Queues, partition: TopicIdPartition, call: ShareCall) -> Result<ShareAnswer, ErrorCode> {
+    let leader = queues.replicas.image().partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?.leader;
+    let answer = timeout(TIMEOUT, send(queues, leader.ok_or(ErrorCode::LeaderNotAvailable)?, call)).await;
     let answer = answer.ok().flatten().ok_or(ErrorCode::RequestTimedOut)?;
     match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(answer),
@@ -226,9 +227,9 @@ async fn ask_leader(broker: &Broker, partition: TopicIdPartition, call: ShareCal
     }
 }
 
-async fn send(broker: &Broker, to: BrokerId, call: ShareCall) -> Option<ShareAnswer> {
+async fn send(queues: &Queues, to: BrokerId, call: ShareCall) -> Option<ShareAnswer> {
     let (answer, answered) = oneshot::channel();
-    broker.share_state.outgoing.send(QueuedCall { to, call, answer }).await.ok()?;
+    queues.outgoing.send(QueuedCall { to, call, answer }).await.ok()?;
     answered.await.ok()
 }
 

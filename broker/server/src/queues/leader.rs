@@ -23,24 +23,25 @@ use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::dead_letters::append_dead_letters;
 pub(crate) use self::driver::{Driver, LedLog, Subscription, group_config};
-pub(crate) use self::tasks::{spawn_tasks, watch_connection};
-use crate::broker::Broker;
+pub(super) use self::tasks::spawn_tasks;
+pub(crate) use self::tasks::watch_connection;
+use super::Queues;
+use super::client::TIMEOUT;
 use crate::error_table::share_code;
-use crate::queues::client::TIMEOUT;
 
 /// Drops a cached share partition whose state epoch is below this one.
-pub(crate) fn invalidate(broker: &Arc<Broker>, key: &ShareKey, below: StateEpoch) {
-    Driver::of(broker, &key.group).call(|leader, _| leader.invalidate(key, below));
+pub(crate) fn invalidate(queues: &Arc<Queues>, key: &ShareKey, below: StateEpoch) {
+    Driver::of(queues, &key.group).call(|leader, _| leader.invalidate(key, below));
 }
 
 /// Counts the jobs of a share partition. Loads it if needed, which also resumes its dead letters.
-pub(crate) async fn counts(broker: &Arc<Broker>, key: ShareKey) -> Result<QueueReport, ErrorCode> {
-    let (driver, deadline) = (Driver::of(broker, &key.group), Instant::now() + TIMEOUT);
+pub(crate) async fn counts(queues: &Arc<Queues>, key: ShareKey) -> Result<QueueReport, ErrorCode> {
+    let (driver, deadline) = (Driver::of(queues, &key.group), Instant::now() + TIMEOUT);
     let (counts, log) = loop {
-        let config = group_config(broker, &key.group);
-        let replica = broker.replicas.replica(key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let config = group_config(queues, &key.group);
+        let replica = queues.replicas.replica(key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let log = LedLog::new(replica, &config)?;
-        let mut subscription = Subscription::new(&driver);
+        let mut subscription = Subscription::new(driver);
         let counts = subscription.poll(key.partition, |leader, now| leader.counts(&key, log.bounds(), &config, now));
         if let Some(counts) = counts.map_err(share_code)? {
             break (counts, log);
@@ -48,7 +49,7 @@ pub(crate) async fn counts(broker: &Arc<Broker>, key: ShareKey) -> Result<QueueR
         timeout_at(deadline, subscription.notify.notified()).await.or(Err(ErrorCode::RequestTimedOut))?;
     };
     let oldest = match counts.oldest_due {
-        Some(OldestDue::Offset(offset)) => first_timestamp(broker, log, offset, deadline).await?,
+        Some(OldestDue::Offset(offset)) => first_timestamp(queues, log, offset, deadline).await?,
         Some(OldestDue::Time(timestamp)) => Some(timestamp),
         None => None,
     };
@@ -61,19 +62,21 @@ pub(crate) async fn counts(broker: &Arc<Broker>, key: ShareKey) -> Result<QueueR
             delayed: counts.delayed,
             dead: counts.dead,
             pending_dead_letters: counts.pending_dead_letters,
-            oldest_due_timestamp_ms: oldest.filter(|at| (0..=broker.clock.now_ms()).contains(at)).unwrap_or(-1),
+            oldest_due_timestamp_ms: oldest
+                .filter(|at| (0..=queues.replicas.clock.now_ms()).contains(at))
+                .unwrap_or(-1),
         },
     })
 }
 
 /// The timestamp of the first record from `offset` on, as for the lag of a consumer group. Fetches report a damaged log.
 async fn first_timestamp(
-    broker: &Broker,
+    queues: &Queues,
     log: LedLog,
     offset: Offset,
     deadline: Instant,
 ) -> Result<Option<Timestamp>, ErrorCode> {
-    finished(broker.lag_thread.run(move || {
+    finished(queues.lag.thread.run(move || {
         // The caller has given up, so the thread's queue empties quickly after a slow disk.
         if Instant::now() >= deadline {
             return Err(ErrorCode::RequestTimedOut);
@@ -86,6 +89,6 @@ async fn first_timestamp(
 }
 
 /// Whether this broker has the share partition in memory.
-pub(crate) fn is_loaded(broker: &Arc<Broker>, key: &ShareKey) -> bool {
-    Driver::of(broker, &key.group).call(|leader, _| leader.contains(key))
+pub(crate) fn is_loaded(queues: &Arc<Queues>, key: &ShareKey) -> bool {
+    Driver::of(queues, &key.group).call(|leader, _| leader.contains(key))
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_log::ProducerDescription;
+use odradek_metadata::BrokerSettings;
 use odradek_model::{
     BrokerId, MonotonicTime, Offset, ProducerId, TRANSACTIONS_TOPIC, TopicIdPartition, TransactionVersion,
 };
@@ -25,8 +26,7 @@ use odradek_wire::ErrorCode;
 use odradek_wire::private::{FindTransactionsRequest, FindTransactionsResponse};
 use tokio_util::sync::CancellationToken;
 
-use super::write_markers;
-use crate::broker::Broker;
+use super::{Transactions, write_markers};
 
 /// Time between two checks. Short beside the hour after which a transaction is late.
 const CHECK_INTERVAL: Duration = Duration::from_mins(1);
@@ -38,8 +38,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_TRANSACTIONS: usize = 1_000;
 
 /// After which time a transaction is late, in milliseconds: no coordinator leaves one open for that long.
-pub fn late_after_ms(broker: &Broker) -> i64 {
-    broker.settings.number("transaction.max.timeout.ms") + LATE_MS
+pub(super) fn late_after_ms(settings: &BrokerSettings) -> i64 {
+    settings.number("transaction.max.timeout.ms") + LATE_MS
 }
 
 /// Finds late transactions in the partitions that this broker leads.
@@ -51,10 +51,10 @@ pub struct LateTransactions {
 }
 
 /// Checks until `stopping`.
-pub(super) async fn run(broker: Arc<Broker>, stopping: CancellationToken) {
+pub(super) async fn run(transactions: Arc<Transactions>, stopping: CancellationToken) {
     let mut late = LateTransactions::default();
     while stopping.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL)).await.is_some() {
-        if stopping.run_until_cancelled(late.check(&broker)).await.is_none() {
+        if stopping.run_until_cancelled(late.check(&transactions)).await.is_none() {
             return;
         }
     }
@@ -62,17 +62,17 @@ pub(super) async fn run(broker: Arc<Broker>, stopping: CancellationToken) {
 
 impl LateTransactions {
     /// Aborts the transactions that no coordinator knows, in partitions where one is late.
-    pub async fn check(&mut self, broker: &Arc<Broker>) {
-        for replica in self.find(broker) {
-            abort_unknown(broker, &replica).await;
+    pub async fn check(&mut self, transactions: &Arc<Transactions>) {
+        for replica in self.find(transactions) {
+            abort_unknown(transactions, &replica).await;
         }
     }
 
-    fn find(&mut self, broker: &Broker) -> Vec<Arc<Replica>> {
-        let (now, late_after_ms) = (broker.clock.monotonic(), late_after_ms(broker));
+    fn find(&mut self, transactions: &Transactions) -> Vec<Arc<Replica>> {
+        let (now, late_after_ms) = (transactions.replicas.clock.monotonic(), transactions.late_after_ms);
         let before = std::mem::take(&mut self.held_back);
         let mut late = Vec::new();
-        for (replica, offset) in broker.replicas.open_transactions() {
+        for (replica, offset) in transactions.replicas.open_transactions() {
             let since = before.get(&replica.key()).filter(|(before, _)| *before == offset).map_or(now, |(_, at)| *at);
             self.held_back.insert(replica.key(), (offset, since));
             if now.millis_since(since) >= late_after_ms {
@@ -83,7 +83,7 @@ impl LateTransactions {
     }
 }
 
-async fn abort_unknown(broker: &Arc<Broker>, replica: &Arc<Replica>) {
+async fn abort_unknown(transactions: &Arc<Transactions>, replica: &Arc<Replica>) {
     let (topic, partition) = (&replica.topic, replica.index);
     let read = Arc::clone(replica);
     // An append may have the log.
@@ -92,7 +92,7 @@ async fn abort_unknown(broker: &Arc<Broker>, replica: &Arc<Replica>) {
     let held = |producer: ProducerDescription| Some((replica.hold_producer(producer.producer)?, producer));
     let held: Vec<(ProducerHold, ProducerDescription)> = open.filter_map(held).take(MAX_TRANSACTIONS).collect();
     let producer_ids = held.iter().map(|(hold, _)| hold.producer().id).collect();
-    let Some(known) = find_everywhere(broker, replica, producer_ids).await else {
+    let Some(known) = find_everywhere(transactions, replica, producer_ids).await else {
         tracing::warn!(%topic, partition, "a transaction is late, but not all transaction coordinators respond");
         return;
     };
@@ -106,7 +106,7 @@ async fn abort_unknown(broker: &Arc<Broker>, replica: &Arc<Replica>) {
         let marker = TransactionMarker { producer: hold.producer(), coordinator_epoch, is_commit: false, version };
         (marker, TopicPartitions::from([(topic.as_str().into(), [partition].into())]))
     };
-    for written in write_markers(broker, unknown.iter().map(marker).collect()).await {
+    for written in write_markers(transactions, unknown.iter().map(marker).collect()).await {
         let producer = written.marker.producer;
         if written.code == ErrorCode::None {
             tracing::warn!(%topic, partition, %producer, "aborted a transaction that no coordinator knows");
@@ -119,12 +119,12 @@ async fn abort_unknown(broker: &Arc<Broker>, replica: &Arc<Replica>) {
 
 /// Those of the producers whose transaction includes the partition. `None` unless all coordinators have answered.
 async fn find_everywhere(
-    broker: &Arc<Broker>,
+    transactions: &Arc<Transactions>,
     replica: &Replica,
     producer_ids: Vec<ProducerId>,
 ) -> Option<HashSet<ProducerId>> {
     let mut journals: BTreeMap<BrokerId, Vec<i32>> = BTreeMap::new();
-    let image = broker.image();
+    let image = transactions.replicas.image();
     let topic = image.topic(TRANSACTIONS_TOPIC);
     for (journal, partition) in (0..).zip(topic.iter().flat_map(|topic| &topic.partitions)) {
         journals.entry(partition.leader?).or_default().push(journal);
@@ -133,10 +133,10 @@ async fn find_everywhere(
     for (coordinator, journals) in journals {
         let (topic, partition) = (replica.topic.as_str().into(), replica.index);
         let request = FindTransactionsRequest { journals, topic, partition, producer_ids: producer_ids.clone() };
-        let response = if coordinator == broker.id {
-            find(broker, &request).await
+        let response = if coordinator == transactions.replicas.id {
+            find(transactions, &request).await
         } else {
-            broker.peers.call(coordinator, PeerLane::Admin, &request, TIMEOUT).await.ok()?
+            transactions.peers.call(coordinator, PeerLane::Admin, &request, TIMEOUT).await.ok()?
         };
         if response.journals != request.journals {
             return None;
@@ -147,11 +147,11 @@ async fn find_everywhere(
 }
 
 /// Answers for the coordinators of this broker.
-pub(crate) async fn find(broker: &Broker, request: &FindTransactionsRequest) -> FindTransactionsResponse {
+pub(crate) async fn find(transactions: &Transactions, request: &FindTransactionsRequest) -> FindTransactionsResponse {
     let requested: HashSet<ProducerId> = request.producer_ids.iter().copied().collect();
     let mut response = FindTransactionsResponse::default();
     for journal in &request.journals {
-        let coordinators = &broker.transactions.coordinators;
+        let coordinators = &transactions.coordinators;
         let Some(producers) = coordinators.producers_in(*journal, &request.topic, request.partition).await else {
             // The sender needs all journals, and each further read barrier could take its full timeout.
             break;

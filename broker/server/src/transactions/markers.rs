@@ -22,8 +22,8 @@ use odradek_wire::messages::{
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::broker::{Broker, replica_of};
-use crate::error_table::{append_code, group_code, produce_outcome_code};
+use super::Transactions;
+use crate::error_table::{append_code, group_code, produce_outcome_code, replica_of};
 
 const TIMEOUT: Duration = Duration::from_millis(MARKER_TIMEOUT_MS as u64);
 /// Maximum pause between two looks at the markers that wait for a leader.
@@ -34,7 +34,7 @@ type Responded = (BrokerId, Option<Vec<MarkerResponse>>);
 
 /// Sends markers until `stopping`.
 pub(super) async fn run(
-    broker: Arc<Broker>,
+    transactions: Arc<Transactions>,
     mut actions: mpsc::UnboundedReceiver<Action<TransactionCoordinator>>,
     stopping: CancellationToken,
 ) {
@@ -42,37 +42,38 @@ pub(super) async fn run(
     // One response at most for each broker.
     let (respond, mut responses) = mpsc::unbounded_channel::<Responded>();
     loop {
-        let now = broker.clock.monotonic();
+        let now = transactions.replicas.clock.monotonic();
         // Coordinators start before their image is published, so the published one may lack their newest partitions.
-        let missing = if broker.is_publishing() { PartitionLeader::Unknown } else { PartitionLeader::Deleted };
-        let image = broker.image();
+        let missing =
+            if transactions.publishing.is_locked() { PartitionLeader::Unknown } else { PartitionLeader::Deleted };
+        let image = transactions.replicas.image();
         for output in sender.poll(|topic, partition| leader(&image, topic, partition).unwrap_or(missing), now) {
             match output {
                 MarkerOutput::Written { transaction, partitions } => {
-                    broker.transactions.coordinators.markers_written(&transaction, &partitions);
+                    transactions.coordinators.markers_written(&transaction, &partitions);
                 }
                 MarkerOutput::Send(request) => {
-                    let (broker, respond) = (Arc::clone(&broker), respond.clone());
+                    let (transactions, respond) = (Arc::clone(&transactions), respond.clone());
                     let runtime = tokio::runtime::Handle::current();
-                    let failure = Arc::clone(&broker.failure);
+                    let failure = Arc::clone(&transactions.failure);
                     failure.spawn(&runtime, "a request with transaction markers", async move {
                         let to = request.broker;
-                        let response = send(&broker, request).await;
+                        let response = send(&transactions, request).await;
                         // Fails only if the broker stops.
                         let _ = respond.send((to, response));
                     });
                 }
             }
         }
-        broker.metrics.transactions.waiting_markers.set(sender.unassigned_count() as i64);
+        transactions.metrics.transactions.waiting_markers.set(sender.unassigned_count() as i64);
         let sleep = sender.next_deadline().map_or(LONGEST_SLEEP, |at| until(at, now));
         tokio::select! {
             Some((markers, leader_epoch)) = actions.recv() => sender.add(markers, leader_epoch, now),
             Some((from, response)) = responses.recv() => {
-                sender.responded(from, response.as_deref(), broker.clock.monotonic());
+                sender.responded(from, response.as_deref(), transactions.replicas.clock.monotonic());
             }
             () = tokio::time::sleep(sleep) => {
-                sender.retain(|id| broker.transactions.coordinators.coordinates(id));
+                sender.retain(|id| transactions.coordinators.coordinates(id));
             }
             () = stopping.cancelled() => return,
         }
@@ -90,10 +91,10 @@ fn leader(image: &Image, topic: &str, partition: i32) -> Option<PartitionLeader>
 }
 
 /// `None` without a response.
-async fn send(broker: &Arc<Broker>, request: MarkerRequest) -> Option<Vec<MarkerResponse>> {
+async fn send(transactions: &Arc<Transactions>, request: MarkerRequest) -> Option<Vec<MarkerResponse>> {
     let MarkerRequest { broker: to, markers } = request;
-    if to == broker.id {
-        let written = write_markers(broker, markers).await;
+    if to == transactions.replicas.id {
+        let written = write_markers(transactions, markers).await;
         let written = written.into_iter().map(|marker| MarkerResponse {
             producer_id: marker.marker.producer.id,
             topic: marker.topic,
@@ -103,7 +104,7 @@ async fn send(broker: &Arc<Broker>, request: MarkerRequest) -> Option<Vec<Marker
         return Some(written.collect());
     }
     let request = WriteTxnMarkersRequest { markers: markers.iter().map(to_wire).collect() };
-    let response = match broker.peers.call(to, PeerLane::Markers, &request, TIMEOUT).await {
+    let response = match transactions.peers.call(to, PeerLane::Markers, &request, TIMEOUT).await {
         Ok(response) => response,
         Err(error) => {
             tracing::info!(broker = to.0, %error, "cannot send transaction markers; retrying");
@@ -162,7 +163,7 @@ pub(crate) struct WrittenMarker {
 /// Writes markers to partitions that this broker leads. Those that take too long get `REQUEST_TIMED_OUT`, and may still be
 /// committed.
 pub(crate) async fn write_markers(
-    broker: &Arc<Broker>,
+    transactions: &Arc<Transactions>,
     markers: Vec<(TransactionMarker, TopicPartitions)>,
 ) -> Vec<WrittenMarker> {
     let mut written = Vec::new();
@@ -176,13 +177,13 @@ pub(crate) async fn write_markers(
     let partitions = written.iter().map(|write| (Arc::clone(&write.topic), write.partition)).collect();
     let start = |index: usize| {
         let WrittenMarker { marker, topic, partition, .. } = &written[index];
-        let writing = WritingMarker::start(broker, *marker, topic, *partition);
+        let writing = WritingMarker::start(transactions, *marker, topic, *partition);
         async move {
             let code = writing.code().await;
             (code, code == ErrorCode::None)
         }
     };
-    let codes = broker.transactions.marker_writes.run(partitions, start).await;
+    let codes = transactions.marker_writes.run(partitions, start).await;
     for (write, code) in written.iter_mut().zip(codes) {
         write.code = code.unwrap_or(write.code);
     }
@@ -198,16 +199,16 @@ enum WritingMarker {
 }
 
 impl WritingMarker {
-    fn start(broker: &Arc<Broker>, marker: TransactionMarker, topic: &str, partition: i32) -> Self {
+    fn start(transactions: &Arc<Transactions>, marker: TransactionMarker, topic: &str, partition: i32) -> Self {
         if topic == OFFSETS_TOPIC {
-            return Self::Offsets(Arc::clone(&broker.coordinators), partition, marker);
+            return Self::Offsets(Arc::clone(&transactions.groups), partition, marker);
         }
-        let topic = broker.replicas.topic(topic);
+        let topic = transactions.replicas.topic(topic);
         let replica = match replica_of(topic.as_deref(), partition) {
             Ok(replica) => replica,
             Err(code) => return Self::Refused(code),
         };
-        let now_ms = broker.clock.now_ms();
+        let now_ms = transactions.replicas.clock.now_ms();
         match replica.append(BatchBuilder::marker(marker, now_ms), Acks::All, now_ms) {
             Ok(append) => Self::Appending(Box::new(append)),
             Err(error) => Self::Refused(append_code(&error)),

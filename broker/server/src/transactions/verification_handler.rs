@@ -12,21 +12,21 @@ use odradek_wire::messages::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
 };
 
-use crate::broker::Broker;
+use super::Transactions;
 use crate::error_table::transaction_code;
 
 /// Handles a request of a broker, or of this one. Transactions whose journal takes too long get an error after which their
 /// producers retry.
 pub(crate) async fn answer_brokers(
-    broker: &Arc<Broker>,
+    transactions: &Arc<Transactions>,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
-    let count = broker.image().topic(TRANSACTIONS_TOPIC).map_or(0, |topic| topic.partitions.len());
+    let count = transactions.replicas.image().topic(TRANSACTIONS_TOPIC).map_or(0, |topic| topic.partitions.len());
     let (topic, count) = (Arc::<str>::from(TRANSACTIONS_TOPIC), i32::try_from(count).unwrap_or(i32::MAX).max(1));
     let ids = request.transactions.iter().map(|transaction| &transaction.transactional_id);
     let journals = ids.map(|id| (Arc::clone(&topic), journal_partition(id, count))).collect();
-    let start = |index: usize| answer_one(Arc::clone(broker), request.transactions[index].clone());
-    let answers = broker.transactions.answers.run(journals, start).await;
+    let start = |index: usize| answer_one(Arc::clone(transactions), request.transactions[index].clone());
+    let answers = transactions.answers.run(journals, start).await;
     let results = answers.into_iter().zip(&request.transactions).map(|(answer, transaction)| {
         answer.unwrap_or_else(|| AddPartitionsToTxnResult {
             transactional_id: transaction.transactional_id.detached(),
@@ -38,7 +38,7 @@ pub(crate) async fn answer_brokers(
 
 /// The result, and whether the coordinator has reached the replicas of its journal.
 async fn answer_one(
-    broker: Arc<Broker>,
+    transactions: Arc<Transactions>,
     transaction: AddPartitionsToTxnTransaction,
 ) -> (AddPartitionsToTxnResult, bool) {
     let AddPartitionsToTxnTransaction { transactional_id, producer_id, producer_epoch, verify_only, topics } =
@@ -48,12 +48,12 @@ async fn answer_one(
     let partitions = partitions(&topics);
     let request = if verify_only {
         TransactionRequest::VerifyPartitions(VerifyPartitions { transactional_id: id, producer, partitions })
-    } else if let Some(topic_results) = refuse_unknown(&broker, &topics) {
+    } else if let Some(topic_results) = refuse_unknown(&transactions, &topics) {
         return (AddPartitionsToTxnResult { transactional_id, topic_results }, false);
     } else {
         TransactionRequest::AddPartitions(AddPartitions { transactional_id: id, producer, partitions })
     };
-    let response = broker.transactions.coordinators.execute(request).await;
+    let response = transactions.coordinators.execute(request).await;
     let is_success = response.is_decided();
     let (missing, error) = match response {
         TransactionResponse::Verified(Ok(missing)) => (missing, None),
@@ -71,10 +71,10 @@ async fn answer_one(
 /// The results if this broker's metadata lacks one of the partitions, and so none may be added: its marker would be dropped
 /// like that of a deleted partition.
 pub(crate) fn refuse_unknown(
-    broker: &Broker,
+    transactions: &Transactions,
     topics: &[AddPartitionsToTxnTopic],
 ) -> Option<Vec<AddPartitionsToTxnTopicResult>> {
-    let image = broker.image();
+    let image = transactions.replicas.image();
     let exists = |topic: &str, partition: i32| {
         let partitions = image.topic(topic).map_or(0, |topic| topic.partitions.len());
         usize::try_from(partition).is_ok_and(|partition| partition < partitions)

@@ -22,8 +22,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::answer_brokers;
-use crate::broker::Broker;
+use super::{Transactions, answer_brokers};
 
 const TIMEOUT: Duration = Duration::from_millis(VERIFICATION_TIMEOUT_MS as u64);
 /// Maximum number of verifications that are taken before the next requests are sent.
@@ -31,7 +30,7 @@ const MAX_RECEIVED: usize = 1_000;
 
 /// Answers the verifications of all partitions until `stopping`.
 pub(super) async fn run(
-    broker: Arc<Broker>,
+    transactions: Arc<Transactions>,
     runtime: Handle,
     mut verifications: mpsc::UnboundedReceiver<PendingVerification>,
     stopping: CancellationToken,
@@ -49,12 +48,13 @@ pub(super) async fn run(
         for verification in received.drain(..) {
             let (check, replica) = (verification.check().clone(), verification.replica());
             let partition = (replica.topic.as_str().into(), replica.index);
-            let coordinator = leader_of(&broker.image(), CoordinatorKind::Transaction, &check.transactional_id);
+            let coordinator =
+                leader_of(&transactions.replicas.image(), CoordinatorKind::Transaction, &check.transactional_id);
             sender.add(verification, check, partition, coordinator);
         }
         for request in sender.take_requests() {
-            let (asking, respond) = (Arc::clone(&broker), respond.clone());
-            broker.failure.spawn(&runtime, "a request with transaction checks", async move {
+            let (asking, respond) = (Arc::clone(&transactions), respond.clone());
+            transactions.failure.spawn(&runtime, "a request with transaction checks", async move {
                 // Fails only if the broker stops.
                 let _ = respond.send((request.lane, ask(&asking, &request).await));
             });
@@ -62,9 +62,9 @@ pub(super) async fn run(
         let answers = sender.take_answers();
         if !answers.is_empty() {
             let failures = answers.iter().filter(|(_, answer)| answer.is_err()).count();
-            broker.metrics.transactions.check_failures.inc_by(failures as u64);
+            transactions.metrics.transactions.check_failures.inc_by(failures as u64);
             // An answer appends the batches that waited for it, which must not delay the other lanes.
-            broker.failure.spawn(&runtime, "answers to transaction checks", async move {
+            transactions.failure.spawn(&runtime, "answers to transaction checks", async move {
                 for (verification, answer) in answers {
                     verification.answer(answer);
                 }
@@ -74,17 +74,17 @@ pub(super) async fn run(
 }
 
 /// `None` without a response.
-async fn ask(broker: &Arc<Broker>, request: &VerificationRequest) -> Option<Vec<Answer>> {
+async fn ask(transactions: &Arc<Transactions>, request: &VerificationRequest) -> Option<Vec<Answer>> {
     let (coordinator, lane) = request.lane;
-    let transactions = request.transactions.iter().filter_map(to_wire).collect();
-    let request = AddPartitionsToTxnRequest { transactions, ..AddPartitionsToTxnRequest::default() };
+    let asked = request.transactions.iter().filter_map(to_wire).collect();
+    let request = AddPartitionsToTxnRequest { transactions: asked, ..AddPartitionsToTxnRequest::default() };
     let begun = Instant::now();
-    let response = if coordinator == broker.id {
-        Ok(answer_brokers(broker, request).await)
+    let response = if coordinator == transactions.replicas.id {
+        Ok(answer_brokers(transactions, request).await)
     } else {
-        broker.peers.call(coordinator, PeerLane::Transactions(lane), &request, TIMEOUT).await
+        transactions.peers.call(coordinator, PeerLane::Transactions(lane), &request, TIMEOUT).await
     };
-    broker.metrics.transactions.check_time.observe(begun.elapsed());
+    transactions.metrics.transactions.check_time.observe(begun.elapsed());
     match response {
         Ok(response) => Some(response.results_by_transaction.iter().map(from_wire).collect()),
         Err(error) => {

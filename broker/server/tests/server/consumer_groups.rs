@@ -246,7 +246,7 @@ async fn a_new_coordinator_knows_the_topics_that_were_created_without_it() {
     let cluster = cluster(&[]).await;
     let member = &mut join(&["open", "open-2"]);
     reconcile(&cluster, member, &["open [0]"]).await;
-    cluster.broker.coordinators.unload();
+    cluster.broker.groups.coordinators.unload();
     cluster.topic("open-2", &[&[0]]).await;
     let before = cluster.image();
     cluster.set(0, BrokerState::Fenced);

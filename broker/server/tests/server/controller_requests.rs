@@ -62,11 +62,11 @@ async fn a_broker_registers_and_reopens_closed_connections() {
         metadata_at_start: odradek_model::LogPosition::default(),
         metadata_seen: None,
     };
-    let client = &one.broker.controller_client;
+    let client = &one.broker.cluster.controller_client;
     assert_eq!(client.register(&registration(Some("a")), TIMEOUT).await.unwrap(), Ok(17));
     let refused = client.register(&registration(None), TIMEOUT).await.unwrap();
     assert_eq!(refused, Err(RegisterBrokerError::LiveSession(BrokerId(1))));
-    one.broker.peers.close(BrokerId(2));
+    one.broker.cluster.peers.close(BrokerId(2));
     assert_eq!(client.register(&registration(Some("a")), TIMEOUT).await.unwrap(), Ok(17));
     // A broker cannot be registered by another.
     let other = RegisterBroker { broker_id: BrokerId(3), ..registration(Some("a")) };
@@ -237,7 +237,7 @@ async fn invalid_envelopes_are_rejected() {
     two.run_controller(following(3, 1), |_| {});
     let peer = odradek_net::ConnectionContext::new("plain".into(), one.plain, CancellationToken::new());
     let short = Duration::from_millis(300);
-    let asked = one.broker.controller_client.forward(&peer, Bytes::from_static(&[0; 20]), short).await;
+    let asked = one.broker.cluster.controller_client.forward(&peer, Bytes::from_static(&[0; 20]), short).await;
     assert!(matches!(asked, Err(ControllerClientError::NotExecuted(_))), "{asked:?}");
     // Broker 2 is the controller now: a Produce, an ApiVersions or a private request in an envelope closes the
     // connection.
@@ -246,7 +246,7 @@ async fn invalid_envelopes_are_rejected() {
     two.run_controller(leading(3), |ask| panic!("{ask:?}"));
     for key in [0_i16, 18, 10_004, 10_007, 99] {
         let bytes = [&key.to_be_bytes()[..], &[0; 20]].concat();
-        let asked = one.broker.controller_client.forward(&peer, bytes.into(), TIMEOUT).await;
+        let asked = one.broker.cluster.controller_client.forward(&peer, bytes.into(), TIMEOUT).await;
         assert!(matches!(asked, Err(ControllerClientError::Unknown(_))), "{key}: {asked:?}");
     }
 }
@@ -297,7 +297,7 @@ async fn requests_follow_hints_to_the_controller_and_stale_responses_are_discard
             other => panic!("{other:?}"),
         }
     });
-    let client = &one.broker.controller_client;
+    let client = &one.broker.cluster.controller_client;
     let heartbeat = |broker_epoch| Heartbeat {
         broker_id: BrokerId(1),
         broker_epoch,
@@ -354,9 +354,9 @@ async fn the_controller_sends_no_requests_to_other_brokers() {
         wants_shutdown: true,
         leaderless_logs: Vec::new(),
     };
-    let (epoch, reply) = one.broker.controller_client.heartbeat(&heartbeat, TIMEOUT).await.unwrap();
+    let (epoch, reply) = one.broker.cluster.controller_client.heartbeat(&heartbeat, TIMEOUT).await.unwrap();
     assert_eq!((epoch, reply), (2, Ok(HeartbeatReply { caught_up: true, fenced: true, may_stop: true })));
     let command = odradek_metadata::AllocateProducerIds { broker_id: BrokerId(1), broker_epoch: 7 };
-    let busy = one.broker.controller_client.allocate_producer_ids(&command, Duration::from_millis(200)).await;
+    let busy = one.broker.cluster.controller_client.allocate_producer_ids(&command, Duration::from_millis(200)).await;
     assert!(matches!(busy, Err(ControllerClientError::NotExecuted(_))), "{busy:?}");
 }

@@ -42,7 +42,7 @@ async fn reject(queue: &Queue, first: i64, last: i64) {
 
 async fn wait_for_start(queue: &Queue, offset: i64) {
     let has_start = async || {
-        let stored = read(&queue.broker, queue.key.clone()).await?;
+        let stored = read(&queue.broker.queues, queue.key.clone()).await?;
         ensure!(stored.start_offset == offset, "{stored:?}");
         Ok(())
     };
@@ -84,9 +84,9 @@ async fn has_series(queue: &Queue, expected: &[(&str, i64)]) {
 
 /// Stores ranges as an earlier leader.
 async fn store(queue: &Queue, ranges: Vec<StoredRange>) {
-    let writer = load(&queue.broker, queue.key.clone(), 0).await.unwrap().writer;
+    let writer = load(&queue.broker.queues, queue.key.clone(), 0).await.unwrap().writer;
     let change = StateChange { ranges, ..StateChange::default() };
-    execute(&queue.broker, queue.key.clone(), Operation::Write { writer, sequence: 1, change }).await.unwrap();
+    execute(&queue.broker.queues, queue.key.clone(), Operation::Write { writer, sequence: 1, change }).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,7 +141,7 @@ async fn letters_do_not_go_round_for_ever() {
     queue.add(1).await;
     for (round, (from, to)) in (0..9).zip([("t", "dead"), ("dead", "t")].into_iter().cycle()) {
         queue.key.partition.topic = queue.broker.image().topic(from).unwrap().id;
-        initialize(&queue.broker, queue.key.clone(), 1, StartAt::Earliest).await.unwrap();
+        initialize(&queue.broker.queues, queue.key.clone(), 1, StartAt::Earliest).await.unwrap();
         queue.set(TOPIC_NAME, to).await;
         reject(&queue, round / 2, round / 2).await;
         wait_for_start(&queue, round / 2 + 1).await;
@@ -159,7 +159,7 @@ async fn a_queue_without_workers_is_measured_without_a_load() {
     queue.set("share.retry.backoff.ms", "60000").await;
     queue.add_batch(b"job", &[-9_000], Compression::None).await;
     queue.add_batch(b"job", &[-7_000; 5], Compression::None).await;
-    let not_before = queue.broker.clock.now_ms() + 60_000;
+    let not_before = queue.broker.platform.clock.now_ms() + 60_000;
     let delayed = StoredRange { not_before, delivery_count: 1, ..StoredRange::undelivered(0, 0) };
     store(&queue, vec![delayed, StoredRange::finished(2, 3)]).await;
     let journal = records(&queue, "__share_group_state");

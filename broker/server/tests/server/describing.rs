@@ -210,7 +210,7 @@ impl Groups {
         let (folder, clock) = (Folder::new(), ManualClock::new());
         let broker = folder.broker(Arc::clone(&clock));
         publish(&broker, "t", &[true]);
-        broker.coordinators.apply_leadership(&[Some(folder.replica(OFFSETS_TOPIC, &[]))], LoadMode::Blocking);
+        broker.groups.coordinators.apply_leadership(&[Some(folder.replica(OFFSETS_TOPIC, &[]))], LoadMode::Blocking);
         Self { folder, clock, broker }
     }
 
@@ -218,7 +218,7 @@ impl Groups {
     async fn tick(&self, milliseconds: i64) {
         self.clock.advance(milliseconds);
         // `run_timers` handles all expired timers before its first sleep.
-        let timers = self.broker.coordinators.run_timers(CancellationToken::new());
+        let timers = self.broker.groups.coordinators.run_timers(CancellationToken::new());
         let _ = timeout(Duration::from_millis(1), timers).await;
     }
 

@@ -12,7 +12,6 @@ use odradek_metadata::{ControllerCommand, ControllerReply, CreateTopics, NewTopi
 use odradek_model::{Principal, TopicId};
 use odradek_net::{ConnectionContext, RequestOutcome, Service as _};
 use odradek_server::dispatch::Dispatcher;
-use odradek_server::transactions::spawn_tasks;
 use odradek_wire::generate::{Source, Vocabulary};
 use odradek_wire::messages::{
     AclCreation, AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AlterClientQuotasRequest,
@@ -156,7 +155,7 @@ async fn cluster() -> Cluster {
     };
     // It is a member as soon as the request has started.
     drop(start(&cluster.broker, &join, 9));
-    spawn_tasks(&cluster.broker, &Handle::current(), &TaskTracker::new(), &CancellationToken::new());
+    cluster.broker.transactions.spawn_tasks(&Handle::current(), &TaskTracker::new(), &CancellationToken::new());
     for id in [VISIBLE, HIDDEN] {
         open_transaction(&cluster, NAMES[id]).await;
     }

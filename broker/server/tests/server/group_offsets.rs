@@ -68,7 +68,7 @@ async fn offsets_of_a_topic_that_is_deleted_without_a_coordinator_are_deleted_af
     for topic in ["again", "gone", "kept"] {
         commit(&cluster, "g", topic, "").await;
     }
-    let coordinators = &cluster.broker.coordinators;
+    let coordinators = &cluster.broker.groups.coordinators;
     coordinators.unload();
     let topic_names = vec!["again".into(), "gone".into()];
     let deleted = cluster.ask(&DeleteTopicsRequest { topic_names, ..DeleteTopicsRequest::default() }, 5).await;
@@ -100,7 +100,7 @@ async fn a_commit_that_arrives_after_the_deletion_of_its_topic_is_not_listed_for
         knows_group_id_not_found: true,
         topics: vec![groups::TopicCommit { topic: "again".into(), topic_id: TopicId(Uuid::max()), partitions }],
     };
-    let committed = cluster.broker.coordinators.start("g", late).wait().await.unwrap();
+    let committed = cluster.broker.groups.coordinators.start("g", late).wait().await.unwrap();
     assert_eq!(committed.topics[0].partitions, [(0, None)]);
     assert_eq!(listed_topics(&cluster).await, ["kept"]);
 }

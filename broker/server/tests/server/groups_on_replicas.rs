@@ -38,7 +38,8 @@ fn committed_offset() -> groups::OffsetFetch {
 
 /// The committed offset according to a broker's coordinator.
 async fn committed(broker: &Broker) -> Result<i64, groups::GroupError> {
-    let read = timeout(TIMEOUT, broker.coordinators.read(committed_offset()).wait()).await.expect("the read ends");
+    let read =
+        timeout(TIMEOUT, broker.groups.coordinators.read(committed_offset()).wait()).await.expect("the read ends");
     let response = read.expect("the leadership is confirmed")?;
     match response.error {
         Some(error) => Err(error),
@@ -47,7 +48,7 @@ async fn committed(broker: &Broker) -> Result<i64, groups::GroupError> {
 }
 
 async fn commit_on(broker: &Broker, offset: i64) -> Option<groups::GroupError> {
-    match timeout(TIMEOUT, broker.coordinators.start("g", commit(offset)).wait()).await.expect("a response") {
+    match timeout(TIMEOUT, broker.groups.coordinators.start("g", commit(offset)).wait()).await.expect("a response") {
         Ok(groups::GroupResponse::Commit(response)) => response.topics[0].partitions[0].1,
         Ok(other) => panic!("expected a commit response, got {other:?}"),
         Err(error) => Some(error),
@@ -69,7 +70,7 @@ async fn groups_follow_the_leadership_of_their_journal() {
     cluster.isolate(0);
     // The partitioned broker cannot commit this offset.
     let old = cluster.broker(0);
-    let lost = old.coordinators.start("g", commit(99));
+    let lost = old.groups.coordinators.start("g", commit(99));
     cluster.set_state(0, BrokerState::Fenced);
     let leader = cluster.shared.image.lock().unwrap().topic_by_id(journal).unwrap().partitions[0].leader.unwrap();
     let new = cluster.broker(leader.0);
@@ -81,7 +82,7 @@ async fn groups_follow_the_leadership_of_their_journal() {
     assert_eq!(committed(&new).await, Ok(5));
     assert_eq!(commit_on(&new, 6).await, None);
     // The old coordinator does not know of the new leader, and must not return its old offsets.
-    let reading = tokio::spawn(old.coordinators.read(committed_offset()).wait());
+    let reading = tokio::spawn(old.groups.coordinators.read(committed_offset()).wait());
     let begin = Instant::now();
     while !reading.is_finished() {
         assert!(begin.elapsed() < TIMEOUT, "the wait ends");
@@ -96,7 +97,7 @@ async fn groups_follow_the_leadership_of_their_journal() {
     let StartedRequest::Pending(pending) = start(&old, &request, 9) else {
         panic!("the leadership cannot be confirmed")
     };
-    let again = old.coordinators.read(committed_offset());
+    let again = old.groups.coordinators.read(committed_offset());
 
     cluster.connect(0);
     // When the old coordinator learns of the new leader, it closes the connection of waiting requests.
@@ -145,7 +146,7 @@ async fn a_rebalance_goes_on_when_the_journal_loses_a_follower() {
         supports_skipping_assignment: false,
         new_member_suffix: "1".into(),
     });
-    let joining = tokio::spawn(broker.coordinators.start("g", join).wait());
+    let joining = tokio::spawn(broker.groups.coordinators.start("g", join).wait());
     let journal = TopicIdPartition { topic: TopicId(Uuid::from_u128(78)), partition: 0 };
     let epoch = broker.replicas.replica(journal).unwrap().known_leader_epoch();
     let reassignments = vec![Reassignment { topic: OFFSETS_TOPIC.into(), partition: 0, replicas: Some(vec![0, 1]) }];
@@ -181,7 +182,7 @@ async fn committed_offsets_are_readable_while_one_other_replica_confirms() {
     assert_eq!(committed(&cluster.broker(0)).await, Ok(5));
     // The two unreachable replicas may have elected a new leader.
     cluster.isolate(1);
-    let alone = cluster.broker(0).coordinators.read(committed_offset());
+    let alone = cluster.broker(0).groups.coordinators.read(committed_offset());
     assert!(!alone.is_ready());
     let wait = alone.wait();
     tokio::pin!(wait);
@@ -201,7 +202,7 @@ async fn the_sole_member_of_the_isr_needs_no_confirmation() {
     assert_eq!(commit_on(&cluster.broker(0), 5).await, None);
     cluster.isolate(1);
     cluster.set_state(1, BrokerState::Fenced);
-    let read = cluster.broker(0).coordinators.read(committed_offset());
+    let read = cluster.broker(0).groups.coordinators.read(committed_offset());
     assert!(read.is_ready(), "no other replica can lead");
     assert!(read.take_ready().is_ok());
     cluster.stop().await;
@@ -238,8 +239,8 @@ async fn a_stable_read_ends_while_the_journal_lacks_a_replica() {
         assert!(begin.elapsed() < TIMEOUT, "the first offset is committed");
     }
     cluster.isolate(2);
-    let _in_flight = leader.coordinators.start("g", commit(6));
-    let read = leader.coordinators.read(groups::OffsetFetch { require_stable: true, ..committed_offset() });
+    let _in_flight = leader.groups.coordinators.start("g", commit(6));
+    let read = leader.groups.coordinators.read(groups::OffsetFetch { require_stable: true, ..committed_offset() });
     let fetched = timeout(TIMEOUT, read.wait()).await.expect("the wait ends").unwrap().unwrap();
     assert_eq!(fetched.topics[0].partitions[0].error, Some(groups::GroupError::UnstableOffsetCommit));
     cluster.stop().await;

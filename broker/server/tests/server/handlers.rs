@@ -167,7 +167,7 @@ async fn lookups_by_timestamp_take_turns() {
     // The latest offset needs no read.
     assert_eq!(answer(&broker, &list(&[(0, -1)]), 7).topics[0].partitions[0].offset, 1);
 
-    let other = broker.time_lookups.acquire(&Flow::Address(Ipv4Addr::LOCALHOST.into())).await;
+    let other = broker.limits.time_lookups.acquire(&Flow::Address(Ipv4Addr::LOCALHOST.into())).await;
     let StartedRequest::Pending(mut waiting) = start(&broker, &list(&[(0, 4_000)]), 7) else {
         panic!("it has to be read")
     };

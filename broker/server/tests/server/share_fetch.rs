@@ -12,7 +12,6 @@ use odradek_model::{SHARE_STATE_TOPIC, TopicId, TopicIdPartition};
 use odradek_net::CloseReason;
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression};
 use odradek_server::broker::Broker;
-use odradek_server::queues::calls::spawn_tasks;
 use odradek_server::queues::client::{delete, execute, initialize, read};
 use odradek_share_state::{EpochOffset, Operation, ShareKey, StartAt};
 use odradek_wire::messages::AcknowledgeType::{Accept, Release, Renew};
@@ -48,10 +47,10 @@ impl Queue {
         let settings = [settings, &[("share.coordinator.state.topic.num.partitions", "1")]].concat();
         let served = Served::of(Cluster::with_settings(1, &settings)).await;
         let broker = Arc::clone(&served.cluster.broker);
-        spawn_tasks(&broker, &Handle::current(), &served.tasks, &served.stopping);
+        broker.queues.spawn_tasks(&Handle::current(), &served.tasks, &served.stopping);
         let partition = TopicIdPartition { topic: broker.image().topic("t").unwrap().id, partition: 0 };
         let key = ShareKey { group: "g".into(), partition };
-        initialize(&broker, key.clone(), 1, StartAt::Earliest).await.unwrap();
+        initialize(&broker.queues, key.clone(), 1, StartAt::Earliest).await.unwrap();
         Self { served, broker, key }
     }
 
@@ -71,7 +70,7 @@ impl Queue {
     pub(crate) async fn add_batch(&self, value: &[u8], delays_ms: &[i64], compression: Compression) {
         let mut batch = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
         for delay_ms in delays_ms {
-            batch.append(self.broker.clock.now_ms() + delay_ms, None, Some(value), &[]);
+            batch.append(self.broker.platform.clock.now_ms() + delay_ms, None, Some(value), &[]);
         }
         let mut request = produce("", -1);
         request.topic_data[0].topic_id = self.key.partition.topic.0;
@@ -80,7 +79,7 @@ impl Queue {
     }
 
     async fn start_offset(&self) -> i64 {
-        read(&self.broker, self.key.clone()).await.unwrap().start_offset
+        read(&self.broker.queues, self.key.clone()).await.unwrap().start_offset
     }
 
     /// Starts a fetch that finds nothing at first.
@@ -233,10 +232,10 @@ async fn an_open_session_gets_no_purged_jobs() {
     queue.add(1).await;
     assert_eq!(a.take().await, [(0, 0, 1)]);
     queue.add(4).await;
-    initialize(&queue.broker, queue.key.clone(), 2, StartAt::Offset(4)).await.unwrap();
+    initialize(&queue.broker.queues, queue.key.clone(), 2, StartAt::Offset(4)).await.unwrap();
     assert_eq!(a.take().await, [(4, 4, 1)]);
     queue.add(1).await;
-    delete(&queue.broker, queue.key.clone(), 2).await.unwrap();
+    delete(&queue.broker.queues, queue.key.clone(), 2).await.unwrap();
     assert_eq!(fetch_error(&a.fetch(LONG_WAIT_MS).await), ErrorCode::UnknownTopicOrPartition);
 }
 
@@ -248,7 +247,7 @@ async fn a_new_session_finds_a_reset_that_the_leader_has_missed() {
     assert_eq!(a.take().await, [(0, 0, 1)]);
     queue.add(4).await;
     let start = EpochOffset { leader_epoch: 0, offset: 4 };
-    execute(&queue.broker, queue.key.clone(), Operation::Initialize { state_epoch: 2, start }).await.unwrap();
+    execute(&queue.broker.queues, queue.key.clone(), Operation::Initialize { state_epoch: 2, start }).await.unwrap();
     assert_eq!(queue.worker("b").take().await, [(4, 4, 1)]);
 }
 
@@ -319,9 +318,9 @@ async fn a_worker_above_its_quota_gets_its_records_and_is_throttled() {
 /// Broker 0 is the share coordinator.
 async fn start_group(cluster: &replicated_cluster::Cluster, start: EpochOffset) -> Worker {
     let (broker, key) = (cluster.broker(0), ShareKey { group: "g".into(), partition: KEY });
-    spawn_tasks(&broker, &Handle::current(), &cluster.tasks, &cluster.stopping);
+    broker.queues.spawn_tasks(&Handle::current(), &cluster.tasks, &cluster.stopping);
     cluster.create(SHARE_STATE_TOPIC, TopicId(Uuid::from_u128(90)), &[0], &[]);
-    execute(&broker, key.clone(), Operation::Initialize { state_epoch: 1, start }).await.unwrap();
+    execute(&broker.queues, key.clone(), Operation::Initialize { state_epoch: 1, start }).await.unwrap();
     Worker::new(&broker, &key, "a")
 }
 

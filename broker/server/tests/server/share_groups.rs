@@ -9,7 +9,6 @@ use odradek_metadata::{ACCEPTS_DEAD_LETTERS, Feature};
 use odradek_model::{DEAD_LETTER_TOPIC, TopicIdPartition};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_security::acl::{Operation, ResourceType};
-use odradek_server::queues::calls::spawn_tasks;
 use odradek_server::queues::client::read;
 use odradek_share_state::{ShareKey, StateError};
 use odradek_wire::messages::{
@@ -36,12 +35,12 @@ use crate::support::share_worker::Worker;
 async fn cluster(more: &[(&str, &str)]) -> (Cluster, ShareKey) {
     let cluster =
         consumer_groups::cluster(&[more, &[("share.coordinator.state.topic.num.partitions", "1")]].concat()).await;
-    spawn_tasks(&cluster.broker, &Handle::current(), &TaskTracker::new(), &CancellationToken::new());
+    cluster.broker.queues.spawn_tasks(&Handle::current(), &TaskTracker::new(), &CancellationToken::new());
     allow(&cluster, "alice", Operation::Read, ResourceType::Topic, "open");
     let topic = cluster.image().topic("open").unwrap().id;
     let mut batch = BatchBuilder::new(BatchOptions::default());
     for hours in [3, 2, 1] {
-        batch.append(cluster.broker.clock.now_ms() - hours * 3_600_000, None, Some(b"job"), &[]);
+        batch.append(cluster.broker.platform.clock.now_ms() - hours * 3_600_000, None, Some(b"job"), &[]);
     }
     let mut request = produce("", -1);
     request.topic_data[0].topic_id = topic.0;
@@ -133,13 +132,17 @@ async fn each_group_with_the_same_id_starts_where_the_setting_says() {
     for (setting, start) in [("latest", 3), ("earliest", 0), ("by_duration:PT1H30M", 2)] {
         assert_eq!(alter_one(&cluster, set("g", "share.auto.offset.reset", setting)).await.0, 0);
         join(&cluster).await;
-        assert_eq!(read(&cluster.broker, key.clone()).await.unwrap().start_offset, start, "stored before any fetch");
+        assert_eq!(
+            read(&cluster.broker.queues, key.clone()).await.unwrap().start_offset,
+            start,
+            "stored before any fetch"
+        );
         assert_eq!(offsets(&cluster, "alice", None).await, Ok(vec![[start, 3 - start, 0]]));
         assert_eq!(
             [delete().await, cluster.ask(&heartbeat("open", -1), 1).await.error_code, delete().await],
             [68, 0, 0]
         );
-        assert_eq!(read(&cluster.broker, key.clone()).await, Err(StateError::NotInitialized));
+        assert_eq!(read(&cluster.broker.queues, key.clone()).await, Err(StateError::NotInitialized));
         assert_eq!(describe(&cluster, "alice").await.error_code, 69);
     }
 }

@@ -4,7 +4,6 @@
 
 use odradek_metadata::BrokerState;
 use odradek_model::{SHARE_STATE_TOPIC, TopicId};
-use odradek_server::queues::calls::spawn_tasks;
 use odradek_server::queues::client::{delete, execute, initialize, load, read};
 use odradek_share_state::{EpochOffset, Operation, ShareKey, StartAt, StateError};
 use tokio::runtime::Handle;
@@ -19,7 +18,7 @@ fn key() -> ShareKey {
 /// Broker 0 is the share coordinator.
 fn with_coordinator(replicas: &[i32]) -> Cluster {
     let cluster = Cluster::with(replicas, &[], &[("min.insync.replicas", "1")]);
-    spawn_tasks(&cluster.broker(0), &Handle::current(), &cluster.tasks, &cluster.stopping);
+    cluster.broker(0).queues.spawn_tasks(&Handle::current(), &cluster.tasks, &cluster.stopping);
     cluster.create(SHARE_STATE_TOPIC, TopicId(Uuid::from_u128(78)), &[0], &[]);
     cluster
 }
@@ -37,11 +36,11 @@ async fn a_start_is_stored_once_and_is_never_beyond_the_log() {
         (5, StartAt::Time(i64::MAX), 6),
     ] {
         assert_eq!(cluster.produce(0, "job", -1).await, 0);
-        initialize(&broker, key(), state_epoch, start).await.unwrap();
-        assert_eq!(read(&broker, key()).await.unwrap().start_offset, expected, "{start:?}");
+        initialize(&broker.queues, key(), state_epoch, start).await.unwrap();
+        assert_eq!(read(&broker.queues, key()).await.unwrap().start_offset, expected, "{start:?}");
     }
-    delete(&broker, key(), 5).await.unwrap();
-    assert_eq!(read(&broker, key()).await, Err(StateError::NotInitialized));
+    delete(&broker.queues, key(), 5).await.unwrap();
+    assert_eq!(read(&broker.queues, key()).await, Err(StateError::NotInitialized));
     cluster.stop().await;
 }
 
@@ -51,12 +50,12 @@ async fn jobs_at_the_offsets_of_lost_ones_are_not_skipped() {
     let broker = cluster.broker(0);
     assert_eq!(cluster.produce(1, "kept", -1).await, 0);
     let start = EpochOffset { leader_epoch: cluster.shared.partition().leader_epoch, offset: 3 };
-    execute(&broker, key(), Operation::Initialize { state_epoch: 1, start }).await.unwrap();
+    execute(&broker.queues, key(), Operation::Initialize { state_epoch: 1, start }).await.unwrap();
     cluster.set_state(1, BrokerState::Fenced);
     for _ in 0..3 {
         assert_eq!(cluster.produce(0, "new", -1).await, 0);
     }
-    let loaded = load(&broker, key(), cluster.shared.partition().leader_epoch).await.unwrap();
+    let loaded = load(&broker.queues, key(), cluster.shared.partition().leader_epoch).await.unwrap();
     assert_eq!(loaded.state.start_offset, 1);
     cluster.stop().await;
 }

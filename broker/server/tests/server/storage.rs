@@ -329,7 +329,7 @@ fn with_flush_messages_1_surviving_offset_commits_are_loaded() {
     let rig = Rig::new();
     let image = with_topic(&with_topic(&Image::empty(), 1, "__consumer_offsets", Some("1")), 2, "orders", None);
     let ask = |started: &Started, request| {
-        rig.runtime.block_on(started.broker.coordinators.start("group", request).wait()).unwrap()
+        rig.runtime.block_on(started.broker.groups.coordinators.start("group", request).wait()).unwrap()
     };
     let first = rig.start(&Image::empty());
     first.broker.publish(Arc::new(image.clone()));
@@ -487,7 +487,7 @@ fn stalled_appends_hold_up_no_other_partition() {
     // Further batches wait without a thread. The partitions are still described and read.
     stalled.extend(slow.iter().flat_map(|replica| [append(replica), append(replica)]));
 
-    let (fast, coordinators) = (started.replica("fast"), Arc::clone(&started.broker.coordinators));
+    let (fast, coordinators) = (started.replica("fast"), Arc::clone(&started.broker.groups.coordinators));
     let (done, served) = std::sync::mpsc::channel();
     let all = started.broker.replicas.all();
     let batches: Vec<_> = (0..100).map(|_| batch()).collect();

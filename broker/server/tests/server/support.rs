@@ -232,7 +232,7 @@ pub(crate) fn add_topic(broker: &Broker, name: &str, partitions: Vec<Option<Arc<
 
 /// A collector of the broker's series, without periodic measurements.
 pub(crate) fn collector(broker: &Arc<Broker>) -> Collector {
-    Collector::new(Arc::clone(broker), Budget::new(8 << 20), &Handle::current(), "test")
+    Collector::new(broker.metric_sources(), Budget::new(8 << 20), &Handle::current(), "test")
 }
 
 /// The series of a broker.

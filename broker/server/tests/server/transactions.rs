@@ -9,7 +9,7 @@ use odradek_metadata::{ControllerCommand, DeleteTopics, TopicReference};
 use odradek_model::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicId};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_server::broker::Broker;
-use odradek_server::transactions::{LateTransactions, late_after_ms, spawn_tasks};
+use odradek_server::transactions::LateTransactions;
 use odradek_transactions::{InitProducerId, TransactionRequest, TransactionResponse};
 use odradek_wire::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, EndTxnRequest,
@@ -69,7 +69,7 @@ async fn found(cluster: &Cluster) -> (Vec<i32>, Vec<i64>) {
 pub(crate) async fn with_producer() -> Cluster {
     let cluster = Cluster::new(&[0]);
     let broker = cluster.broker(0);
-    spawn_tasks(&broker, &Handle::current(), &cluster.tasks, &cluster.stopping);
+    broker.transactions.spawn_tasks(&Handle::current(), &cluster.tasks, &cluster.stopping);
     cluster.create(TRANSACTIONS_TOPIC, TopicId(Uuid::from_u128(78)), &[0], &[]);
     let init = InitProducerId {
         transactional_id: ID.into(),
@@ -160,12 +160,12 @@ async fn the_leader_aborts_a_late_transaction_that_no_coordinator_knows() {
 
     let replica = broker.replicas.replica(KEY).unwrap();
     let mut late = LateTransactions::default();
-    late.check(&broker).await;
-    cluster.clocks[0].advance(late_after_ms(&broker) - 60_000);
-    late.check(&broker).await;
+    late.check(&broker.transactions).await;
+    cluster.clocks[0].advance(broker.transactions.late_after_ms - 60_000);
+    late.check(&broker.transactions).await;
     assert_eq!(replica.open_transaction_offset(), Some(0), "it is not late yet");
     cluster.clocks[0].advance(60_000);
-    late.check(&broker).await;
+    late.check(&broker.transactions).await;
     assert_eq!(replica.open_transaction_offset(), None);
     assert_eq!(replica.log_end(), 2, "with the marker");
     cluster.stop().await;

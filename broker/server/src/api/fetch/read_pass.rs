@@ -79,8 +79,11 @@ pub(super) enum ReadPass {
 
 pub(super) fn find_sources(broker: &Broker, fetch: &ResolvedFetch, pass: ReadPass) -> Vec<PartitionSource> {
     let any_throttled = fetch.partitions.iter().any(|partition| partition.is_throttled);
-    let available_leader_quota =
-        if any_throttled { broker.replication.available_leader_quota(broker.clock.monotonic()) } else { usize::MAX };
+    let available_leader_quota = if any_throttled {
+        broker.replica_manager.replication.available_leader_quota(broker.platform.clock.monotonic())
+    } else {
+        usize::MAX
+    };
     let source = |partition: &ResolvedPartition| {
         let replica = partition.replica.as_ref().map_err(|code| *code)?;
         match &fetch.client {
@@ -197,12 +200,13 @@ pub(super) fn try_read(
         .fold(0usize, usize::saturating_add)
         .min(fetch.max_bytes);
     let is_charged = wanted > 0 && matches!(fetch.client, FetchClient::Consumer { .. });
-    let allowance = if is_charged { broker.reads.read_allowance(&fetch.account.flow) } else { Some(wanted) };
+    let allowance = if is_charged { broker.limits.reads.read_allowance(&fetch.account.flow) } else { Some(wanted) };
     let Some(allowance) = allowance else {
         fetch.account.back_off();
         return Some(ReadResult { is_withheld: true, ..ReadResult::default() });
     };
-    let mut charge = is_charged.then(|| broker.reads.charge_available(wanted.min(allowance), wanted.min(SEND_FROM)));
+    let mut charge =
+        is_charged.then(|| broker.limits.reads.charge_available(wanted.min(allowance), wanted.min(SEND_FROM)));
     let mut left = charge.as_ref().map_or(wanted, Charge::bytes);
     let (mut total, mut copied) = (0, 0);
     let (mut must_respond, mut has_more, mut throttled_bytes) = (false, false, 0);
@@ -232,7 +236,7 @@ pub(super) fn try_read(
         partitions.push(data);
     }
     if throttled_bytes > 0 {
-        broker.replication.record_leader_bytes(throttled_bytes, broker.clock.monotonic());
+        broker.replica_manager.replication.record_leader_bytes(throttled_bytes, broker.platform.clock.monotonic());
     }
     match &mut charge {
         Some(charge) if copied <= charge.bytes() => charge.shrink_to(copied),
@@ -291,7 +295,7 @@ fn locate_records(
             Located { file: located.0, next_offset: located.1, aborted_transactions: None }
         }
     };
-    let file = broker.fetch_limits.hold_file(&fetch.account, file)?;
+    let file = broker.limits.fetches.hold_file(&fetch.account, file)?;
     let watermarks = (view.high_watermark(), view.last_stable_offset(), view.log_start_offset());
     let data = partition_data(fetch, partition, watermarks, Records::External(file.len()));
     let data = with_aborted(data, aborted_transactions);

@@ -11,8 +11,9 @@ use odradek_wire::{ErrorCode, Text};
 
 use crate::api::isolation;
 use crate::authorization::Access;
-use crate::broker::{Broker, replica_of};
+use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
+use crate::error_table::replica_of;
 use crate::fetch_limits::{FetchAccount, WaitPermit};
 use crate::fetch_sessions::{FetchContext, RequestedPartition, RequestedTopic};
 use crate::request::RequestContext;
@@ -147,7 +148,7 @@ impl ResolvedFetch {
 
     /// Permits the request to wait for records. Otherwise throttles the client, which has to get its response now.
     pub(super) fn permit_wait(&self, broker: &Broker) -> Option<WaitPermit> {
-        self.back_off_without(broker.fetch_limits.permit_wait(
+        self.back_off_without(broker.limits.fetches.permit_wait(
             &self.account,
             self.partitions.len(),
             self.client_bytes(),
@@ -159,7 +160,7 @@ impl ResolvedFetch {
         let unknown = self.partitions.iter().filter(|partition| partition.replica.is_err());
         let name_bytes =
             unknown.map(|partition| partition.requested.topic.name.len()).sum::<usize>() + self.client_bytes();
-        self.back_off_without(broker.fetch_limits.permit_disk_read(&self.account, self.partitions.len(), name_bytes))
+        self.back_off_without(broker.limits.fetches.permit_disk_read(&self.account, self.partitions.len(), name_bytes))
     }
 
     /// The memory of the rack and the client id, whose lengths the client chooses.

@@ -16,7 +16,8 @@ use odradek_wire::ErrorCode;
 use odradek_wire::messages::{PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData};
 
 use super::{append_failed, failed};
-use crate::broker::{Broker, replica_of};
+use crate::broker::Broker;
+use crate::error_table::replica_of;
 
 /// Bytes of records, without compression, that a thread that serves sockets validates for one request. That takes some 10
 /// ms, and nearly all producers send less: a batch has 1 MiB at most by default.
@@ -160,7 +161,7 @@ impl Validation {
         rules.decompressed_bytes_max = rules.decompressed_bytes_max.min(usize::try_from(left).unwrap_or(usize::MAX));
         let has_unknown_id = Cell::new(false);
         let is_registered = |part, id| {
-            let is_known = broker.schema_ids.index().contains(replica.topic.as_str(), part, id);
+            let is_known = broker.schemas.index().contains(replica.topic.as_str(), part, id);
             has_unknown_id.set(has_unknown_id.get() || !is_known);
             is_known
         };

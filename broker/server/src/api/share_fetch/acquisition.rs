@@ -90,12 +90,12 @@ struct Pass<'a> {
 
 impl Fetch {
     pub(super) async fn acquire(&self) -> Acquisition {
-        let broker = &self.session.driver.broker;
+        let broker = &self.session.broker;
         let (mut deadline, mut measures) = (self.deadline, self.min_bytes > 1);
         // Kept over the pause, after which the failed load may be in progress again.
         let mut failures = Vec::new();
         loop {
-            let (config, is_last) = (group_config(broker, &self.session.group), Instant::now() >= deadline);
+            let (config, is_last) = (group_config(&broker.queues, &self.session.group), Instant::now() >= deadline);
             let result = Acquisition { lock_duration_ms: config.record_lock_duration_ms, ..Acquisition::default() };
             // A broker that stops could not take the acknowledgements.
             if self.partitions.is_empty() || self.max_records <= 0 || self.stopping.is_cancelled() {
@@ -107,7 +107,7 @@ impl Fetch {
                 fetch: self,
                 config,
                 demand: Demand::new(self.max_records, self.is_record_limit),
-                subscription: Subscription::new(&self.session.driver),
+                subscription: Subscription::new(self.session.driver()),
                 missing_bytes: (measures && !is_last).then_some(self.min_bytes),
                 read_bytes: 0,
                 ends: Vec::new(),
@@ -148,7 +148,7 @@ impl Pass<'_> {
             let must_yield = count % PARTITIONS_IN_A_ROW == 0 || self.read_bytes >= BYTES_IN_A_ROW;
             let is_full = self.demand.is_met()
                 || self.result.bytes >= self.fetch.max_bytes
-                || self.fetch.session.driver.broker.reads.is_exceeded();
+                || self.fetch.session.broker.limits.reads.is_exceeded();
             if (self.has_records() && (must_yield || is_full)) || self.missing_bytes == Some(0) {
                 return;
             }
@@ -170,7 +170,7 @@ impl Pass<'_> {
 
     async fn visit(&mut self, partition: TopicIdPartition) -> Result<(), Failure> {
         let Fetch { session, account, max_bytes, max_records, .. } = self.fetch;
-        let (broker, key) = (&session.driver.broker, session.key(partition));
+        let (broker, key) = (&session.broker, session.key(partition));
         let log = LedLog::new(session.replica(partition)?, &self.config)?;
         let bounds = log.bounds();
         self.ends.push((Arc::clone(&log.replica), bounds.end, log.isolation));
@@ -222,12 +222,12 @@ impl Pass<'_> {
             return Ok(());
         }
         let acquired =
-            session.driver.call(|leader, now| leader.acquire(session.id, &key, &found.offer, &mut self.demand, now));
+            session.driver().call(|leader, now| leader.acquire(session.id, &key, &found.offer, &mut self.demand, now));
         if acquired.is_empty() {
             self.next = self.next.max(Next::Repeat);
         } else {
             let (records, file) =
-                found.records_of(&acquired, &read.log, |file| broker.fetch_limits.hold_file(account, file));
+                found.records_of(&acquired, &read.log, |file| broker.limits.fetches.hold_file(account, file));
             self.result.bytes += records.len();
             self.result.deliveries.insert(partition, Delivery { replica: read.log.replica, acquired, records, file });
         }
@@ -237,7 +237,7 @@ impl Pass<'_> {
     /// Whether the client has too many unread responses to get records now. The pass is then repeated after a pause. Each pass
     /// has to ask, since one append can wake thousands of requests that would each copy its batch.
     fn pause_if_withheld(&mut self) -> bool {
-        let is_withheld = self.fetch.session.driver.broker.reads.read_allowance(&self.fetch.account.flow).is_none();
+        let is_withheld = self.fetch.session.broker.limits.reads.read_allowance(&self.fetch.account.flow).is_none();
         if is_withheld {
             self.next = self.next.max(Next::Pause);
         }
@@ -274,7 +274,7 @@ impl Pass<'_> {
         if self.next == Next::Pause {
             until = until.min(Instant::now() + RETRY_PAUSE);
         }
-        let _counted = GaugeGuard::new(self.fetch.session.driver.broker.metrics.waiting_fetches.clone());
+        let _counted = GaugeGuard::new(self.fetch.session.broker.metrics.waiting_fetches.clone());
         tokio::select! {
             () = notify.notified() => {}
             () = sleep_until(until) => {}

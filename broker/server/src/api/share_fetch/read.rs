@@ -69,7 +69,7 @@ impl Read {
     /// The thread that this read needs.
     pub(super) fn run(&self, broker: &Broker, thread: Thread) -> Result<Result<Found, ReadError>, Thread> {
         let wanted = self.max_bytes.min(MAX_READ_BYTES);
-        let charge = broker.reads.charge_available(wanted, wanted.min(SEND_FROM));
+        let charge = broker.limits.reads.charge_available(wanted, wanted.min(SEND_FROM));
         let (mut left, mut opened) = (charge.bytes(), 0);
         let (mut offer, mut batches) = (Offer::new(self.plan, &self.demand), Vec::new());
         let (mut next_offset, mut read_bytes) = (self.plan.from, 0);
@@ -146,7 +146,7 @@ impl Read {
             let (read, owned) = (self.clone(), Arc::clone(broker));
             let work = move || read.run(&owned, thread);
             let outcome = if thread == Thread::Request {
-                broker.request_threads.run(flow, work).await
+                broker.limits.threads.run(flow, work).await
             } else {
                 broker.metrics.cold_fetches.inc();
                 on_blocking_thread(work).await

@@ -16,7 +16,7 @@ use odradek_wire::{ApiKey, ErrorCode, RequestHeader, frame};
 use tokio::time::timeout;
 
 use crate::broker::Broker;
-use crate::streams_creations::CreationError;
+use crate::groups::CreationError;
 
 /// The first version of CreateTopics that the controller refuses beyond the quota (KIP-599).
 const VERSION: i16 = 6;
@@ -44,8 +44,8 @@ impl Member {
         if missing.is_empty() {
             return None;
         }
-        let creations = &self.broker.streams_creations;
-        if creations.try_start(&self.group_id, &self.connection, self.broker.clock.monotonic()) {
+        let creations = &self.broker.groups.streams_creations;
+        if creations.try_start(&self.group_id, &self.connection, self.broker.platform.clock.monotonic()) {
             let mut member = self.clone();
             // An exceeded quota must not delay the heartbeats.
             member.connection.throttle = Arc::default();
@@ -62,8 +62,8 @@ impl Member {
         };
         let Self { broker, connection, group_id, .. } = self;
         if let Some(error) = &error
-            && broker.streams_creations.last_error(&group_id).as_ref() != Some(error)
-            && let Some(suppressed) = broker.streams_warnings.admit()
+            && broker.groups.streams_creations.last_error(&group_id).as_ref() != Some(error)
+            && let Some(suppressed) = broker.groups.streams_creations.warnings.admit()
         {
             tracing::warn!(
                 group = &*group_id, principal = %connection.principal(), host = %connection.address.ip(),
@@ -71,12 +71,12 @@ impl Member {
                 "cannot create an internal topic of a streams group; its members wait, and the broker retries"
             );
         }
-        broker.streams_creations.finish(&group_id, error, broker.clock.monotonic());
+        broker.groups.streams_creations.finish(&group_id, error, broker.platform.clock.monotonic());
     }
 
     /// `None` without a response.
     async fn send(&self, missing: Arc<[InternalTopic]>) -> Option<Result<(), CreationError>> {
-        let (threads, flow) = (&self.broker.request_threads, self.connection.flow());
+        let (threads, flow) = (&self.broker.limits.threads, self.connection.flow());
         let client_id = Arc::clone(&self.client_id);
         let request = threads.run(&flow, move || encode(&client_id, &missing)).await?;
         let outcome = (self.start_request)(&self.broker, request, &self.connection).outcome().await;

@@ -48,7 +48,7 @@ pub(super) fn begin(
             let request: BrokerHeartbeatRequest = request.body()?;
             require_own(request.broker_id)?;
             Ok(respond_later(header, async move {
-                match broker.controller.heartbeat(commands::decode_heartbeat_request(&request)).await {
+                match broker.cluster.controller.heartbeat(commands::decode_heartbeat_request(&request)).await {
                     Ok((epoch, reply)) => commands::heartbeat_response(controller_fields(epoch, 0), reply),
                     Err(error) => BrokerHeartbeatResponse::failed(unavailable(&error)),
                 }
@@ -95,7 +95,7 @@ fn envelope(
     request: EnvelopeRequest,
     peer: &ConnectionContext,
 ) -> Result<StartedRequest, CloseReason> {
-    let status = dispatcher.broker().controller.status().borrow().clone();
+    let status = dispatcher.broker().cluster.controller.status().borrow().clone();
     if !status.is_controller {
         let error = ControllerError::NotController { controller: status.controller, epoch: status.epoch };
         let response = EnvelopeResponse::failed(unavailable(&error));
@@ -138,8 +138,8 @@ fn envelope(
             RequestOutcome::NoResponse | RequestOutcome::Close(_) => None,
         };
         // The handler waited until this broker had applied the metadata that the response depends on.
-        let end = *dispatcher.broker().metadata.applied().borrow();
-        let epoch = dispatcher.broker().controller.status().borrow().epoch;
+        let end = *dispatcher.broker().replicas.metadata.applied().borrow();
+        let epoch = dispatcher.broker().cluster.controller.status().borrow().epoch;
         let throttle_time_ms = client.throttle.time_ms();
         let response = EnvelopeResponse { controller: controller_fields(epoch, end), response, throttle_time_ms };
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
@@ -164,7 +164,7 @@ fn execute<C: TypedCommand<Reply: Send> + Send + 'static, M: Message + Controlle
     response: fn(ControllerResponseHeader, C::Reply) -> M,
 ) -> StartedRequest {
     respond_later(header, async move {
-        match broker.controller.execute(command).await {
+        match broker.cluster.controller.execute(command).await {
             Ok(committed) => response(controller_fields(committed.epoch, committed.end), committed.reply),
             Err(error) => M::failed(unavailable(&error)),
         }

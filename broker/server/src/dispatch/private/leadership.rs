@@ -30,12 +30,12 @@ pub(super) fn confirm(broker: &Arc<Broker>, request: PrivateRequest<'_>) -> Resu
         Some(KnownLeadership { topic_id: requested.topic_id, partition: requested.partition, leader_epoch })
     });
     let mut response = ConfirmLeadershipResponse { partitions: epochs.collect(), is_behind: false };
-    if *broker.metadata.applied().borrow() >= requested.metadata_end {
+    if *broker.replicas.metadata.applied().borrow() >= requested.metadata_end {
         return Ok(StartedRequest::Complete(RequestOutcome::Reply(reply(header, &response)?)));
     }
     let broker = Arc::clone(broker);
     Ok(StartedRequest::Pending(Box::pin(async move {
-        response.is_behind = !broker.metadata.applies_within(requested.metadata_end, APPLY_TIMEOUT).await;
+        response.is_behind = !broker.replicas.metadata.applies_within(requested.metadata_end, APPLY_TIMEOUT).await;
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }

@@ -13,8 +13,8 @@ use odradek_wire::private::{
     ShareCallsResponse, ShareWriter, UnreadOffset,
 };
 
-use crate::broker::Broker;
 use crate::consumer_lag;
+use crate::queues::Queues;
 use crate::queues::client::encoding::{decode_operation, encode_result, key_of};
 use crate::queues::leader;
 
@@ -31,8 +31,8 @@ pub(super) fn lane_of(call: &ShareCall) -> PeerLane {
 }
 
 /// Answers another broker. The response does not wait long for a partition that commits nothing.
-pub(crate) async fn answer_all(broker: &Arc<Broker>, request: ShareCallsRequest) -> ShareCallsResponse {
-    let journals = broker.image().topic(SHARE_STATE_TOPIC).map_or(1, |topic| topic.partitions.len());
+pub(crate) async fn answer_all(queues: &Arc<Queues>, request: ShareCallsRequest) -> ShareCallsResponse {
+    let journals = queues.replicas.image().topic(SHARE_STATE_TOPIC).map_or(1, |topic| topic.partitions.len());
     let (topic, journals) = (Arc::<str>::from(SHARE_STATE_TOPIC), i32::try_from(journals).unwrap_or(i32::MAX));
     let awaited = |call: &ShareCall| {
         let key = key_of(call).coordinator_key();
@@ -42,10 +42,10 @@ pub(crate) async fn answer_all(broker: &Arc<Broker>, request: ShareCallsRequest)
         }
     };
     let mut calls = request.calls;
-    let answers = broker.share_state.incoming.run(calls.iter().map(awaited).collect(), |index| {
-        let (broker, call) = (Arc::clone(broker), std::mem::take(&mut calls[index]));
+    let answers = queues.incoming.run(calls.iter().map(awaited).collect(), |index| {
+        let (queues, call) = (Arc::clone(queues), std::mem::take(&mut calls[index]));
         async move {
-            let answer = answer(&broker, call).await;
+            let answer = answer(&queues, call).await;
             let is_success = answer.error_code == ErrorCode::None.code();
             (answer, is_success)
         }
@@ -55,29 +55,29 @@ pub(crate) async fn answer_all(broker: &Arc<Broker>, request: ShareCallsRequest)
 }
 
 /// The caller needs a deadline.
-pub(super) async fn answer(broker: &Arc<Broker>, call: ShareCall) -> ShareAnswer {
+pub(super) async fn answer(queues: &Arc<Queues>, call: ShareCall) -> ShareAnswer {
     let key = key_of(&call);
     let answer = match call.kind {
         ShareCall::CLAMP_OFFSET => {
-            find_start(broker, key.partition, call.number, None).ok_or(ErrorCode::OffsetNotAvailable)
+            find_start(queues, key.partition, call.number, None).ok_or(ErrorCode::OffsetNotAvailable)
         }
         ShareCall::FIND_TIME => {
-            let this = Arc::clone(broker);
-            let found = broker.open_batches(move || find_start(&this, key.partition, Offset::MAX, Some(call.number)));
+            let this = Arc::clone(queues);
+            let found = queues.reads.run(move || find_start(&this, key.partition, Offset::MAX, Some(call.number)));
             found.await.ok_or(ErrorCode::OffsetNotAvailable)
         }
-        ShareCall::MEASURE if !leader::is_loaded(broker, &key) => measure_log(broker, &call).await,
+        ShareCall::MEASURE if !leader::is_loaded(queues, &key) => measure_log(queues, &call).await,
         ShareCall::COUNT | ShareCall::MEASURE => {
-            leader::counts(broker, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })
+            leader::counts(queues, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })
         }
         ShareCall::INVALIDATE => {
-            leader::invalidate(broker, &key, call.writer.state_epoch);
+            leader::invalidate(queues, &key, call.writer.state_epoch);
             Ok(ShareAnswer::default())
         }
         ShareCall::APPEND_DEAD_LETTERS => {
-            leader::append_dead_letters(broker, key.partition, call.batch).await.map(|()| ShareAnswer::default())
+            leader::append_dead_letters(queues, key.partition, call.batch).await.map(|()| ShareAnswer::default())
         }
-        ShareCall::GROUP_TOPICS => match broker.coordinators.describe_share_group(&key.group) {
+        ShareCall::GROUP_TOPICS => match queues.groups.describe_share_group(&key.group) {
             Ok(group) => {
                 Ok(ShareAnswer { topic_ids: group.topics().map(|id| id.0).collect(), ..ShareAnswer::default() })
             }
@@ -85,7 +85,7 @@ pub(super) async fn answer(broker: &Arc<Broker>, call: ShareCall) -> ShareAnswer
             Err(_) => Err(ErrorCode::CoordinatorNotAvailable),
         },
         _ => match decode_operation(&call) {
-            Some(operation) => Ok(encode_result(&broker.share_state.coordinators.execute(key, operation).await)),
+            Some(operation) => Ok(encode_result(&queues.coordinators.execute(key, operation).await)),
             None => Err(ErrorCode::InvalidRequest),
         },
     };
@@ -95,12 +95,12 @@ pub(super) async fn answer(broker: &Arc<Broker>, call: ShareCall) -> ShareAnswer
 /// The lowest of the high watermark, `max`, and the offset for `time`. Blocks for a time. `None` if this broker does not
 /// lead, does not know the high watermark yet, or cannot read the log.
 fn find_start(
-    broker: &Broker,
+    queues: &Queues,
     partition: TopicIdPartition,
     max: Offset,
     time: Option<Timestamp>,
 ) -> Option<ShareAnswer> {
-    let view = broker.replicas.replica(partition)?.view(None).ok()?;
+    let view = queues.replicas.replica(partition)?.view(None).ok()?;
     let mut number = max;
     for spec in [OffsetSpec::Latest].into_iter().chain(time.map(OffsetSpec::AtTime)) {
         if let offset @ 0.. = view.list_offset(spec, Isolation::ReadUncommitted).ok()?.offset {
@@ -112,12 +112,12 @@ fn find_start(
 }
 
 /// What the log has from the offset of the call on, as for the lag of a consumer group.
-async fn measure_log(broker: &Broker, call: &ShareCall) -> Result<ShareAnswer, ErrorCode> {
+async fn measure_log(queues: &Queues, call: &ShareCall) -> Result<ShareAnswer, ErrorCode> {
     let request = ConsumerLagRequest {
         partitions: vec![LedPartition { topic_id: call.topic_id, partition: call.partition }],
         offsets: vec![UnreadOffset { position: 0, offset: call.number }],
     };
-    let response = consumer_lag::answer(broker, Arc::new(request)).await;
+    let response = consumer_lag::answer(&queues.lag, Arc::new(request)).await;
     let mut answer = ShareAnswer { number: ShareAnswer::NOT_LOADED, ..ShareAnswer::default() };
     match (&response.partitions[..], &response.timestamps[..]) {
         (_, [ConsumerLagResponse::NO_RECORD]) => {}

@@ -9,20 +9,20 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::broker::{Broker, MAX_QUEUED_CALLS};
 use crate::queues::client::{TIMEOUT, delete, initialize};
+use crate::queues::{MAX_QUEUED_CALLS, Queues};
 
 /// The calls of all jobs leave most of a lane's queue to writes.
 const MAX_RUNNING_CALLS: usize = MAX_QUEUED_CALLS / 4;
 /// A call has three steps. Far below the time for which a deletion fences late calls.
 const JOB_TIMEOUT: Duration = TIMEOUT.saturating_mul(3);
 
-pub(super) async fn run(broker: Arc<Broker>, mut jobs: mpsc::UnboundedReceiver<Job>) {
+pub(crate) async fn run(queues: Arc<Queues>, mut jobs: mpsc::UnboundedReceiver<Job>) {
     let permits = Arc::new(Semaphore::new(MAX_RUNNING_CALLS));
     let mut running = JoinSet::new();
     loop {
         tokio::select! {
-            Some(job) = jobs.recv() => drop(running.spawn(run_job(Arc::clone(&broker), Arc::clone(&permits), job))),
+            Some(job) = jobs.recv() => drop(running.spawn(run_job(Arc::clone(&queues), Arc::clone(&permits), job))),
             Some(_) = running.join_next() => {}
             else => return,
         }
@@ -30,18 +30,18 @@ pub(super) async fn run(broker: Arc<Broker>, mut jobs: mpsc::UnboundedReceiver<J
 }
 
 /// A job waits for one permit at a time, so jobs take turns whatever their sizes.
-async fn run_job(broker: Arc<Broker>, permits: Arc<Semaphore>, job: Job) {
+async fn run_job(queues: Arc<Queues>, permits: Arc<Semaphore>, job: Job) {
     let mut results = vec![Err(StateError::Unavailable); job.state_calls().len()];
     let run_calls = async {
         let mut calls = JoinSet::new();
         // A call that panics stays unavailable.
         let mut record = |ended: Result<(usize, _), _>| _ = ended.map(|(index, result)| results[index] = result);
         for (index, call) in job.state_calls().iter().cloned().enumerate() {
-            let (permit, broker) = (Arc::clone(&permits).acquire_owned().await, Arc::clone(&broker));
+            let (permit, queues) = (Arc::clone(&permits).acquire_owned().await, Arc::clone(&queues));
             calls.spawn(async move {
                 let result = match call.start {
-                    Some(start) => initialize(&broker, call.key, call.state_epoch, start).await,
-                    None => delete(&broker, call.key, call.state_epoch).await,
+                    Some(start) => initialize(&queues, call.key, call.state_epoch, start).await,
+                    None => delete(&queues, call.key, call.state_epoch).await,
                 };
                 drop(permit);
                 (index, result)
@@ -53,5 +53,5 @@ async fn run_job(broker: Arc<Broker>, permits: Arc<Semaphore>, job: Job) {
         }
     };
     let _ = timeout(JOB_TIMEOUT, run_calls).await;
-    broker.coordinators.state_calls_answered(job, results);
+    queues.groups.state_calls_answered(job, results);
 }

@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::answers::{answer, lane_of};
-use crate::broker::{Broker, MAX_QUEUED_CALLS, QueuedCall};
 use crate::queues::client::TIMEOUT;
+use crate::queues::{MAX_QUEUED_CALLS, QueuedCall, Queues};
 
 /// A request takes no further call at this size: a sixteenth of the receiver's memory for private requests.
 const FULL_REQUEST_BYTES: usize = 1 << 20;
@@ -21,7 +21,7 @@ const FULL_REQUEST_BYTES: usize = 1 << 20;
 const LOAD_BYTES: usize = FULL_REQUEST_BYTES / 64;
 
 /// Passes each call to the task of its lane, or answers it if it is for this broker.
-pub(super) async fn run(broker: Arc<Broker>, mut queue: mpsc::Receiver<QueuedCall>) {
+pub(crate) async fn run(queues: Arc<Queues>, mut queue: mpsc::Receiver<QueuedCall>) {
     // Four for each broker.
     let mut lanes = HashMap::new();
     let mut tasks = JoinSet::new();
@@ -32,18 +32,18 @@ pub(super) async fn run(broker: Arc<Broker>, mut queue: mpsc::Receiver<QueuedCal
                 lanes.retain(|_, lane: &mut mpsc::Sender<QueuedCall>| !lane.is_closed());
             }
         }
-        let (broker, to, lane) = (Arc::clone(&broker), queued.to, lane_of(&queued.call));
-        if to != broker.id {
+        let (queues, to, lane) = (Arc::clone(&queues), queued.to, lane_of(&queued.call));
+        if to != queues.replicas.id {
             let sender = lanes.entry((to, lane)).or_insert_with(|| {
                 let (sender, calls) = mpsc::channel(MAX_QUEUED_CALLS);
-                tasks.spawn(run_lane(broker, to, lane, calls));
+                tasks.spawn(run_lane(queues, to, lane, calls));
                 sender
             });
             // A full lane fails the call, and does not hold up other lanes.
             let _ = sender.try_send(queued);
         } else if tasks.len() < MAX_QUEUED_CALLS {
             tasks.spawn(async move {
-                if let Ok(answered) = timeout(TIMEOUT, answer(&broker, queued.call)).await {
+                if let Ok(answered) = timeout(TIMEOUT, answer(&queues, queued.call)).await {
                     let _ = queued.answer.send(answered);
                 }
             });
@@ -51,7 +51,7 @@ pub(super) async fn run(broker: Arc<Broker>, mut queue: mpsc::Receiver<QueuedCal
     }
 }
 
-async fn run_lane(broker: Arc<Broker>, to: BrokerId, lane: PeerLane, mut queue: mpsc::Receiver<QueuedCall>) {
+async fn run_lane(queues: Arc<Queues>, to: BrokerId, lane: PeerLane, mut queue: mpsc::Receiver<QueuedCall>) {
     while let Some(first) = queue.recv().await {
         let (mut calls, mut callers, mut bytes) = (Vec::new(), Vec::new(), 0);
         let waiting = std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok()));
@@ -67,7 +67,7 @@ async fn run_lane(broker: Arc<Broker>, to: BrokerId, lane: PeerLane, mut queue: 
         if calls.is_empty() {
             continue;
         }
-        match broker.peers.call(to, lane, &ShareCallsRequest { calls }, TIMEOUT).await {
+        match queues.peers.call(to, lane, &ShareCallsRequest { calls }, TIMEOUT).await {
             Ok(response) => {
                 callers.into_iter().zip(response.answers).for_each(|(caller, answer)| _ = caller.send(answer));
             }

@@ -20,50 +20,54 @@ use odradek_wire::{ErrorCode, Message};
 use tokio::time::timeout;
 
 use self::batch::Origin;
-use crate::broker::{Broker, MAX_LETTER_BYTES};
 use crate::error_table::{append_code, produce_code, produce_outcome_code};
 use crate::queues::client::{self, TIMEOUT};
+use crate::queues::{MAX_LETTER_BYTES, Queues};
 
 /// Writes one batch with the first of these ascending letters. Returns the offset below which all are done.
-pub(super) async fn write(broker: &Arc<Broker>, key: &ShareKey, letters: &[Letter]) -> Result<Offset, String> {
-    write_batch(broker, key, letters).await.inspect_err(|_| _ = broker.metrics.share.dead_letter_failures.inc())
+pub(super) async fn write(queues: &Arc<Queues>, key: &ShareKey, letters: &[Letter]) -> Result<Offset, String> {
+    write_batch(queues, key, letters).await.inspect_err(|_| _ = queues.metrics.share.dead_letter_failures.inc())
 }
 
-async fn write_batch(broker: &Arc<Broker>, key: &ShareKey, letters: &[Letter]) -> Result<Offset, String> {
-    let replica = broker.replicas.replica(key.partition).ok_or("the partition has moved")?;
-    let config = ShareGroupConfig::new(broker.image().group_settings(&key.group), &broker.settings.configured);
+async fn write_batch(queues: &Arc<Queues>, key: &ShareKey, letters: &[Letter]) -> Result<Offset, String> {
+    let replica = queues.replicas.replica(key.partition).ok_or("the partition has moved")?;
+    let config = ShareGroupConfig::new(queues.replicas.image().group_settings(&key.group), &queues.settings.configured);
     // A job of the dead letter topic itself is where it belongs. Its letter would come back to the group for ever.
     let Some(name) = config.dead_letter_topic.filter(|name| name != replica.topic.as_str()) else {
         return Ok(letters.last().map_or(0, |letter| letter.last + 1));
     };
-    let target = dead_letter_topic(&broker.image(), &broker.settings.configured, &name).map(|topic| {
+    let target = dead_letter_topic(&queues.replicas.image(), &queues.settings.configured, &name).map(|topic| {
         let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         TopicIdPartition { topic: topic.id, partition: key.partition.partition % partitions }
     })?;
-    let origin =
-        Origin { replica, group: Arc::clone(&key.group), copies: config.copy_record, now_ms: broker.clock.now_ms() };
+    let origin = Origin {
+        replica,
+        group: Arc::clone(&key.group),
+        copies: config.copy_record,
+        now_ms: queues.replicas.clock.now_ms(),
+    };
     let letters = letters.to_vec();
-    let built = timeout(TIMEOUT, broker.open_batches(move || origin.build(&letters))).await;
+    let built = timeout(TIMEOUT, queues.reads.run(move || origin.build(&letters))).await;
     let built = built.or(Err("the jobs were not read in time"))??;
     if let Some(batch) = built.batch {
-        let memory = broker.share_state.letter_bytes.try_acquire_many(batch.len() as u32);
+        let memory = queues.letter_bytes.try_acquire_many(batch.len() as u32);
         let _memory = memory.or(Err("too many dead letters wait for their partitions"))?;
-        client::append_dead_letters(broker, target, batch).await.map_err(|code| match code {
+        client::append_dead_letters(queues, target, batch).await.map_err(|code| match code {
             ErrorCode::InvalidRecord => format!("{name} refuses a letter; a compacted topic takes none without a key"),
             code => format!("cannot append to {name}-{}: {code}", target.partition),
         })?;
-        broker.metrics.share.dead_letters.inc_by(built.count as u64);
+        queues.metrics.share.dead_letters.inc_by(built.count as u64);
     }
     Ok(built.done_below)
 }
 
 /// Appends letters to a partition that this broker leads, with acks=all. The caller needs a deadline.
 pub(crate) async fn append_dead_letters(
-    broker: &Arc<Broker>,
+    queues: &Arc<Queues>,
     partition: TopicIdPartition,
     batch: Bytes,
 ) -> Result<(), ErrorCode> {
-    let replica = broker.replicas.replica(partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let replica = queues.replicas.replica(partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
     // The cluster has accepted the jobs, so limits that are meant for producers must not keep their letters out.
     let rules = ProduceRules {
         compression: StoredCompression::Producer,
@@ -74,8 +78,8 @@ pub(crate) async fn append_dead_letters(
         timestamp_after_max_ms: i64::MAX,
         ..replica.produce_rules(&replica.settings(), ProduceRequest::MAX_VERSION)
     };
-    let now_ms = broker.clock.now_ms();
-    let batch = broker.open_batches(move || validate_produced(&batch, &rules, now_ms, &mut 0)).await;
+    let now_ms = queues.replicas.clock.now_ms();
+    let batch = queues.reads.run(move || validate_produced(&batch, &rules, now_ms, &mut 0)).await;
     let pending = replica.append(batch.map_err(|error| produce_code(&error))?, Acks::All, now_ms);
     let mut pending = pending.map_err(|error| append_code(&error))?;
     pending.result().await.map(drop).map_err(|failure| match failure {

@@ -13,15 +13,15 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::dead_letters;
-use crate::broker::{AcknowledgementWaiter, Broker, Shard, ShardState};
 use crate::error_table::leadership_code;
-use crate::queues::client;
+use crate::queues::shards::{AcknowledgementWaiter, Shard, ShardState};
+use crate::queues::{Queues, client};
 
 type Leader = ShareLeader<AcknowledgementWaiter>;
 
 /// The current settings of a group.
-pub(crate) fn group_config(broker: &Broker, group: &str) -> Arc<ShareGroupConfig> {
-    Arc::new(ShareGroupConfig::new(broker.image().group_settings(group), &broker.settings.configured))
+pub(crate) fn group_config(queues: &Queues, group: &str) -> Arc<ShareGroupConfig> {
+    Arc::new(ShareGroupConfig::new(queues.replicas.image().group_settings(group), &queues.settings.configured))
 }
 
 /// A partition that this broker leads, as one group may read it at this moment.
@@ -46,23 +46,28 @@ impl LedLog {
 }
 
 /// The access to one shard.
-#[derive(Clone)]
-pub(crate) struct Driver {
-    pub(crate) broker: Arc<Broker>,
+#[derive(Clone, Copy)]
+pub(crate) struct Driver<'a> {
+    queues: &'a Arc<Queues>,
     index: usize,
 }
 
-impl Driver {
-    pub(crate) fn of(broker: &Arc<Broker>, group: &str) -> Self {
-        Self { broker: Arc::clone(broker), index: broker.share_leaders.shard_of(group) }
+impl<'a> Driver<'a> {
+    /// The driver of the shard with this index.
+    pub(crate) fn new(queues: &'a Arc<Queues>, index: usize) -> Self {
+        Self { queues, index }
     }
 
-    pub(super) fn all(broker: &Arc<Broker>) -> impl Iterator<Item = Self> {
-        (0..broker.share_leaders.shards.len()).map(|index| Self { broker: Arc::clone(broker), index })
+    pub(super) fn of(queues: &'a Arc<Queues>, group: &str) -> Self {
+        Self::new(queues, queues.shards.index_of(group))
     }
 
-    pub(super) fn shard(&self) -> &Shard {
-        &self.broker.share_leaders.shards[self.index]
+    pub(super) fn all(queues: &'a Arc<Queues>) -> impl Iterator<Item = Self> {
+        (0..queues.shards.all.len()).map(move |index| Self::new(queues, index))
+    }
+
+    pub(super) fn shard(&self) -> &'a Shard {
+        &self.queues.shards.all[self.index]
     }
 
     pub(crate) fn call<T>(&self, call: impl FnOnce(&mut Leader, Now) -> T) -> T {
@@ -72,7 +77,7 @@ impl Driver {
     pub(super) fn update<T>(&self, update: impl FnOnce(&mut ShardState, Now) -> T) -> T {
         // A half-changed share partition must not be stored: that could lose jobs.
         let mut state = self.lock().expect("no share leader has panicked");
-        let now = Now { monotonic: self.broker.clock.monotonic(), wall: self.broker.clock.now_ms() };
+        let now = Now { monotonic: self.queues.replicas.clock.monotonic(), wall: self.queues.replicas.clock.now_ms() };
         let result = update(&mut state, now);
         let (effects, counters) = (state.leader.take_effects(), state.leader.take_counters());
         let mut woken = Vec::new();
@@ -87,8 +92,8 @@ impl Driver {
         }
         drop(state);
         if counters != odradek_share::Counters::default() {
-            self.broker.metrics.share.expired_locks.inc_by(counters.expired_locks);
-            self.broker.metrics.share.fetches_at_range_limit.inc_by(counters.fetches_at_range_limit);
+            self.queues.metrics.share.expired_locks.inc_by(counters.expired_locks);
+            self.queues.metrics.share.fetches_at_range_limit.inc_by(counters.fetches_at_range_limit);
         }
         for (_, request) in woken {
             request.notify_one();
@@ -101,38 +106,40 @@ impl Driver {
 
     /// `None` after a panic, which stops the broker.
     fn lock(&self) -> Option<MutexGuard<'_, ShardState>> {
-        self.shard().state.lock().map_err(|_| self.broker.failure.fail("panic in a share leader".to_owned())).ok()
+        self.shard().state.lock().map_err(|_| self.queues.failure.fail("panic in a share leader".to_owned())).ok()
     }
 
     fn carry_out(&self, effect: Effect<AcknowledgementWaiter>) {
         match effect {
-            Effect::Load { key, ticket, leader_epoch } => self.spawn(|this| async move {
-                let result = client::load(&this.broker, key.clone(), leader_epoch).await;
-                this.call(|leader, now| leader.loaded(&key, ticket, result, now));
+            Effect::Load { key, ticket, leader_epoch } => self.spawn(|queues, index| async move {
+                let result = client::load(&queues, key.clone(), leader_epoch).await;
+                Driver::new(&queues, index).call(|leader, now| leader.loaded(&key, ticket, result, now));
             }),
-            Effect::Execute { key, ticket, operation } => self.spawn(|this| async move {
-                let result = client::execute(&this.broker, key.clone(), operation).await;
-                this.call(|leader, now| leader.executed(&key, ticket, result, now));
+            Effect::Execute { key, ticket, operation } => self.spawn(|queues, index| async move {
+                let result = client::execute(&queues, key.clone(), operation).await;
+                Driver::new(&queues, index).call(|leader, now| leader.executed(&key, ticket, result, now));
             }),
-            Effect::WriteDeadLetters { key, ticket, letters } => {
-                self.spawn(|this| this.write_dead_letters(key, ticket, letters));
-            }
+            Effect::WriteDeadLetters { key, ticket, letters } => self.spawn(|queues, index| async move {
+                Driver::new(&queues, index).write_dead_letters(key, ticket, letters).await;
+            }),
             // The client may have disconnected.
             Effect::Acknowledged { waiter, result } => _ = waiter.send(result),
             Effect::Wake(_) => {}
         }
     }
 
-    fn spawn<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(Self) -> F) {
-        self.broker.failure.spawn(&Handle::current(), "share partition", Box::pin(task(self.clone())));
+    /// Runs a task, which receives what it needs to create a driver for this shard.
+    fn spawn<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(Arc<Queues>, usize) -> F) {
+        let task = Box::pin(task(Arc::clone(self.queues), self.index));
+        self.queues.failure.spawn(&Handle::current(), "share partition", task);
     }
 
     async fn write_dead_letters(self, key: ShareKey, ticket: Ticket, letters: Vec<Letter>) {
-        let written = dead_letters::write(&self.broker, &key, &letters).await;
+        let written = dead_letters::write(self.queues, &key, &letters).await;
         if let Err(error) = &written
-            && let Some(suppressed) = self.broker.share_leaders.warnings.admit()
+            && let Some(suppressed) = self.queues.shards.warnings.admit()
         {
-            let image = self.broker.image();
+            let image = self.queues.replicas.image();
             let topic = image.topic_by_id(key.partition.topic).map(|topic| topic.name.as_str());
             tracing::warn!(
                 group = &*key.group, topic, partition = key.partition.partition, %error, suppressed,
@@ -145,13 +152,13 @@ impl Driver {
 
 /// The wait of one request for share partitions of a shard, cancelled when dropped.
 pub(crate) struct Subscription<'a> {
-    driver: &'a Driver,
+    driver: Driver<'a>,
     pub(crate) notify: Arc<Notify>,
     partitions: Vec<TopicIdPartition>,
 }
 
 impl<'a> Subscription<'a> {
-    pub(crate) fn new(driver: &'a Driver) -> Self {
+    pub(crate) fn new(driver: Driver<'a>) -> Self {
         Self { driver, notify: Arc::default(), partitions: Vec::new() }
     }
 

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::driver::{Driver, group_config};
-use crate::broker::Broker;
+use crate::queues::Queues;
 
 /// A shard with a deadline reads the clocks at least this often, since delays follow the wall clock, which can jump.
 const MAX_SLEEP_MS: i64 = 1000;
@@ -23,16 +23,17 @@ const MAX_SLEEP_MS: i64 = 1000;
 const REFRESH_PAUSE: Duration = Duration::from_millis(100);
 
 /// Starts the tasks, until `stopping`.
-pub(crate) fn spawn_tasks(broker: &Arc<Broker>, runtime: &Handle, tasks: &TaskTracker, stopping: &CancellationToken) {
-    for driver in Driver::all(broker) {
-        let timer = stopping.clone().run_until_cancelled_owned(run_timer(driver));
-        broker.failure.spawn(runtime, "timer of share partitions", tasks.track_future(async { _ = timer.await }));
+pub(crate) fn spawn_tasks(queues: &Arc<Queues>, runtime: &Handle, tasks: &TaskTracker, stopping: &CancellationToken) {
+    for index in 0..queues.shards.all.len() {
+        let timer = stopping.clone().run_until_cancelled_owned(run_timer(Arc::clone(queues), index));
+        queues.failure.spawn(runtime, "timer of share partitions", tasks.track_future(async { _ = timer.await }));
     }
-    let refresh = stopping.clone().run_until_cancelled_owned(follow_metadata(Arc::clone(broker)));
-    broker.failure.spawn(runtime, "metadata of share partitions", tasks.track_future(async { _ = refresh.await }));
+    let refresh = stopping.clone().run_until_cancelled_owned(follow_metadata(Arc::clone(queues)));
+    queues.failure.spawn(runtime, "metadata of share partitions", tasks.track_future(async { _ = refresh.await }));
 }
 
-async fn run_timer(driver: Driver) {
+async fn run_timer(queues: Arc<Queues>, shard: usize) {
+    let driver = Driver::new(&queues, shard);
     loop {
         let left_ms = driver.update(|state, now| {
             state.leader.tick(now);
@@ -48,16 +49,16 @@ async fn run_timer(driver: Driver) {
     }
 }
 
-async fn follow_metadata(broker: Arc<Broker>) {
-    let (mut applied, drivers) = (broker.metadata.applied(), Driver::all(&broker).collect::<Vec<_>>());
+async fn follow_metadata(queues: Arc<Queues>) {
+    let (mut applied, drivers) = (queues.replicas.metadata.applied(), Driver::all(&queues).collect::<Vec<_>>());
     while applied.changed().await.is_ok() {
         for driver in &drivers {
             let mut configs = HashMap::new();
             driver.call(|leader, now| {
                 leader.refresh(now, |key| {
-                    let view = broker.replicas.replica(key.partition)?.view(None).ok()?;
+                    let view = queues.replicas.replica(key.partition)?.view(None).ok()?;
                     let config = configs.entry(Arc::clone(&key.group));
-                    Some((view.leader_epoch(), Arc::clone(config.or_insert_with(|| group_config(&broker, &key.group)))))
+                    Some((view.leader_epoch(), Arc::clone(config.or_insert_with(|| group_config(&queues, &key.group)))))
                 });
             });
             if !configs.is_empty() {
@@ -69,26 +70,26 @@ async fn follow_metadata(broker: Arc<Broker>) {
 }
 
 /// Closes the sessions of a connection when it ends. To be called after a request has used a session.
-pub(crate) fn watch_connection(broker: &Arc<Broker>, end: &Arc<ConnectionEnd>) {
+pub(crate) fn watch_connection(queues: &Arc<Queues>, end: &Arc<ConnectionEnd>) {
     if let Some(reason) = end.reason() {
         // A request on another thread can outlive its connection.
-        close_sessions(broker, end, reason);
+        close_sessions(queues, end, reason);
     } else if end.start_watching() {
-        let (weak, end) = (Arc::downgrade(broker), Arc::clone(end));
-        broker.failure.spawn(&Handle::current(), "end of share sessions", async move {
+        let (weak, end) = (Arc::downgrade(queues), Arc::clone(end));
+        queues.failure.spawn(&Handle::current(), "end of share sessions", async move {
             let reason = end.closed().await;
-            if let Some(broker) = weak.upgrade() {
-                close_sessions(&broker, &end, reason);
+            if let Some(queues) = weak.upgrade() {
+                close_sessions(&queues, &end, reason);
             }
         });
     }
 }
 
 /// A delivery counts only if its record may have ended the worker.
-fn close_sessions(broker: &Arc<Broker>, end: &ConnectionEnd, reason: CloseReason) {
+fn close_sessions(queues: &Arc<Queues>, end: &ConnectionEnd, reason: CloseReason) {
     let is_by_client = matches!(reason, CloseReason::Client | CloseReason::Truncated | CloseReason::Io);
     let attempt = if is_by_client { Attempt::Counted } else { Attempt::Refunded };
-    for driver in Driver::all(broker) {
+    for driver in Driver::all(queues) {
         driver.call(|leader, now| {
             if end.has_lost_response() {
                 leader.responses_lost(end.id(), now);

@@ -102,7 +102,7 @@ impl TestBroker {
     }
 
     pub(crate) fn connect_to(&self, others: &[&Self]) {
-        self.broker.peers.set_addresses(others.iter().map(|other| other.entry()).collect());
+        self.broker.cluster.peers.set_addresses(others.iter().map(|other| other.entry()).collect());
     }
 
     pub(crate) fn entry(&self) -> (BrokerId, (String, u16)) {

@@ -11,7 +11,7 @@ use odradek_records::{Batch, BatchBuilder, BatchOptions, Compression, MAX_DECOMP
 use odradek_replication_tasks::Replica;
 use odradek_share::Letter;
 
-use crate::broker::MAX_LETTER_BYTES;
+use crate::queues::MAX_LETTER_BYTES;
 
 /// A batch with several letters stays at about half of the default `max.message.bytes`, before compression.
 const FULL_BATCH_BYTES: usize = 512 << 10;

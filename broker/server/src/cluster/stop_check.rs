@@ -8,13 +8,13 @@ use odradek_model::BrokerId;
 use odradek_peers::ControllerClientError;
 use odradek_status_api::{StopBlocker, StopCheck};
 
-use crate::broker::Broker;
+use super::Cluster;
 
 /// Timeout of the request to the controller. A failover takes about a second; tools that poll often give up after
 /// five.
 const DEADLINE: Duration = Duration::from_secs(3);
 
-impl Broker {
+impl Cluster {
     /// Asks the controller whether a broker may stop; `None` if no such broker is registered.
     pub(crate) async fn may_stop(&self, broker: BrokerId) -> Result<Option<StopCheck>, ControllerClientError> {
         let verdict = self.controller_client.may_stop(broker, DEADLINE).await?;

@@ -25,7 +25,7 @@ use odradek_wire::private::{ConfirmLeadershipRequest, LedPartition};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::Broker;
+use super::Cluster;
 
 /// Maximum wait, from the first lost connection. A killed process refuses the controller's probe, and its leaderships
 /// move within tens of milliseconds; an unanswered probe takes 500 ms, and a session timeout is too long to wait for. A
@@ -85,11 +85,11 @@ impl TopicSelection {
     }
 }
 
-impl Broker {
+impl Cluster {
     /// The other brokers that lead partitions of these topics and are unfenced. Costs one look at each partition.
     pub(crate) fn remote_leaders(&self, image: &Image, of: &TopicSelection) -> BTreeSet<BrokerId> {
         let mut leaders = of.leaders(image);
-        leaders.retain(|id| *id != self.id && image.broker(*id).is_some_and(|leader| !leader.fenced));
+        leaders.retain(|id| *id != self.broker_id && image.broker(*id).is_some_and(|leader| !leader.fenced));
         leaders
     }
 
@@ -179,7 +179,7 @@ impl Broker {
         let mut last_led: BTreeMap<BrokerId, BTreeMap<TopicId, i32>> = BTreeMap::new();
         for topic in topics {
             for (index, partition) in (0..).zip(&topic.partitions) {
-                if let Some(leader) = partition.leader.filter(|leader| *leader != self.id) {
+                if let Some(leader) = partition.leader.filter(|leader| *leader != self.broker_id) {
                     last_led.entry(leader).or_default().insert(topic.id, index);
                 }
             }

@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use odradek_model::MonotonicTime;
+use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_net::{ConnectionContext, Flow};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -46,6 +47,8 @@ impl fmt::Display for CreationError {
 
 #[derive(Debug, Default)]
 pub(crate) struct StreamsCreations {
+    /// Limits the warnings about failed creations.
+    pub(crate) warnings: LogRateLimiter,
     /// Groups are known by the hashes of their ids, which can have 32 KiB.
     hasher: RandomState,
     state: Mutex<State>,

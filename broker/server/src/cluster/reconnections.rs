@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Broker;
+use super::Cluster;
 
 /// How long an isolated broker refuses clients. They try another broker within a second. Afterwards this broker may be the
 /// only one that is left, and clients can read its partitions.
@@ -61,12 +61,14 @@ impl Reconnections {
     }
 }
 
-impl Broker {
+impl Cluster {
     /// Closes the connections of clients if a broker was fenced that does not respond. One that was killed has closed its own
     /// connections, and its machine refuses new ones.
-    pub(super) fn reconnect_clients_of_silent_brokers(&self, before: &Image, image: &Image) {
+    pub(crate) fn reconnect_clients_of_silent_brokers(&self, before: &Image, image: &Image) {
         let was_active = |id| before.broker(id).is_some_and(|member| member.is_active());
-        for fenced in image.brokers().filter(|member| member.fenced && member.id != self.id && was_active(member.id)) {
+        for fenced in
+            image.brokers().filter(|member| member.fenced && member.id != self.broker_id && was_active(member.id))
+        {
             let (peers, reconnections, id) = (Arc::clone(&self.peers), Arc::clone(&self.reconnections), fenced.id);
             self.failure.spawn(&self.runtime, "check of a fenced broker", async move {
                 if timeout(RESPONSE_TIME, peers.probe_process(id)).await.is_err() {
@@ -78,7 +80,7 @@ impl Broker {
     }
 
     /// Refuses clients for a while when this broker can reach no other one. Returns at `stopping`.
-    pub(super) async fn refuse_clients_when_isolated(self: Arc<Self>, stopping: CancellationToken) {
+    pub(crate) async fn refuse_clients_when_isolated(self: Arc<Self>, stopping: CancellationToken) {
         let watch = async {
             let mut status = self.controller.status();
             while status.wait_for(|status| !status.in_contact).await.is_ok() {
@@ -103,7 +105,7 @@ impl Broker {
     /// Whether there are other brokers, and none of them responds.
     async fn is_isolated(&self) -> bool {
         let mut probes = JoinSet::new();
-        for other in self.image().brokers().filter(|other| !other.fenced && other.id != self.id) {
+        for other in self.image().brokers().filter(|other| !other.fenced && other.id != self.broker_id) {
             let (peers, id) = (Arc::clone(&self.peers), other.id);
             probes.spawn_on(async move { peers.probe_process(id).await }, &self.runtime);
         }

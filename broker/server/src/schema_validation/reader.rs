@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads `_schemas` from its leader into [`crate::schema_ids`], as long as any topic of the cluster uses schema
+//! Reads `_schemas` from its leader into the index of schema ids, as long as any topic of the cluster uses schema
 //! validation.
 //!
 //! The followers of such a topic read `_schemas` too, so that they can take over as leaders even while `_schemas` has
@@ -19,13 +19,9 @@ use odradek_wire::messages::{
     EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchTopic, LATEST_TIMESTAMP, ListOffsetsPartition,
     ListOffsetsRequest, ListOffsetsTopic,
 };
-use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::broker::Broker;
-use crate::schema_ids::{CompletedRead, SchemaIndex, SchemaRecord};
+use super::{CompletedRead, SchemaIndex, SchemaRecord, SchemaValidation};
 
 const TOPIC: &str = "_schemas";
 /// For this long a permanently deleted version stays valid. New versions do not wait for it.
@@ -41,46 +37,40 @@ const FULL_INDEX_AGE: Duration = Duration::from_mins(10);
 /// Some milliseconds of parsing. A larger batch is read as a whole.
 const READ_BYTES: i32 = 1 << 20;
 
-/// Starts the reader, until `stopping`.
-pub fn spawn_task(broker: &Arc<Broker>, runtime: &Handle, tasks: &TaskTracker, stopping: &CancellationToken) {
-    let reader = stopping.clone().run_until_cancelled_owned(run(Arc::clone(broker)));
-    broker.failure.spawn(runtime, "reader of _schemas", tasks.track_future(async { _ = reader.await }));
-}
-
-async fn run(broker: Arc<Broker>) {
+pub(super) async fn run(schemas: Arc<SchemaValidation>) {
     let (mut position, warnings) = (None, LogRateLimiter::default());
     loop {
-        let is_requested = timeout(POLL_INTERVAL, broker.schema_ids.read_requested.notified()).await.is_ok();
-        if is_requested && broker.image().topic(TOPIC).is_none() {
+        let is_requested = timeout(POLL_INTERVAL, schemas.read_requested.notified()).await.is_ok();
+        if is_requested && schemas.replicas.image().topic(TOPIC).is_none() {
             sleep(CREATION_WAIT).await;
         }
-        let (started, image) = (Instant::now(), broker.image());
+        let (started, image) = (Instant::now(), schemas.replicas.image());
         let is_validated = || image.topics().any(|topic| TopicSettings::validates_schemas(&topic.overrides));
         let exists = image.topic(TOPIC).is_some();
         let result = if exists && (is_requested || is_validated()) {
-            read_to_end(&broker, &image, &mut position).await
+            read_to_end(&schemas, &image, &mut position).await
         } else {
             position = None;
-            replace_index(&broker, SchemaIndex::default());
+            replace_index(&schemas, SchemaIndex::default());
             if !is_requested {
                 continue;
             }
             Ok(())
         };
         if let Err(error) = &result {
-            broker.metrics.schema_read_failures.inc();
+            schemas.metrics.schema_read_failures.inc();
             if is_requested && let Some(suppressed) = warnings.admit() {
                 tracing::warn!(error, suppressed, "cannot read _schemas; producers with unknown schema ids must retry");
             }
         }
-        broker.schema_ids.last_read.send_replace(Some(CompletedRead { started, result }));
+        schemas.last_read.send_replace(Some(CompletedRead { started, result }));
         sleep(READ_PAUSE).await;
     }
 }
 
 /// Frees the old index outside of the lock.
-fn replace_index(broker: &Broker, mut index: SchemaIndex) {
-    std::mem::swap(&mut *broker.schema_ids.index_mut(), &mut index);
+fn replace_index(schemas: &SchemaValidation, mut index: SchemaIndex) {
+    std::mem::swap(&mut *schemas.index_mut(), &mut index);
 }
 
 /// What the index contains.
@@ -91,26 +81,30 @@ struct Position {
     built_at: Instant,
 }
 
-async fn read_to_end(broker: &Arc<Broker>, image: &Image, position: &mut Option<Position>) -> Result<(), String> {
+async fn read_to_end(
+    schemas: &Arc<SchemaValidation>,
+    image: &Image,
+    position: &mut Option<Position>,
+) -> Result<(), String> {
     let leader = Leader::of(image)?;
     // Unlike a fetch, this fails until a new leader knows all that its predecessor has committed.
-    let end = leader.list_offset(broker, OffsetSpec::Latest).await?;
-    let is_complete = broker.schema_ids.index().check_complete().is_ok();
+    let end = leader.list_offset(schemas, OffsetSpec::Latest).await?;
+    let is_complete = schemas.index().check_complete().is_ok();
     // After an unclean election the log may have other records at the same offsets.
     let kept = position.filter(|old| old.leader == leader && (is_complete || old.built_at.elapsed() < FULL_INDEX_AGE));
     // The old index answers until the new one is complete.
     let mut rebuilt = kept.is_none().then(SchemaIndex::default);
     let mut reached = kept.unwrap_or(Position { leader, next_offset: 0, built_at: Instant::now() });
     if reached.next_offset < end {
-        reached.next_offset = reached.next_offset.max(leader.list_offset(broker, OffsetSpec::Earliest).await?);
+        reached.next_offset = reached.next_offset.max(leader.list_offset(schemas, OffsetSpec::Earliest).await?);
     }
     while reached.next_offset < end {
-        let (offset, owned) = (reached.next_offset, Arc::clone(broker));
-        let batches = leader.fetch(broker, offset).await?;
-        let applied = broker.open_batches(move || {
+        let (offset, owned) = (reached.next_offset, Arc::clone(schemas));
+        let batches = leader.fetch(schemas, offset).await?;
+        let applied = schemas.reads.run(move || {
             let next_offset = replay(&batches, offset, &mut |record| match &mut rebuilt {
                 Some(index) => index.apply(record),
-                None => owned.schema_ids.index_mut().apply(record),
+                None => owned.index_mut().apply(record),
             });
             next_offset.map(|next_offset| (next_offset, rebuilt))
         });
@@ -120,10 +114,10 @@ async fn read_to_end(broker: &Arc<Broker>, image: &Image, position: &mut Option<
         }
     }
     if let Some(index) = rebuilt {
-        replace_index(broker, index);
+        replace_index(schemas, index);
     }
     *position = Some(reached);
-    broker.schema_ids.index().check_complete()
+    schemas.index().check_complete()
 }
 
 /// Passes the records of the batches at `offset` to `apply`. Returns the next offset, which is higher.
@@ -174,34 +168,34 @@ impl Leader {
         if code == 0 { Ok(()) } else { Err(self.failure(format_args!("error code {code}"))) }
     }
 
-    fn local_view(self, broker: &Broker) -> Result<PartitionView, String> {
-        let replica = broker.replicas.replica(TopicIdPartition { topic: self.topic, partition: 0 });
+    fn local_view(self, schemas: &SchemaValidation) -> Result<PartitionView, String> {
+        let replica = schemas.replicas.replica(TopicIdPartition { topic: self.topic, partition: 0 });
         let replica = replica.ok_or_else(|| self.failure("its replica is offline"))?;
         replica.view(Some(self.epoch)).map_err(|error| self.failure(error))
     }
 
     /// The earliest or the latest offset.
-    async fn list_offset(self, broker: &Broker, spec: OffsetSpec) -> Result<Offset, String> {
-        if self.id == broker.id {
-            let listed = self.local_view(broker)?.list_offset(spec, Isolation::ReadUncommitted);
+    async fn list_offset(self, schemas: &SchemaValidation, spec: OffsetSpec) -> Result<Offset, String> {
+        if self.id == schemas.replicas.id {
+            let listed = self.local_view(schemas)?.list_offset(spec, Isolation::ReadUncommitted);
             return listed.map(|listed| listed.offset).map_err(|error| self.failure(error));
         }
         let timestamp = if spec == OffsetSpec::Latest { LATEST_TIMESTAMP } else { EARLIEST_TIMESTAMP };
         let partitions = vec![ListOffsetsPartition { partition_index: 0, current_leader_epoch: self.epoch, timestamp }];
         let topics = vec![ListOffsetsTopic { name: TOPIC.into(), partitions }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
-        let response = broker.peers.call(self.id, PeerLane::Schemas, &request, TIMEOUT).await;
+        let response = schemas.peers.call(self.id, PeerLane::Schemas, &request, TIMEOUT).await;
         let topics = response.map_err(|error| self.failure(error))?.topics;
         let listed = topics.iter().find_map(|topic| topic.partitions.first());
         let listed = listed.ok_or_else(|| self.failure("empty response"))?;
         self.check_code(listed.error_code).map(|()| listed.offset)
     }
 
-    async fn fetch(self, broker: &Broker, offset: Offset) -> Result<Bytes, String> {
-        if self.id == broker.id {
-            let view = self.local_view(broker)?;
+    async fn fetch(self, schemas: &SchemaValidation, offset: Offset) -> Result<Bytes, String> {
+        if self.id == schemas.replicas.id {
+            let view = self.local_view(schemas)?;
             let read =
-                broker.open_batches(move || view.read(offset, READ_BYTES as usize, Isolation::ReadUncommitted, true));
+                schemas.reads.run(move || view.read(offset, READ_BYTES as usize, Isolation::ReadUncommitted, true));
             return read.await.map(|fetched| fetched.records).map_err(|error| self.failure(error));
         }
         let partition = FetchPartition {
@@ -212,7 +206,7 @@ impl Leader {
         };
         let topics = vec![FetchTopic { topic: TOPIC.into(), topic_id: self.topic.0, partitions: vec![partition] }];
         let request = FetchRequest { max_bytes: READ_BYTES, topics, ..FetchRequest::default() };
-        let response = broker.peers.call(self.id, PeerLane::Schemas, &request, TIMEOUT).await;
+        let response = schemas.peers.call(self.id, PeerLane::Schemas, &request, TIMEOUT).await;
         let topics = response.map_err(|error| self.failure(error))?.responses;
         let data = topics.into_iter().find_map(|mut topic| topic.partitions.pop());
         let data = data.ok_or_else(|| self.failure("empty response"))?;

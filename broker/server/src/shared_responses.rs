@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs requests that carry parts for many transactions at once. Each part runs in its own task, and
+//! Runs requests that carry parts for many transactions or share partitions at once. Each part runs in its own task, and
 //! [`SharedResponses`] decides when to respond, so that a slow part does not hold up the rest.
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(crate) struct SharedRequests<O> {
 }
 
 impl<O: Send + 'static> SharedRequests<O> {
-    pub(super) fn new(machine: Machine<O>, clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub(crate) fn new(machine: Machine<O>, clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self { machine: Mutex::new(machine), clock })
     }
 

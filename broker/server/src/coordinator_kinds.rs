@@ -1,13 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Describes each kind of coordinator (group, transaction and share) in one table. Code that applies to all kinds is
 //! written as a loop over these descriptions.
-use odradek_coordinator_tasks::AnyCoordinators;
 use odradek_metadata::Feature;
 use odradek_model::CoordinatorKind;
 use odradek_security::acl::ResourceType;
 use odradek_wire::ErrorCode;
-
-use super::Broker;
 
 pub(crate) struct CoordinatorDescription {
     /// What it coordinates, for error messages.
@@ -25,7 +22,6 @@ pub(crate) struct CoordinatorDescription {
     pub(crate) segment_bytes_setting: &'static str,
     /// With it, the topic also forbids unclean elections.
     pub(crate) min_isr_setting: Option<&'static str>,
-    coordinators: fn(&Broker) -> &dyn AnyCoordinators,
 }
 
 impl CoordinatorDescription {
@@ -40,7 +36,6 @@ impl CoordinatorDescription {
                 partitions_setting: "offsets.topic.num.partitions",
                 segment_bytes_setting: "offsets.topic.segment.bytes",
                 min_isr_setting: None,
-                coordinators: |broker| &broker.coordinators,
             },
             CoordinatorKind::Transaction => Self {
                 subject: "transactions",
@@ -51,7 +46,6 @@ impl CoordinatorDescription {
                 partitions_setting: "transaction.state.log.num.partitions",
                 segment_bytes_setting: "transaction.state.log.segment.bytes",
                 min_isr_setting: Some("transaction.state.log.min.isr"),
-                coordinators: |broker| &broker.transactions.coordinators,
             },
             CoordinatorKind::Share => Self {
                 subject: "share groups",
@@ -62,15 +56,7 @@ impl CoordinatorDescription {
                 partitions_setting: "share.coordinator.state.topic.num.partitions",
                 segment_bytes_setting: "share.coordinator.state.topic.segment.bytes",
                 min_isr_setting: Some("share.coordinator.state.topic.min.isr"),
-                coordinators: |broker| &broker.share_state.coordinators,
             },
         }
-    }
-}
-
-impl Broker {
-    /// The coordinators of each kind.
-    pub fn all_coordinators(&self) -> impl Iterator<Item = (CoordinatorKind, &dyn AnyCoordinators)> {
-        CoordinatorKind::ALL.into_iter().map(|kind| (kind, (CoordinatorDescription::of(kind).coordinators)(self)))
     }
 }

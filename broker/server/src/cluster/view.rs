@@ -10,19 +10,19 @@ use odradek_status_api::{
     BrokerView, ClusterView, ControllerView, DynamicSettingView, LeaderlessView, PartitionCounts,
 };
 
-use crate::broker::Broker;
+use super::Cluster;
 
 /// Maximum number of brokers that are listed for a dynamic setting, so that the size of the view does not depend on them.
 const MAX_LISTED_BROKERS: usize = 10;
 
-impl Broker {
+impl Cluster {
     /// The cluster according to the newest committed metadata that this broker has applied. `None` while the metadata
     /// may be old: the broker is fenced, or has no contact with a controller.
-    pub(crate) fn cluster_view(&self) -> Option<ClusterView> {
+    pub(crate) fn view(&self) -> Option<ClusterView> {
         let image = self.image();
         let status = self.controller.status().borrow().clone();
         let controller = status.controller.filter(|_| status.in_contact)?;
-        if image.broker(self.id).is_none_or(|own| own.fenced) {
+        if image.broker(self.broker_id).is_none_or(|own| own.fenced) {
             return None;
         }
         let health = self.partition_health(&image);
@@ -38,7 +38,7 @@ impl Broker {
         };
         let names = |partitions: &[TopicPartition]| partitions.iter().map(ToString::to_string).collect::<Vec<_>>();
         Some(ClusterView {
-            cluster_id: self.cluster_id.as_str().to_owned(),
+            cluster_id: self.id.as_str().to_owned(),
             controller: Some(ControllerView { id: controller.0, epoch: status.epoch }),
             feature_level: image.feature_level() as i32,
             supported_feature_level: supported.unwrap_or(image.feature_level()) as i32,

@@ -14,7 +14,7 @@ const BLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The current block of this broker.
 #[derive(Debug, Default)]
-pub struct ProducerIdManager {
+pub(crate) struct ProducerIdManager {
     block: Mutex<Option<ProducerIdBlock>>,
     /// Held during a request for a block. Concurrent callers wait and then use the new block.
     refilling: tokio::sync::Mutex<()>,
@@ -22,7 +22,7 @@ pub struct ProducerIdManager {
 
 impl ProducerIdManager {
     /// The next id, if the block is not exhausted.
-    pub fn next(&self) -> Option<ProducerId> {
+    pub(crate) fn next(&self) -> Option<ProducerId> {
         let mut block = self.block.lock();
         let block = block.as_mut().filter(|block| block.len > 0)?;
         let id = block.first;
@@ -32,7 +32,7 @@ impl ProducerIdManager {
     }
 
     /// The next id, from a new block if necessary; `None` if the controller returns none.
-    pub async fn refill(
+    pub(crate) async fn refill(
         &self,
         controller: &ControllerClient,
         broker_id: BrokerId,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The share partitions and share sessions of this broker, in shards by group. `crate::queues::leader` drives them.
+//! The share partitions and share sessions of this broker, in shards by group. [`super::leader`] drives them.
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
@@ -16,12 +16,13 @@ const SHARDS: usize = 64;
 /// Receives the result of the acknowledgements for one partition.
 pub(crate) type AcknowledgementWaiter = oneshot::Sender<Result<(), ShareError>>;
 
+/// All shards, and the limits that they share.
 #[derive(Debug)]
-pub(crate) struct ShareLeaders {
+pub(crate) struct Shards {
     pub(crate) budget: Arc<Budget>,
-    pub(crate) shards: Vec<Shard>,
+    pub(super) all: Vec<Shard>,
     /// Limits the warnings about dead letters.
-    pub(crate) warnings: LogRateLimiter,
+    pub(super) warnings: LogRateLimiter,
     /// Random, so that a client cannot choose the shard of another group.
     hasher: RandomState,
 }
@@ -44,7 +45,7 @@ pub(crate) struct ShardState {
     pub(crate) waiting: BTreeMap<(TopicIdPartition, usize), Arc<Notify>>,
 }
 
-impl ShareLeaders {
+impl Shards {
     /// `range_bytes` is the memory for the ranges of all share partitions.
     pub(super) fn new(settings: &BrokerSettings, range_bytes: usize) -> Self {
         let (max_sessions, defaults) = (settings.number("group.share.max.share.sessions") as usize, Limits::default());
@@ -60,11 +61,11 @@ impl ShareLeaders {
             let state = Mutex::new(ShardState { leader, timer: None, waiting: BTreeMap::new() });
             Shard { state, timer_changed: Notify::new() }
         };
-        Self { shards: (0..SHARDS).map(shard).collect(), budget, warnings: LogRateLimiter::default(), hasher }
+        Self { all: (0..SHARDS).map(shard).collect(), budget, warnings: LogRateLimiter::default(), hasher }
     }
 
     /// The index of a group's shard.
-    pub(crate) fn shard_of(&self, group: &str) -> usize {
+    pub(crate) fn index_of(&self, group: &str) -> usize {
         self.hasher.hash_one(group) as usize % SHARDS
     }
 }

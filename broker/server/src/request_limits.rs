@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Limits the memory and the threads that all requests of a broker share (docs/design/memory.md).
+//!
+//! [`crate::client_quotas`] applies the limits that administrators set for individual clients.
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use odradek_net::Flow;
+use odradek_net::budget::Budget;
+use odradek_net::turns::Turns;
+use odradek_platform::threads::on_blocking_thread;
+
+use crate::fetch_limits::FetchLimits;
+use crate::request_memory::RequestMemory;
+use crate::request_threads::RequestThreads;
+
+/// The limits of one broker.
+#[derive(Debug)]
+pub struct RequestLimits {
+    /// Memory budget for responses.
+    pub reads: Arc<Budget>,
+    /// Allows one lookup of offsets by timestamp at a time.
+    pub time_lookups: Arc<Turns<Flow>>,
+    /// The memory of waiting fetches, and the files that their responses keep open.
+    pub(crate) fetches: FetchLimits,
+    /// The threads for expensive requests of clients.
+    pub(crate) threads: RequestThreads,
+    /// The memory that one request may need.
+    pub(crate) memory: RequestMemory,
+}
+
+impl RequestLimits {
+    /// The number of threads and the memory of one request follow from the size of `reads`.
+    pub(crate) fn new(reads: Arc<Budget>, fetches: FetchLimits) -> Self {
+        let (threads, memory) = (RequestThreads::new(Arc::clone(&reads)), RequestMemory::new(reads.total()));
+        Self { reads, time_lookups: Turns::new(1), fetches, threads, memory }
+    }
+
+    pub(crate) fn background_reads(&self) -> BackgroundReads {
+        BackgroundReads(Arc::clone(&self.time_lookups))
+    }
+}
+
+/// Runs the broker's own work that reads and decompresses batches, such as copying records into dead letters. That work
+/// needs as much memory as a lookup by timestamp, so it takes turns with the clients of ListOffsets.
+#[derive(Debug)]
+pub(crate) struct BackgroundReads(Arc<Turns<Flow>>);
+
+impl BackgroundReads {
+    /// Waits for a turn, and then runs `work` on a thread that may block.
+    pub(crate) async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let turn = self.0.acquire(&Flow::new(None, Ipv4Addr::UNSPECIFIED.into())).await;
+        on_blocking_thread(move || {
+            let _turn = turn;
+            work()
+        })
+        .await
+    }
+}
