@@ -15,6 +15,7 @@ mod manifest;
 mod module_cycles;
 mod pages;
 mod rust_paths;
+mod server_parts;
 mod simulation;
 mod sources;
 mod test_programs;
@@ -29,6 +30,7 @@ pub use functions::functions_too_long;
 pub use layers::{unknown_folders, upward_dependencies};
 pub use module_cycles::module_cycles;
 pub use pages::{broken_links, documentation_too_large, pages_outside_the_index};
+pub use server_parts::{parts_that_use_the_broker, too_many_broker_fields};
 pub use simulation::{bugs_in_the_simulated_broker, simulated_broker_too_long};
 pub use sources::{
     catch_all_names, file_apis_outside_the_adapter, files_too_long, forbidden_words, missing_licence_lines,

@@ -6,8 +6,9 @@ use odradek_tidy::{
     catch_all_names, documentation_too_large, extra_test_programs, file_apis_outside_the_adapter, file_sizes,
     files_too_long, forbidden_words, functions_too_long, home_made_words, misnamed_constants, missing_headings,
     missing_licence_lines, missing_purpose_lines, module_cycles, numbered_rules, other_versions,
-    pages_outside_the_index, planted_bugs, second_feature_sets, selection, simulated_broker_too_long, stray_builds,
-    tracked_files, undeclared_dependencies, unknown_folders, upward_dependencies,
+    pages_outside_the_index, parts_that_use_the_broker, planted_bugs, second_feature_sets, selection,
+    simulated_broker_too_long, stray_builds, too_many_broker_fields, tracked_files, undeclared_dependencies,
+    unknown_folders, upward_dependencies,
 };
 
 fn assert_clean(check: impl Fn(&[SourceFile]) -> Vec<String>) {
@@ -78,6 +79,16 @@ fn the_simulated_broker_has_no_planted_bugs_of_its_own() {
 #[test]
 fn modules_do_not_import_each_other_in_a_cycle() {
     assert_clean(module_cycles);
+}
+
+#[test]
+fn the_parts_of_the_server_do_not_use_the_broker() {
+    assert_clean(parts_that_use_the_broker);
+}
+
+#[test]
+fn the_broker_has_few_fields() {
+    assert_clean(too_many_broker_fields);
 }
 
 #[test]
