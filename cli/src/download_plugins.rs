@@ -5,7 +5,6 @@
 //! the message shows only the server and the file name.
 mod archive;
 mod fetch;
-mod proxy;
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -16,8 +15,8 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use aws_lc_rs::digest::{self, Algorithm, SHA256, SHA512};
 use clap::Args;
-use http::Uri;
 use odradek_crds::connect::{Artifact, CHECKSUM_MISMATCH, PLUGIN_DOWNLOAD_FAILED, Plugin};
+use odradek_http::Url;
 use thiserror::Error;
 
 use crate::{next_steps, output};
@@ -134,7 +133,7 @@ fn is_file_name(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._+-".contains(&byte))
 }
 
-fn url_of(artifact: &Artifact, repository: Option<&str>) -> Result<Uri> {
+fn url_of(artifact: &Artifact, repository: Option<&str>) -> Result<Url> {
     if let Some(url) = &artifact.url {
         return fetch::parse_url(url);
     }

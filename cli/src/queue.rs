@@ -12,8 +12,8 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use odradek_assembly::signals::StopSignals;
-use odradek_client::http::HttpClient;
 use odradek_client::{ShareConsumer, ShareOptions};
+use odradek_http::HttpClient;
 use odradek_model::TopicName;
 
 use crate::connection::{ClusterOptions, Files, system_tls};
@@ -81,7 +81,7 @@ pub(crate) async fn run(Arguments { command: Command::Push(push), cluster }: Arg
     let worker = Worker {
         consumer: ShareConsumer::new(cluster.config()?, ShareOptions::new(group, topic)),
         config: cluster.watch_config()?,
-        http: HttpClient::new((url.scheme_str() == Some("https")).then(system_tls), timeout),
+        http: HttpClient::external((url.scheme_str() == Some("https")).then(|| system_tls().client_config()), timeout),
         target: Target { url, headers },
         timeout,
         concurrency: concurrency.into(),
@@ -117,5 +117,7 @@ fn read_headers(arguments: &[String]) -> Result<HeaderMap> {
             headers.try_append(name, value)?;
         }
     }
+    // The URL names the host.
+    headers.remove(http::header::HOST);
     Ok(headers)
 }

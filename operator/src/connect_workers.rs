@@ -156,7 +156,7 @@ async fn ask_workers(
         return Err(PhaseFailure { reason: WORKERS_UNAVAILABLE, message, stalled: false });
     }
     let attempts = (0..MAX_ASKED_WORKERS).zip(workers).map(|(position, worker)| {
-        let mut connection = Connection::new(worker);
+        let connection = Connection::new(worker);
         let attempt = async move {
             sleep(NEXT_WORKER_DELAY * position).await;
             Ok::<_, RestError>((connection.connectors().await?, connection.plugins().await?, connection))
@@ -164,8 +164,7 @@ async fn ask_workers(
         attempt.boxed()
     });
     let first = select_ok(attempts).await.map(|(first, _)| first);
-    let (mut connectors, plugins, mut connection) =
-        first.map_err(|error| error.explain(false, &Redactor::default()))?;
+    let (mut connectors, plugins, connection) = first.map_err(|error| error.explain(false, &Redactor::default()))?;
     let topics = async {
         let mut bytes = 0;
         for (name, connector) in &mut connectors {

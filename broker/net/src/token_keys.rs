@@ -6,23 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Limited};
-pub use hyper::Uri;
-use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, HOST};
-use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use odradek_disk::{Disk, read_small_file};
+pub use odradek_http::Uri;
+use odradek_http::header::ACCEPT;
+use odradek_http::{HttpClient, Request, StatusCode, printable, trusting};
 use odradek_security::sasl::TokenVerifier;
-use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-use tokio_rustls::TlsConnector;
 
 /// Maximum size of the keys; the largest public sets have some 20 KB. Also of the file with authorities: the system's
 /// has 200 KB.
@@ -69,20 +62,21 @@ impl TokenKeys {
     pub async fn keep_current(&self, disk: &Arc<dyn Disk>) {
         let mut back_off = self.endpoint.min_back_off;
         let mut last_error = None;
+        let url = printable(&self.endpoint.url);
         let mut wanted = self.wanted.subscribe();
         loop {
-            let fetched = timeout(FETCH_TIMEOUT, self.fetch(disk)).await;
+            let fetched = timeout(FETCH_TIMEOUT, Box::pin(self.fetch(disk))).await;
             let replaced = fetched.unwrap_or_else(|_| Err("not complete within 5 s".into()));
             let pause = match replaced {
                 Ok(keys) => {
-                    tracing::debug!(url = %self.endpoint.url, keys, "OAuth keys fetched");
+                    tracing::debug!(%url, keys, "OAuth keys fetched");
                     (back_off, last_error) = (self.endpoint.min_back_off, None);
                     self.endpoint.refresh
                 }
                 Err(error) => {
                     let error = error.to_string();
                     if last_error.as_ref() != Some(&error) {
-                        tracing::warn!(url = %self.endpoint.url, error, "cannot fetch OAuth keys; keeping the present ones");
+                        tracing::warn!(%url, error, "cannot fetch OAuth keys; keeping the present ones");
                         last_error = Some(error);
                     }
                     let pause = back_off;
@@ -108,18 +102,17 @@ impl TokenKeys {
         let _ = timeout(FETCH_TIMEOUT, fetched.changed()).await;
     }
 
+    /// Uses a new connection, through a proxy if the environment names one. Redirects are errors.
     async fn fetch(&self, disk: &Arc<dyn Disk>) -> Result<usize, FetchError> {
         let url = &self.endpoint.url;
-        let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let is_encrypted = url.scheme_str() == Some("https");
-        let port = url.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
-        let socket = TcpStream::connect((host.as_str(), port)).await?;
-        let keys = if is_encrypted {
-            let connector = TlsConnector::from(self.tls(disk).await?);
-            get(url, connector.connect(ServerName::try_from(host)?, socket).await?).await?
-        } else {
-            get(url, socket).await?
-        };
+        let tls = if url.scheme_str() == Some("https") { Some(self.tls(disk).await?) } else { None };
+        let client = HttpClient::external(tls, FETCH_TIMEOUT);
+        let request = Request::get(url).header(ACCEPT, "application/json").body(Bytes::new())?;
+        let response = client.start(request, false).await?;
+        if response.status() != StatusCode::OK {
+            return Err(format!("the response has the status {}", response.status()).into());
+        }
+        let keys = response.read(MAX_BYTES).await?.into_body();
         Ok(self.verifier.replace_keys(&keys)?)
     }
 
@@ -135,30 +128,8 @@ impl TokenKeys {
         if authorities.is_empty() {
             return Err(format!("{name} has no certificate of an authority; set keysCa").into());
         }
-        let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(authorities)
-            .with_no_client_auth();
-        Ok(Arc::new(config))
+        Ok(trusting(authorities))
     }
-}
-
-/// Sends a GET request on a new connection. Redirections are errors.
-async fn get(url: &Uri, stream: impl AsyncRead + AsyncWrite + Unpin + Send) -> Result<Bytes, FetchError> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let path = url.path_and_query().map_or("/", |path| path.as_str());
-    let host = url.authority().map_or("", |authority| authority.as_str());
-    let request =
-        Request::get(path).header(HOST, host).header(ACCEPT, "application/json").body(Empty::<Bytes>::new())?;
-    let exchange = async move {
-        let response = sender.send_request(request).await?;
-        if response.status() != StatusCode::OK {
-            return Err(format!("the response has the status {}", response.status()).into());
-        }
-        Ok(Limited::new(response.into_body(), MAX_BYTES).collect().await?.to_bytes())
-    };
-    // The connection ends with the exchange.
-    tokio::join!(exchange, connection).0
 }
 
 #[cfg(test)]
@@ -171,6 +142,7 @@ mod tests {
     use odradek_security::sasl::TokenSettings;
     use rcgen::{CertificateParams, KeyPair};
     use rustls::ServerConfig;
+    use rustls::crypto::aws_lc_rs;
     use rustls::pki_types::PrivateKeyDer;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;

@@ -9,8 +9,8 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use http::{Method, Request, StatusCode};
-use odradek_client::http::HttpClient;
 use odradek_crds::names::CONNECT_LOCAL_PORT;
+use odradek_http::HttpClient;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -135,7 +135,7 @@ async fn reach_worker(kubectl: &KubectlOptions, connect: &Object) -> Result<Port
 
 async fn call(method: Method, url: &str, body: Bytes) -> Result<Value> {
     let request = Request::builder().method(method).uri(url).header("content-type", "application/json").body(body)?;
-    let client = HttpClient::new(None, TIMEOUT);
+    let client = HttpClient::direct(None, TIMEOUT);
     for _ in 0..MAX_ATTEMPTS {
         let response = client.send(request.clone(), MAX_BYTES).await?;
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();

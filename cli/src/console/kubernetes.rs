@@ -3,6 +3,7 @@
 //! uses HTTPS, because the image does not contain kubectl.
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use futures::future::BoxFuture;
 use odradek_client::Tls;
 use odradek_console::{ClusterStatus, ConnectorSummary, Owner, Owners, Platform};
 use odradek_crds::{GROUP, VERSION};
+use odradek_http::HttpClient;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -24,6 +26,8 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const PAGE_SIZE: usize = 500;
 /// Size of a response: [`PAGE_SIZE`] resources of 16 KiB, several times the usual size.
 const MAX_RESPONSE: usize = 8 * 1024 * 1024;
+/// Timeout of a request to the API server.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The resources of one Cluster.
 #[derive(Debug)]
@@ -181,7 +185,8 @@ impl ApiServer {
         let url = format!("{}/apis/{GROUP}/{VERSION}/namespaces/{}/{path}", self.url, namespace.trim());
         let request = http::Request::get(url).header("authorization", format!("Bearer {}", read("token")?.trim()));
         let tls = Tls::from_pem(read("ca.crt")?.as_bytes())?;
-        let response = odradek_client::http::send(request.body(Bytes::new())?, Some(&tls), MAX_RESPONSE).await?;
+        let client = HttpClient::direct(Some(tls.client_config()), TIMEOUT);
+        let response = client.send(request.body(Bytes::new())?, MAX_RESPONSE).await?;
         if !response.status().is_success() {
             let status: Value = serde_json::from_slice(response.body()).unwrap_or_default();
             bail!(

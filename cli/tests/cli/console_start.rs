@@ -7,9 +7,9 @@ use std::process::Stdio;
 
 use bytes::Bytes;
 use odradek_client::Tls;
-use odradek_client::http::{Request, send};
 use odradek_harness::certificates::{Ca, Validity};
-use odradek_harness::{ports, wait_until};
+use odradek_harness::{TIMEOUT, ports, wait_until};
+use odradek_http::{HttpClient, Request};
 
 use crate::http::Console;
 use crate::process::{Dev, error_line, run};
@@ -84,7 +84,8 @@ fn the_command_serves_tls_with_the_last_usable_certificate_and_has_metrics() {
     let is_trusted = |ca: &Ca| {
         let (origin, tls) = (format!("https://{}", console.address), Tls::from_pem(ca.pem().as_bytes()).unwrap());
         let request = Request::get(format!("{origin}/api/v1/openapi.json")).header("origin", origin).body(Bytes::new());
-        runtime.block_on(send(request.unwrap(), Some(&tls), 1 << 20)).is_ok_and(|response| response.status() == 200)
+        let client = HttpClient::direct(Some(tls.client_config()), TIMEOUT);
+        runtime.block_on(client.send(request.unwrap(), 1 << 20)).is_ok_and(|response| response.status() == 200)
     };
 
     std::fs::write(certificate, second.certificate).unwrap();

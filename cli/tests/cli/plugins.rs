@@ -225,7 +225,11 @@ fn a_proxy_gets_its_password_and_the_server_needs_a_trusted_certificate() {
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap();
     let config = Arc::new(rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap());
     let proxy = serve(move |request, stream| {
-        assert_has(request, "proxy-authorization: Basic YUA6aHVudGVyMg==");
+        // The names of headers are case-insensitive.
+        assert_has(
+            &request.replace("Proxy-Authorization", "proxy-authorization"),
+            "proxy-authorization: Basic YUA6aHVudGVyMg==",
+        );
         if request.starts_with("GET http://files.example/a.jar ") {
             return response("301 Moved\r\nlocation: https://files.example/a.jar", b"");
         }

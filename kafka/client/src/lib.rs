@@ -9,8 +9,8 @@
 //! group or a transactional id. A request that fails for a transient reason, such as a leader election, is retried for
 //! a limited time. Every request has a timeout, and every buffer is bounded.
 //!
-//! The crate uses only Kafka's protocol, plus HTTP for OAuth tokens and schema registries. It must not depend on a
-//! command line, on files, or on how a broker works internally.
+//! The crate uses only Kafka's protocol, plus HTTP for OAuth tokens. It must not depend on a command line, on files,
+//! or on how a broker works internally.
 
 mod acls;
 mod cluster;
@@ -19,7 +19,6 @@ mod consumer;
 mod error;
 mod group_member;
 mod groups;
-pub mod http;
 mod isolation;
 mod membership;
 mod memory;

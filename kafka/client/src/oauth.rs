@@ -9,15 +9,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use hyper::{Request, StatusCode, Uri};
+use odradek_http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use odradek_http::{HttpClient, Request, StatusCode, Uri, printable};
 use serde_json::Value;
 use thiserror::Error;
 use tokio::sync::Mutex;
 
-use crate::http;
 use crate::tls::Tls;
 
+/// Timeout of a request, including the connection and the whole response.
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a response: three tokens of the 64 KiB that brokers accept.
 const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 /// The part of its lifetime after which a token is renewed, Kafka's `sasl.login.refresh.window.factor`.
@@ -86,7 +87,7 @@ pub struct TokenEndpoint {
 /// Without the secret.
 impl fmt::Debug for TokenEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TokenEndpoint").field("url", &http::printable(&self.url)).finish_non_exhaustive()
+        f.debug_struct("TokenEndpoint").field("url", &printable(&self.url)).finish_non_exhaustive()
     }
 }
 
@@ -106,12 +107,13 @@ impl TokenEndpoint {
     /// Requests tokens. `grant` has the parameters, such as `grant_type`.
     pub async fn request(&self, grant: &[(&str, &str)]) -> Result<Tokens, TokenError> {
         let failed = |reason: String, is_permanent| TokenError { reason, is_permanent };
-        let request = self.build_request(grant).map_err(|error| failed(error.to_string(), true))?;
-        let response = http::send(request, self.tls.as_ref(), MAX_RESPONSE_BYTES).await;
+        let request = self.build_request(grant).map_err(|error| failed(error, true))?;
+        let client = HttpClient::external(self.tls.as_ref().map(Tls::client_config), TIMEOUT);
+        let response = client.send(request, MAX_RESPONSE_BYTES).await;
         let response = response.map_err(|error| failed(error.to_string(), false))?;
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         let text = |name: &str| body[name].as_str().map(str::to_owned);
-        let (url, status) = (http::printable(&self.url), response.status());
+        let (url, status) = (printable(&self.url), response.status());
         if !status.is_success() {
             // Only the code: the description of some providers repeats the secret.
             let is_code =
@@ -128,7 +130,7 @@ impl TokenEndpoint {
         Ok(Tokens { access_token, lifetime, refresh_token: text("refresh_token"), id_token: text("id_token") })
     }
 
-    fn build_request(&self, grant: &[(&str, &str)]) -> Result<Request<Bytes>, hyper::http::Error> {
+    fn build_request(&self, grant: &[(&str, &str)]) -> Result<Request<Bytes>, String> {
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.extend_pairs(grant);
         let mut request = Request::post(&self.url)
@@ -147,7 +149,7 @@ impl TokenEndpoint {
         } else {
             form.append_pair("client_id", &self.client_id);
         }
-        request.body(form.finish().into())
+        request.body(form.finish().into()).map_err(|error| error.to_string())
     }
 }
 

@@ -41,6 +41,8 @@ pub struct Tls {
     trusted: Arc<[CertificateDer<'static>]>,
     identity: Option<Arc<CertifiedKey>>,
     checks_names: bool,
+    /// The name that certificates need, if it is not the host that the client connects to.
+    server_name: Option<ServerName<'static>>,
 }
 
 /// Without the key.
@@ -75,6 +77,7 @@ impl Tls {
             trusted: Arc::default(),
             identity: None,
             checks_names: true,
+            server_name: None,
         }
     }
 
@@ -107,6 +110,12 @@ impl Tls {
         Self { checks_names: false, ..self }
     }
 
+    /// Expects this name in the certificates of servers, instead of the host that the client connects to.
+    #[must_use]
+    pub fn with_server_name(self, name: ServerName<'static>) -> Self {
+        Self { server_name: Some(name), ..self }
+    }
+
     /// Whether it presents a client certificate.
     pub fn has_identity(&self) -> bool {
         self.identity.is_some()
@@ -116,20 +125,24 @@ impl Tls {
     pub(crate) async fn connect(&self, socket: TcpStream, host: &str) -> io::Result<TlsStream<BufReader<TcpStream>>> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
         let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?}: {error}")))?;
+        socket.set_nodelay(true)?;
+        // Each connection has its own configuration, so it never resumes the TLS session of another identity.
+        TlsConnector::from(self.client_config()).connect(name, BufReader::with_capacity(READ_BUFFER, socket)).await
+    }
+
+    /// A new configuration of rustls with these settings, for example for an HTTP client.
+    pub fn client_config(&self) -> Arc<ClientConfig> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = Verifier { tls: self.clone(), algorithms: provider.signature_verification_algorithms };
-        // Each connection has its own configuration, so it never resumes the TLS session of another identity.
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
+            .expect("the provider supports TLS 1.2 and 1.3")
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
-        let config = match &self.identity {
+        Arc::new(match &self.identity {
             Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(identity)))),
             None => builder.with_no_client_auth(),
-        };
-        socket.set_nodelay(true)?;
-        TlsConnector::from(Arc::new(config)).connect(name, BufReader::with_capacity(READ_BUFFER, socket)).await
+        })
     }
 }
 
@@ -187,7 +200,7 @@ impl ServerCertVerifier for Verifier {
             _ => {}
         }
         if self.tls.checks_names {
-            verify_server_name(&certificate, name)?;
+            verify_server_name(&certificate, self.tls.server_name.as_ref().unwrap_or(name))?;
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -6,21 +6,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
-use hyper::client::conn::http1;
-use hyper::{Method, StatusCode, header};
-use hyper_util::rt::TokioIo;
 use odradek_crds::connect::PluginStatus;
 use odradek_crds::connector::{INVALID_CONFIG, TargetState};
+use odradek_http::{HttpClient, Method, StatusCode, header};
 use odradek_plan::connector::redaction::Redactor;
 use odradek_plan::connector::requests::Request;
 use odradek_plan::connector::workers::{ErrorMessage, ObservedConnector, parse};
 use odradek_plan::failure::PhaseFailure;
-use odradek_plan::kafka::wire::{ClientStream, TlsClient};
+use odradek_plan::kafka::wire::TlsClient;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Reason if no worker responds.
@@ -88,16 +84,18 @@ pub(super) struct Worker {
 /// A connection for requests in a row. The first one opens it.
 pub(super) struct Connection {
     pub(super) worker: Worker,
-    sender: Option<http1::SendRequest<Full<Bytes>>>,
+    client: HttpClient,
 }
 
 impl Connection {
     pub(super) fn new(worker: Worker) -> Self {
-        Self { worker, sender: None }
+        // `send` enforces the timeouts, which depend on the method.
+        let client = HttpClient::direct(Some(worker.tls.client_config()), 2 * CHANGE_TIMEOUT);
+        Self { worker, client }
     }
 
     /// All connectors by name, without their topics.
-    pub(super) async fn connectors(&mut self) -> Result<BTreeMap<String, ObservedConnector>, RestError> {
+    pub(super) async fn connectors(&self) -> Result<BTreeMap<String, ObservedConnector>, RestError> {
         // Two lists, since one with states omits a connector whose first start has not ended.
         let mut connectors: BTreeMap<String, ObservedConnector> = self.get("/connectors?expand=info").await?;
         let mut states: BTreeMap<String, ObservedConnector> = self.get("/connectors?expand=status").await?;
@@ -109,14 +107,14 @@ impl Connection {
     }
 
     /// The connector classes, sorted.
-    pub(super) async fn plugins(&mut self) -> Result<Vec<PluginStatus>, RestError> {
+    pub(super) async fn plugins(&self) -> Result<Vec<PluginStatus>, RestError> {
         let mut plugins: Vec<PluginStatus> = self.get("/connector-plugins").await?;
         plugins.sort_by(|one, other| (&one.class, &one.version).cmp(&(&other.class, &other.version)));
         Ok(plugins)
     }
 
     /// The topics of a connector, sorted; `None` after an error, as with `topic.tracking.enable=false`.
-    pub(super) async fn topics(&mut self, name: &str) -> Option<Vec<String>> {
+    pub(super) async fn topics(&self, name: &str) -> Option<Vec<String>> {
         let mut found: BTreeMap<String, ObservedConnector> = self.get(&path(name, "/topics")).await.ok()?;
         let mut topics = found.remove(name)?.topics?;
         topics.sort();
@@ -124,7 +122,7 @@ impl Connection {
     }
 
     /// Sends a change, and closes the connection.
-    pub(super) async fn change(mut self, name: &str, request: Request<'_>) -> Result<(), RestError> {
+    pub(super) async fn change(self, name: &str, request: Request<'_>) -> Result<(), RestError> {
         let (method, path, body) = match request {
             Request::Create(settings, state) => {
                 let state = format!("{state:?}").to_uppercase();
@@ -142,7 +140,7 @@ impl Connection {
         self.send(method, &path, body).await.map(drop)
     }
 
-    async fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, RestError> {
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RestError> {
         let body = self.send(Method::GET, path, None).await?;
         parse(&body).ok_or_else(|| {
             RestError::NoResponse(format!(
@@ -152,7 +150,7 @@ impl Connection {
         })
     }
 
-    async fn send(&mut self, method: Method, path: &str, body: Option<Value>) -> Result<Bytes, RestError> {
+    async fn send(&self, method: Method, path: &str, body: Option<Value>) -> Result<Bytes, RestError> {
         let limit = if method == Method::GET { READ_TIMEOUT } else { CHANGE_TIMEOUT };
         let response = timeout(limit, Box::pin(self.exchange(method, path, body))).await;
         let failed = |problem: String| RestError::NoResponse(format!("worker {} {problem}", self.worker.pod));
@@ -165,38 +163,17 @@ impl Connection {
         Err(RestError::Refused(code, parse::<ErrorMessage>(&body).map(|error| error.message)))
     }
 
-    async fn exchange(
-        &mut self,
-        method: Method,
-        path: &str,
-        body: Option<Value>,
-    ) -> Result<(StatusCode, Bytes), Box<dyn std::error::Error + Send + Sync>> {
+    async fn exchange(&self, method: Method, path: &str, body: Option<Value>) -> Result<(StatusCode, Bytes), String> {
         let max_bytes = if method == Method::GET { MAX_LIST_BYTES } else { MAX_CHANGE_BYTES };
-        let request = hyper::Request::builder()
+        let request = odradek_http::Request::builder()
             .method(method)
-            .uri(path)
+            .uri(format!("https://{}{path}", self.worker.address))
             .header(header::HOST, &self.worker.host)
             .header(header::CONTENT_TYPE, "application/json")
-            .body(body.map(|body| Full::from(body.to_string())).unwrap_or_default())?;
-        let mut sender = if let Some(mut open) = self.sender.take()
-            && open.ready().await.is_ok()
-        {
-            open
-        } else {
-            let socket = TcpStream::connect(self.worker.address).await?;
-            socket.set_nodelay(true)?;
-            let (ClientStream::Tls(stream), _) = self.worker.tls.connect(socket).await? else {
-                return Err("the connection is not encrypted".into());
-            };
-            let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-            // The task ends when the sender and its request are dropped. The request gets the errors.
-            tokio::spawn(connection);
-            sender
-        };
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, max_bytes).collect().await?.to_bytes();
-        self.sender = Some(sender);
-        Ok((head.status, body))
+            .body(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default())
+            .map_err(|error| error.to_string())?;
+        let response = self.client.send(request, max_bytes).await.map_err(|error| error.reason().to_owned())?;
+        Ok((response.status(), response.into_body()))
     }
 }
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use odradek_client::Tls;
-use odradek_client::http::HttpClient;
+use odradek_http::HttpClient;
 use parking_lot::Mutex;
+use rustls::pki_types::ServerName;
 use tokio::sync::watch;
 
 /// How a replica verifies the certificates of the others.
@@ -47,10 +48,12 @@ impl PeerClient {
 }
 
 fn new_client(tls: Option<&mut PeerTls>, timeout: Duration) -> HttpClient {
-    let Some(tls) = tls else { return HttpClient::new(None, timeout) };
-    let client = HttpClient::new(Some(tls.trust.borrow_and_update().clone()), timeout);
-    match &tls.name {
-        Some(name) => client.with_server_name(name.clone()),
-        None => client,
-    }
+    let config = tls.and_then(|tls| {
+        let trust = tls.trust.borrow_and_update().clone();
+        let Some(name) = &tls.name else { return Some(trust.client_config()) };
+        // No certificate is valid for a malformed name, so the client then trusts no server.
+        let name = ServerName::try_from(name.trim_matches(['[', ']']).to_owned()).ok()?;
+        Some(trust.with_server_name(name).client_config())
+    });
+    HttpClient::direct(config, timeout)
 }

@@ -4,10 +4,10 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-use odradek_client::http::{HttpClient, Request};
 use odradek_client::{Client, ClientConfig, GroupMember, GroupProtocol, Tls};
 use odradek_harness::certificates::{Ca, Validity};
 use odradek_harness::{RegistryProcess, TIMEOUT, wait_until};
+use odradek_http::{HttpClient, Request};
 use odradek_wire::messages::SyncGroupRequestAssignment;
 use serde_json::json;
 
@@ -33,6 +33,7 @@ fn each_instance_sees_all_writes_and_a_rolling_restart_fails_none() {
     }
     assert!(is_set(&follower, "forwarded_requests_total") && !is_set(&follower, "leader"));
     run_script(&follower.api, "DELETE /subjects/a/versions/1 -> 1\nDELETE /subjects/x -> !40401");
+    run_script(&follower.api, "DELETE /contexts/./subjects/a/versions/2 -> 2");
     run_script(&follower.api.with_header("X-Forward: true"), "DELETE /subjects/a -> !50004");
 
     let written = AtomicUsize::new(0);
@@ -74,8 +75,8 @@ async fn writes_are_forwarded_with_tls_to_an_address_that_the_certificate_lacks(
         &format!("--peer-ca-file={}", authority.display()),
         "--peer-name=registry.test",
     ]);
-    let client =
-        HttpClient::new(Tls::from_pem(ca.pem().as_bytes()).ok(), TIMEOUT).with_server_name("registry.test".into());
+    let tls = Tls::from_pem(ca.pem().as_bytes()).unwrap().with_server_name("registry.test".try_into().unwrap());
+    let client = HttpClient::direct(Some(tls.client_config()), TIMEOUT);
     let request = Request::post(format!("https://{}/subjects/a/versions", follower.api.address));
     let request = request.body(json!({"schema": numbered(1)}).to_string().into()).unwrap();
     assert_eq!(client.send(request, 1000).await.unwrap().body(), r#"{"id":1}"#);

@@ -71,6 +71,11 @@ impl TlsClient {
         Ok(())
     }
 
+    /// The current settings, for an HTTP client whose servers have certificates of the same authority.
+    pub fn client_config(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.config.read())
+    }
+
     /// Performs the handshake with another broker.
     pub async fn connect(&self, socket: TcpStream) -> io::Result<(ClientStream, ChannelBinding)> {
         let name = ServerName::from(socket.peer_addr()?.ip());

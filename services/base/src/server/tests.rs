@@ -158,7 +158,8 @@ async fn new_connections_get_the_new_certificate_also_among_stalled_handshakes()
         let body = Bytes::from(vec![7; MAX_BODY]);
         let request = Request::put(format!("https://{}/echo/a", running.address)).body(body.clone()).unwrap();
         let tls = Tls::from_pem(ca.pem().as_bytes()).unwrap();
-        odradek_client::http::send(request, Some(&tls), MAX_BODY).await.is_ok_and(|response| *response.body() == body)
+        let client = odradek_http::HttpClient::direct(Some(tls.client_config()), Duration::from_secs(10));
+        client.send(request, MAX_BODY).await.is_ok_and(|response| *response.body() == body)
     };
     assert_eq!([is_trusted(&old).await, is_trusted(&new).await], [true, false]);
     certificates.send_replace(sign(&new));

@@ -16,7 +16,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use odradek_client::oauth::{RenewedToken, TokenEndpoint, remaining_lifetime, unverified_claims};
-use odradek_client::{Sasl, Tls, http};
+use odradek_client::{Sasl, Tls};
+use odradek_http::HttpClient;
 use odradek_service::{Account, Cached, is_loopback};
 use serde::Deserialize;
 use serde_json::Value;
@@ -28,6 +29,8 @@ use crate::problem::Problem;
 
 /// Maximum size of the provider's configuration. Keycloak's has 6 KB.
 const MAX_CONFIGURATION_BYTES: usize = 256 * 1024;
+/// Timeout of the request for that configuration.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest return path in the cookie. Browsers keep cookies of 4,096 bytes, and Base64 adds a third.
 const MAX_PATH_BYTES: usize = 2800;
 
@@ -235,7 +238,8 @@ impl Provider {
         let url = format!("{}/.well-known/openid-configuration", self.options.issuer.trim_end_matches('/'));
         let request = Request::get(&url).header(ACCEPT, "application/json").body(Bytes::new());
         let request = request.map_err(|error| failed(error.to_string()))?;
-        let response = http::send(request, Some(&self.options.tls), MAX_CONFIGURATION_BYTES).await;
+        let client = HttpClient::external(Some(self.options.tls.client_config()), DISCOVERY_TIMEOUT);
+        let response = client.send(request, MAX_CONFIGURATION_BYTES).await;
         let response = response.map_err(|error| failed(error.to_string()))?;
         if !response.status().is_success() {
             return Err(failed(format!("{url} responded with {}", response.status())));

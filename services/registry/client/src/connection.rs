@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_client::http::{HttpClient, Method, Request, Response, StatusCode, Uri, header};
 use odradek_client::{Sasl, Tls};
+use odradek_http::{HttpClient, Method, Request, Response, StatusCode, Uri, header};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
@@ -75,7 +75,7 @@ impl Registry {
             }
             parsed.push(format!("{scheme}://{host}{}", url.path().trim_end_matches('/')));
         }
-        let http = HttpClient::new(tls, WRITE_TIMEOUT);
+        let http = HttpClient::external(tls.map(|tls| tls.client_config()), WRITE_TIMEOUT);
         Ok(Self {
             urls: parsed.into(),
             preferred: Arc::default(),

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use odradek_client::http::Method;
+use odradek_http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Subjects and their versions, as Confluent's API represents them.
 
-use odradek_client::http::Method;
+use odradek_http::Method;
 use odradek_registry_formats::{Format, MAX_SCHEMA_BYTES};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -83,7 +83,11 @@ impl Forwarder {
         if self.own_url.as_ref().is_some_and(|own| own.starts_with("https:")) && !leader.starts_with("https:") {
             return Err(failed(true, &format!("{leader} has no TLS")));
         }
-        let url = format!("{leader}{}", original.path_and_query);
+        // The HTTP client cannot send the segment `.`, and `:.:` is another name of the default context.
+        let url = match original.path_and_query.strip_prefix("/contexts/./") {
+            Some(rest) => format!("{leader}/contexts/:.:/{rest}"),
+            None => format!("{leader}{}", original.path_and_query),
+        };
         let mut request = Request::builder().method(&original.method).uri(url).header(FORWARD_HEADER, "true");
         for name in [AUTHORIZATION.as_str(), NEW_FIELDS_HEADER] {
             if let Some(value) = original.headers.get(name) {
