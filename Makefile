@@ -313,7 +313,7 @@ help: ## Lists these targets.
 setup-base:
 	@tools/setup/install base
 setup-test-all:
-	@tools/setup/install base clients registry rest-proxy control-plane monitoring browser
+	@tools/setup/install base clients registry rest-proxy egress-proxy control-plane monitoring browser
 setup-clients:
 	@tools/setup/install base clients
 setup-ecosystem:

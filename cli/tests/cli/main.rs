@@ -12,6 +12,7 @@ mod consumer_groups;
 mod convert_connect;
 mod damage;
 mod dev;
+mod egress_proxy;
 mod group_types;
 mod groups;
 mod guards;

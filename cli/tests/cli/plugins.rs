@@ -60,7 +60,7 @@ fn zip(entries: &[(&str, EntryType)]) -> Vec<u8> {
     writer.finish().unwrap().into_inner()
 }
 
-fn checksum(algorithm: &'static Algorithm, bytes: &[u8]) -> String {
+pub(crate) fn checksum(algorithm: &'static Algorithm, bytes: &[u8]) -> String {
     digest(algorithm, bytes).as_ref().iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().concat()
 }
 
@@ -80,7 +80,7 @@ fn files(folder: &Path) -> Vec<String> {
 }
 
 /// Returns the files of the plugin with their sizes, or the termination message. Checks what holds for any input.
-fn download(artifacts: &Value, options: &[&str], variables: &[(&str, &str)]) -> Result<Vec<String>, String> {
+pub(crate) fn download(artifacts: &Value, options: &[&str], variables: &[(&str, &str)]) -> Result<Vec<String>, String> {
     let (root, log) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
     let plugin = root.path().join("a/b/p");
     fs::create_dir_all(&plugin).unwrap();

@@ -121,7 +121,8 @@ impl TokenProvider {
         self.folder.path()
     }
 
-    fn keys_file(&self) -> PathBuf {
+    /// The file with the published keys (JWKS).
+    pub fn keys_file(&self) -> PathBuf {
         self.folder().join("keys.json")
     }
 
