@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Deliberate bugs that the tests in `tests/operator/histories.rs` switch on, to show that the tests detect them.
-//!
-//! Product builds contain none of these bugs: there, every check for one is `false` at compile time. This module must
-//! contain only the switches, and no behaviour.
+//! The bugs that the tests in `tests/operator/histories.rs` plant, to prove that their checks find them. A release contains
+//! none of them.
 
 /// A bug that the operator once had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,22 +17,5 @@ pub enum PlantedBug {
     NoDryRun,
 }
 
-/// The planted bug, if any.
-#[derive(Clone, Copy, Default, Debug)]
-pub struct Planted {
-    #[cfg(feature = "planted-bugs")]
-    pub bug: Option<PlantedBug>,
-}
-
-impl Planted {
-    #[cfg(feature = "planted-bugs")]
-    pub(crate) fn has(self, bug: PlantedBug) -> bool {
-        self.bug == Some(bug)
-    }
-
-    #[cfg(not(feature = "planted-bugs"))]
-    #[allow(clippy::unused_self, reason = "the same call as with bugs")]
-    pub(crate) const fn has(self, _bug: PlantedBug) -> bool {
-        false
-    }
-}
+/// The planted bug that is switched on, if any.
+pub(crate) type Planted = odradek_model::Planted<PlantedBug>;

@@ -73,4 +73,6 @@ use_programs() {
   export ODRADEK_BIN="${ODRADEK_BIN:-$CARGO_TARGET_DIR/$1/odradek}"
   export ODRADEK_BROKER_BIN="${ODRADEK_BROKER_BIN:-$CARGO_TARGET_DIR/$1/odradek-broker}"
   export ODRADEK_OPERATOR_BIN="${ODRADEK_OPERATOR_BIN:-$CARGO_TARGET_DIR/$1/odradek-operator}"
+  # It exists only in debug/, since dist/ has no planted bugs.
+  export ODRADEK_PLANTED_PROXY_BIN="${ODRADEK_PLANTED_PROXY_BIN:-$CARGO_TARGET_DIR/debug/odradek-planted-proxy}"
 }

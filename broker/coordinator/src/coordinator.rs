@@ -75,7 +75,7 @@ impl<M: CoordinatorMachine, C> Coordinator<M, C> {
     /// Switches a bug on.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted = Planted { bug: Some(bug) };
+        self.planted.bug = Some(bug);
     }
 
     /// The leader epoch in which it appends.

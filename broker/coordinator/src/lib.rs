@@ -46,7 +46,6 @@ pub use limits::{BytesInFlight, RewriteLimit};
 pub use loading::{LoadError, load};
 pub use machine::{AppendToken, CoordinatorMachine, Effect, JournalRecord, RequestToken, journal_partition};
 pub use memory::{Growth, MemoryBudget, StateMemory};
-#[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use record_codec::{MalformedRecord, RecordReader, RecordWriter};
 pub use timers::Timers;

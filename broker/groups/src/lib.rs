@@ -55,7 +55,6 @@ pub use messages::{
     TopicCommit, TopicCommitResult, TopicFetch, TopicOffsets, TopicPermissions, TxnOffsetCommit, TypedRequest,
 };
 pub use partitions::{Partitions, SortedSet};
-#[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use records::RecordError;
 pub use settings::{ConsumerSettings, GroupDefault, GroupSettings, MigrationPolicy, ShareSettings, StreamsSettings};

@@ -94,7 +94,6 @@ pub use last_batch::read_last_batch;
 pub use log::{AppendResults, DeletedFiles, DeletedSegments, Log, LogAppendInfo, LogOptions, LogState};
 pub use odradek_disk::FileRegion;
 pub use partition_metadata::read_topic_id;
-#[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use producers::{ProducerDescription, UnstableTransactions};
 pub use reader::{HOT_BYTES, LogReader, LogSlice, TimestampAndOffset};

@@ -1,12 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Deliberate bugs that tests switch on to prove that their checks detect them.
-//!
-//! Production builds contain none of these bugs: there, every check for one is `false` at compile time. This module
-//! only names the bugs, and must not implement any behaviour.
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
 
 /// A bug of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[cfg_attr(not(any(test, feature = "planted-bugs")), expect(unreachable_pub, reason = "exported for tests only"))]
 pub enum PlantedBug {
     /// The last batch of each segment loses its records.
     SegmentEndsDropped,
@@ -63,22 +59,5 @@ pub enum PlantedBug {
     InodesNotReserved,
 }
 
-/// The planted bug, if any.
-#[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Planted {
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub(crate) bug: Option<PlantedBug>,
-}
-
-impl Planted {
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub(crate) fn has(self, bug: PlantedBug) -> bool {
-        self.bug == Some(bug)
-    }
-
-    #[cfg(not(any(test, feature = "planted-bugs")))]
-    #[allow(clippy::unused_self, reason = "the same call as with bugs")]
-    pub(crate) const fn has(self, _bug: PlantedBug) -> bool {
-        false
-    }
-}
+/// The planted bug that is switched on, if any.
+pub(crate) type Planted = odradek_model::Planted<PlantedBug>;

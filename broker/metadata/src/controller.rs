@@ -79,6 +79,7 @@ pub use min_isr::{default_min_isr, default_min_isr_for_replicas, effective_min_i
 use odradek_model::{BrokerEpoch, ClusterId, Timestamp, TopicDefaults, TopicOverrides};
 use odradek_security::acl::Acl;
 pub use partition_health::PartitionHealth;
+use planted::Planted;
 pub use planted::PlantedBug;
 pub use reassignment::{
     AlterReassignments, OngoingReassignment, Reassignment, ReassignmentError, ongoing_reassignments,
@@ -115,9 +116,8 @@ pub struct ControllerSettings {
     pub configured: Arc<BTreeMap<String, String>>,
     /// `unclean.recovery.timeout.ms`: how long to wait for all replicas of a partition after a loss of power.
     pub unclean_recovery_timeout_ms: i64,
-    /// A bug that tests switch on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub planted: Option<PlantedBug>,
+    /// The planted bug, which only tests can switch on.
+    pub planted: Planted,
 }
 
 impl Default for ControllerSettings {
@@ -128,8 +128,7 @@ impl Default for ControllerSettings {
             topic_defaults: TopicDefaults { overrides: TopicOverrides::new() },
             configured: Arc::default(),
             unclean_recovery_timeout_ms: UNCLEAN_RECOVERY_TIMEOUT_MS,
-            #[cfg(any(test, feature = "planted-bugs"))]
-            planted: None,
+            planted: Planted::default(),
         }
     }
 }

@@ -81,7 +81,6 @@ pub use partition::{
     Partition, PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, ReadQuorum, RoleChange,
     TransactionCheck, WriteJob,
 };
-#[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use read_replica::{ReadReplica, preferred_read_replica};
 pub use refusals::{BatchSequence, EarlyRefusal, EarlyRefusals};

@@ -84,7 +84,6 @@ pub use message::{
     FetchOutcome, FetchPurpose, FetchRequest, FetchResponse, FlowControl, Message, MessageBody, PromiseResponse,
     RequestId, SnapshotRequest, SnapshotResponse, StatusResponse,
 };
-#[cfg(feature = "planted-bugs")]
 pub use planted::PlantedBug;
 pub use replica_state::FollowerProgress;
 pub use settings::QuorumSettings;

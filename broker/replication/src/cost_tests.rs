@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use self::commands::Commands;
 use crate::MetadataDelta;
-use crate::planted::{PLANTED, PlantedBug};
+use crate::planted::{Planted, PlantedBug};
 
 const SEEDS: u64 = 3 * Commands::KINDS as u64;
 const STEPS: usize = 40;
@@ -39,13 +39,15 @@ fn encoded_len(records: &[Record]) -> usize {
 struct Cluster {
     image: Image,
     settings: ControllerSettings,
+    planted: Planted,
 }
 
 impl Cluster {
-    fn new(planted: Option<ControllerBug>) -> Result<Self, String> {
+    fn new(controller_bug: Option<ControllerBug>, bug: Option<PlantedBug>) -> Result<Self, String> {
         let cluster_id = ClusterId::new("c").expect("a valid id");
         let image = Image::from_records(&bootstrap(&Image::empty(), &cluster_id), 2, 1, 0).expect("valid records");
-        let mut cluster = Self { image, settings: ControllerSettings { planted, ..ControllerSettings::default() } };
+        let mut cluster = Self { image, settings: ControllerSettings::default(), planted: Planted { bug } };
+        cluster.settings.planted.bug = controller_bug;
         for broker_id in BROKERS {
             let unique = Uuid::from_u128(broker_id.0 as u128);
             cluster.execute(&ControllerCommand::RegisterBroker(RegisterBroker {
@@ -91,8 +93,9 @@ impl Cluster {
 
     /// A list that grows needs three times its length for a moment.
     fn check_delta(&self, what: &str, before: &Image) -> Result<(), String> {
-        let (_, applying) =
-            heap::peak(|| MetadataDelta::new(BROKERS[0], before, &self.image, &self.settings.topic_defaults));
+        let (_, applying) = heap::peak(|| {
+            MetadataDelta::with_planted(BROKERS[0], before, &self.image, &self.settings.topic_defaults, self.planted)
+        });
         at_most(what, applying, 4 * MAX_METADATA_BYTES)
     }
 
@@ -127,8 +130,8 @@ impl Cluster {
 }
 
 /// Runs one history. Returns the highest size of the metadata, and the most replicas of a broker.
-fn run(seed: u64, planted: Option<ControllerBug>) -> Result<(usize, usize), String> {
-    let (mut cluster, mut commands) = (Cluster::new(planted)?, Commands(seed));
+fn run(seed: u64, controller_bug: Option<ControllerBug>, bug: Option<PlantedBug>) -> Result<(usize, usize), String> {
+    let (mut cluster, mut commands) = (Cluster::new(controller_bug, bug)?, Commands(seed));
     let (mut size, mut replicas) = (0, 0);
     for step in 0..STEPS {
         let command = commands.next(&cluster.image, seed as usize % Commands::KINDS);
@@ -145,20 +148,21 @@ fn run(seed: u64, planted: Option<ControllerBug>) -> Result<(usize, usize), Stri
 fn brokers_can_hold_whatever_the_controller_accepts() {
     let seeds = std::env::var("ODRADEK_COST_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(SEEDS);
     let reached: Vec<_> =
-        (0..seeds).map(|seed| run(seed, None).unwrap_or_else(|violation| panic!("{violation}"))).collect();
+        (0..seeds).map(|seed| run(seed, None, None).unwrap_or_else(|violation| panic!("{violation}"))).collect();
     assert!(reached.iter().any(|(size, _)| *size > MAX_METADATA_BYTES * 99 / 100), "no metadata is full: {reached:?}");
     assert!(reached.iter().any(|(_, replicas)| *replicas == MAX_REPLICAS), "no broker is full: {reached:?}");
 }
 
 #[test]
 fn every_planted_bug_is_detected() {
-    let check = |planted, expected: &[&str]| {
-        let found = (0..SEEDS).find_map(|seed| run(seed, planted).err()).unwrap_or_default();
-        assert!(expected.iter().any(|text| found.contains(text)), "{planted:?}, {:?}: {found:?}", PLANTED.get());
+    let check = |controller_bug, bug, expected: &[&str]| {
+        let found = (0..SEEDS).find_map(|seed| run(seed, controller_bug, bug).err()).unwrap_or_default();
+        assert!(expected.iter().any(|text| found.contains(text)), "{controller_bug:?}, {bug:?}: {found:?}");
     };
     for bug in ControllerBug::OF_LIMITS {
         check(
             Some(bug),
+            None,
             match bug {
                 ControllerBug::ReplicasUnlimited => &["replicas:"],
                 ControllerBug::MetadataUnlimited => &["bytes of the snapshot", "memory of the image"],
@@ -166,6 +170,5 @@ fn every_planted_bug_is_detected() {
             },
         );
     }
-    PLANTED.set(Some(PlantedBug::ListsCopiedForEachPartition));
-    check(None, &["memory for a"]);
+    check(None, Some(PlantedBug::ListsCopiedForEachPartition), &["memory for a"]);
 }

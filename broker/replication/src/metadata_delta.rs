@@ -13,7 +13,7 @@ use odradek_metadata::{Image, PartitionImage, TopicImage, effective_min_isr};
 use odradek_model::{BrokerId, CleanupPolicy, ThrottledReplicas, TopicDefaults, TopicIdPartition, TopicSettings};
 use odradek_partition::{Followership, Leadership, RoleChange};
 
-use crate::planted::{self, PlantedBug};
+use crate::planted::{Planted, PlantedBug};
 use crate::{FetcherId, fetcher_of};
 
 /// The difference of two images for one broker. [`Self::apply`] applies it, one image at a time.
@@ -76,6 +76,17 @@ impl<'a> MetadataDelta<'a> {
     /// The difference between `before`, which broker `local` has applied, and `after`, a later image of the same log.
     /// `configured` are the defaults of topic settings in the broker's configuration.
     pub fn new(local: BrokerId, before: &'a Image, after: &'a Image, configured: &TopicDefaults) -> Self {
+        Self::with_planted(local, before, after, configured, Planted::default())
+    }
+
+    /// Like [`Self::new`], for tests that switch a planted bug on.
+    pub(crate) fn with_planted(
+        local: BrokerId,
+        before: &'a Image,
+        after: &'a Image,
+        configured: &TopicDefaults,
+        planted: Planted,
+    ) -> Self {
         let defaults = &after.topic_defaults(configured, Some(local));
         let has_new_defaults = *defaults != before.topic_defaults(configured, Some(local));
         let mut deleted_topics = Vec::new();
@@ -94,7 +105,7 @@ impl<'a> MetadataDelta<'a> {
                 continue;
             }
             let has_new_settings = has_new_defaults || known.is_none_or(|known| known.overrides != topic.overrides);
-            let settings = LocalSettings::new(local, topic, defaults);
+            let settings = LocalSettings::new(local, topic, defaults, planted);
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let previous = known.and_then(|known| known.partitions.get(index));
                 let is_changed = !previous.is_some_and(|previous| Arc::ptr_eq(previous, partition));
@@ -116,7 +127,7 @@ impl<'a> MetadataDelta<'a> {
         let mut changes = Vec::new();
         for keys in keys.chunk_by(|one, other| one.topic == other.topic) {
             let Some(topic) = image.topic_by_id(keys[0].topic) else { continue };
-            let settings = LocalSettings::new(local, topic, &defaults);
+            let settings = LocalSettings::new(local, topic, &defaults, Planted::default());
             changes.extend(
                 keys.iter().filter_map(|key| Some(settings.delta(key.partition, image.partition(*key)?, true))),
             );
@@ -135,10 +146,11 @@ struct LocalSettings<'a, 'b> {
     defaults: &'b TopicDefaults,
     /// The lists of throttled replicas are sorted.
     settings: TopicSettings,
+    planted: Planted,
 }
 
 impl<'a, 'b> LocalSettings<'a, 'b> {
-    fn new(local: BrokerId, topic: &'a Arc<TopicImage>, defaults: &'b TopicDefaults) -> Self {
+    fn new(local: BrokerId, topic: &'a Arc<TopicImage>, defaults: &'b TopicDefaults, planted: Planted) -> Self {
         let mut settings = TopicSettings::resolve(&topic.overrides, defaults).unwrap_or_else(|error| {
             tracing::error!(topic = %topic.name, %error, "stored topic settings are invalid; using defaults");
             TopicSettings::default()
@@ -152,13 +164,13 @@ impl<'a, 'b> LocalSettings<'a, 'b> {
                 replicas.sort_unstable();
             }
         }
-        Self { local, topic, defaults, settings }
+        Self { local, topic, defaults, settings, planted }
     }
 
     fn delta(&self, index: i32, partition: &'a Arc<PartitionImage>, is_changed: bool) -> PartitionDelta<'a> {
         let Self { local, topic, .. } = *self;
         let of_replica = |throttled: &ThrottledReplicas| match throttled {
-            _ if planted::has(PlantedBug::ListsCopiedForEachPartition) => throttled.clone(),
+            _ if self.planted.has(PlantedBug::ListsCopiedForEachPartition) => throttled.clone(),
             ThrottledReplicas::These(all) if all.binary_search(&(index, local)).is_err() => ThrottledReplicas::NONE,
             ThrottledReplicas::These(_) | ThrottledReplicas::All => ThrottledReplicas::All,
         };

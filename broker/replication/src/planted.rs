@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Deliberate bugs that tests switch on, to prove that they would be detected.
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
 
-/// A deliberate bug. Product builds cannot switch any on.
+/// A bug in the state machines of replication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlantedBug {
     /// Each partition gets a copy of its topic's lists of throttled replicas.
@@ -26,43 +26,5 @@ pub enum PlantedBug {
     IdleFetchesNotCounted,
 }
 
-/// The planted bug, if any.
-#[derive(Clone, Copy, Default, Debug)]
-pub struct Planted {
-    /// The bug that is switched on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub bug: Option<PlantedBug>,
-}
-
-impl Planted {
-    /// Whether the bug is switched on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn has(self, bug: PlantedBug) -> bool {
-        self.bug == Some(bug)
-    }
-
-    /// Always false in a product build.
-    #[cfg(not(any(test, feature = "planted-bugs")))]
-    #[allow(clippy::unused_self, reason = "the same call as with bugs")]
-    pub const fn has(self, _bug: PlantedBug) -> bool {
-        false
-    }
-}
-
-#[cfg(test)]
-thread_local! {
-    /// The bug of the test that runs on this thread.
-    pub(crate) static PLANTED: std::cell::Cell<Option<PlantedBug>> = const { std::cell::Cell::new(None) };
-}
-
-/// Whether the bug is switched on.
-#[cfg(test)]
-pub(crate) fn has(bug: PlantedBug) -> bool {
-    PLANTED.get() == Some(bug)
-}
-
-/// Always false in a product build.
-#[cfg(not(test))]
-pub(crate) const fn has(_bug: PlantedBug) -> bool {
-    false
-}
+/// The planted bug that is switched on, if any.
+pub type Planted = odradek_model::Planted<PlantedBug>;

@@ -132,7 +132,7 @@ impl CoordinatorMachine for ShareCoordinator {
         let before = self.topics.len();
         self.topics.retain(|topic| metadata.topic_name(*topic).is_some());
         self.metadata = Some(metadata);
-        if self.topics.len() < before && !self.settings.has_bug(PlantedBug::DeletedTopicKept) {
+        if self.topics.len() < before && !self.settings.planted.has(PlantedBug::DeletedTopicKept) {
             let deleted = self.entries.keys().filter(|key| !self.topics.contains(&key.partition.topic));
             for key in deleted.cloned().collect::<Vec<_>>() {
                 self.remove(&key);
@@ -162,7 +162,7 @@ impl CoordinatorMachine for ShareCoordinator {
         }
         let response = self.execute(&key, operation, now, wall_ms);
         let reply = match self.changed.get_mut(&key).or(self.in_flight.get_mut(&key)) {
-            Some(responses) if !self.settings.has_bug(PlantedBug::AnsweredBeforeStored) => {
+            Some(responses) if !self.settings.planted.has(PlantedBug::AnsweredBeforeStored) => {
                 self.waiting.add(response_bytes(&response));
                 responses.push((token, response));
                 None
@@ -221,7 +221,7 @@ impl ShareCoordinator {
     /// Switches a bug on.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, bug: PlantedBug) {
-        self.settings.planted_bug = Some(bug);
+        self.settings.planted.bug = Some(bug);
     }
 
     /// The share partitions with dead letters that are not written yet. Their leaders have to load them.

@@ -57,7 +57,7 @@ impl Entry {
             Operation::Write { writer, sequence, change } => self.write(writer, sequence, change, settings),
             Operation::Read => Ok((Outcome::Summary(self.summary()?), None)),
             Operation::Delete { state_epoch } if state_epoch < self.writer.state_epoch => Err(self.fenced()),
-            Operation::Delete { .. } if settings.has_bug(PlantedBug::DeletionForgetsEpoch) => {
+            Operation::Delete { .. } if settings.planted.has(PlantedBug::DeletionForgetsEpoch) => {
                 Ok((Outcome::Done, Some(Self::ABSENT)))
             }
             Operation::Delete { state_epoch } => {
@@ -90,7 +90,7 @@ impl Entry {
         // The letters are offsets of the stored leader epoch. The leader's next load cuts them, and then the retry succeeds.
         if leader_epoch != self.writer.leader_epoch
             && state.pending_dead_letters() > 0
-            && !settings.has_bug(PlantedBug::ResetSkipsCut)
+            && !settings.planted.has(PlantedBug::ResetSkipsCut)
         {
             return Err(StateError::Unavailable);
         }
@@ -109,7 +109,7 @@ impl Entry {
         if leader_epoch < stored_epoch {
             return Err(StateError::FencedLeaderEpoch);
         }
-        if (0..leader_epoch).contains(&stored_epoch) && !settings.has_bug(PlantedBug::StateNotCut) {
+        if (0..leader_epoch).contains(&stored_epoch) && !settings.planted.has(PlantedBug::StateNotCut) {
             let end = epoch_end.filter(|end| end.leader_epoch == stored_epoch && end.offset >= 0);
             state.cut(end.ok_or(StateError::EpochEndNeeded { leader_epoch: stored_epoch })?.offset);
         }
@@ -128,7 +128,7 @@ impl Entry {
             sequence
         } else if writer.leader_epoch >= self.writer.leader_epoch {
             return Err(StateError::FencedWriter);
-        } else if settings.has_bug(PlantedBug::OldLeaderWriteAccepted) {
+        } else if settings.planted.has(PlantedBug::OldLeaderWriteAccepted) {
             self.sequence
         } else {
             return Err(StateError::FencedLeaderEpoch);
@@ -136,10 +136,10 @@ impl Entry {
         if !change.is_valid() {
             return Err(StateError::Invalid);
         }
-        if settings.has_bug(PlantedBug::NotBeforeNotStored) {
+        if settings.planted.has(PlantedBug::NotBeforeNotStored) {
             change.ranges.iter_mut().for_each(|range| range.not_before = 0);
         }
-        if settings.has_bug(PlantedBug::LargestTimestampNotStored) {
+        if settings.planted.has(PlantedBug::LargestTimestampNotStored) {
             change.largest_timestamp = 0;
         }
         let changed = state.changed(&change);
@@ -147,7 +147,7 @@ impl Entry {
             return Err(StateError::Full);
         }
         let update = self.update.as_ref().map(|update| {
-            let earlier = if settings.has_bug(PlantedBug::UpdatesNotCumulative) { &[] } else { &update.ranges[..] };
+            let earlier = if settings.planted.has(PlantedBug::UpdatesNotCumulative) { &[] } else { &update.ranges[..] };
             let ranges = overlay(earlier.iter().copied(), &change.ranges, changed.start_offset);
             StateChange { start_offset: changed.start_offset, ranges, ..change }
         });

@@ -22,7 +22,6 @@ pub use messages::{
     EpochOffset, Loaded, NO_LEADER_EPOCH, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError, StateResult,
     Summary, Writer,
 };
-#[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use settings::ShareStateSettings;
 pub use state::{Backlog, MAX_STORED_RANGES, RangeState, ShareState, StateChange, StoredRange};

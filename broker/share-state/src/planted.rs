@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bugs that tests switch on to show that their checks find them. Product builds contain none.
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
 
 /// A bug in the share coordinator.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[cfg_attr(not(any(test, feature = "planted-bugs")), expect(unreachable_pub, reason = "exported for tests only"))]
 pub enum PlantedBug {
     /// A write is accepted after a newer leader has loaded the state.
     OldLeaderWriteAccepted,
@@ -24,3 +23,6 @@ pub enum PlantedBug {
     /// The state of a deleted topic stays.
     DeletedTopicKept,
 }
+
+/// The planted bug that is switched on, if any.
+pub(crate) type Planted = odradek_model::Planted<PlantedBug>;

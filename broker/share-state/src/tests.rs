@@ -9,6 +9,7 @@ use std::panic::catch_unwind;
 use odradek_coordinator::{AppendError, CoordinatorMachine};
 
 use self::journal::{Journal, key};
+use crate::planted::Planted;
 use crate::records::{RecordType, Value, encode_key};
 use crate::*;
 
@@ -30,8 +31,9 @@ fn alternating(count: i64) -> Vec<StoredRange> {
 
 /// The scenario passes, and fails with each of the bugs. It starts with state epoch 1, loaded in leader epoch 0.
 fn check(bugs: &[PlantedBug], scenario: fn(&mut Journal, Writer)) {
-    let run = |planted_bug| {
-        let (mut journal, writer) = Journal::loaded(ShareStateSettings { planted_bug, ..Default::default() });
+    let run = |bug| {
+        let (mut journal, writer) =
+            Journal::loaded(ShareStateSettings { planted: Planted { bug }, ..Default::default() });
         scenario(&mut journal, writer);
     };
     run(None);

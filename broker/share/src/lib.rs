@@ -27,7 +27,6 @@ pub use messages::{
     SessionRequest, ShareError, Ticket,
 };
 pub use offer::{Offer, ReadPlan, is_aborted};
-#[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 
 #[cfg(test)]

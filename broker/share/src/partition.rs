@@ -97,10 +97,6 @@ impl SharePartition {
         self.ranges.totals()
     }
 
-    fn has_bug(&self, bug: PlantedBug) -> bool {
-        self.context.planted.has(bug)
-    }
-
     /// Returns whether the changes need a write. Locks only ride along with one.
     fn apply(&mut self, changes: &[Range]) -> bool {
         let mut needs_write = false;
@@ -143,7 +139,7 @@ impl SharePartition {
         self.writes.is_needed = false;
         self.writes.sent += 1;
         let mut start_offset = self.ranges.start();
-        if self.has_bug(PlantedBug::StartPastUnfinished) {
+        if self.context.planted.has(PlantedBug::StartPastUnfinished) {
             let locked = self.ranges.all().iter().find(|range| range.owner().is_some());
             start_offset = locked.map_or(self.ranges.end(), |range| range.first);
         }
@@ -158,7 +154,9 @@ impl SharePartition {
             State::Available { not_before } | State::Delayed { not_before, .. } => {
                 (RangeState::Available, count, not_before)
             }
-            State::Locked { .. } if self.has_bug(PlantedBug::AcquiredForgotten) => (RangeState::Finished, 0, 0),
+            State::Locked { .. } if self.context.planted.has(PlantedBug::AcquiredForgotten) => {
+                (RangeState::Finished, 0, 0)
+            }
             // A change of leader never takes the last attempt.
             State::Locked { .. } => (RangeState::Available, count.min(self.config.delivery_count_limit - 1), 0),
             State::Archiving { .. } => (RangeState::Archiving, count, 0),
@@ -203,7 +201,7 @@ impl SharePartition {
 
     /// Finishes the offsets of `letters` below `end`. Returns whether there were any.
     pub(crate) fn finish_letters(&mut self, letters: &[Letter], end: Option<Offset>) -> bool {
-        let end = end.unwrap_or(if self.has_bug(PlantedBug::DeadLetterDropped) { Offset::MAX } else { 0 });
+        let end = end.unwrap_or(if self.context.planted.has(PlantedBug::DeadLetterDropped) { Offset::MAX } else { 0 });
         let written = letters.iter().filter(|letter| letter.first < end);
         let changes: Vec<_> = written.map(|letter| Range::finished(letter.first, letter.last.min(end - 1))).collect();
         self.apply(&changes)

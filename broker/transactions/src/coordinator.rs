@@ -288,7 +288,7 @@ impl TransactionCoordinator {
             Ok(Decision::Change(metadata, response)) => {
                 self.charge_rewrite(request, &metadata);
                 let is_end = matches!(request, TransactionRequest::EndTransaction(_));
-                if is_end && self.settings.has_bug(PlantedBug::EndAnsweredBeforeCommit) {
+                if is_end && self.settings.planted.has(PlantedBug::EndAnsweredBeforeCommit) {
                     self.reply(*token, response);
                     return self.append(vec![(id, Some(metadata))], Completion::Nothing);
                 }
@@ -307,11 +307,11 @@ impl TransactionCoordinator {
     fn reply_from_memory(&mut self, token: RequestToken, response: TransactionResponse) {
         let needs_barrier = match &response {
             TransactionResponse::Verified(Ok(missing)) if missing.is_empty() => {
-                !self.settings.has_bug(PlantedBug::VerifiedWithoutBarrier)
+                !self.settings.planted.has(PlantedBug::VerifiedWithoutBarrier)
             }
             TransactionResponse::Verified(_)
             | TransactionResponse::Added(Err(_))
-            | TransactionResponse::Producer(Err(_)) => !self.settings.has_bug(PlantedBug::RefusedWithoutBarrier),
+            | TransactionResponse::Producer(Err(_)) => !self.settings.planted.has(PlantedBug::RefusedWithoutBarrier),
             _ => false,
         };
         self.reply(token, if needs_barrier { TransactionResponse::Unconfirmed(Box::new(response)) } else { response });

@@ -51,7 +51,6 @@ pub use messages::{
     TransactionRequest, TransactionResponse, VerifyPartitions,
 };
 pub use metadata::{TopicPartitions, TransactionState};
-#[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use records::RecordError;
 pub use settings::TransactionSettings;

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bugs that tests switch on to show that their checks find them. Product builds contain none.
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
 
 /// A bug in the coordinator, or in what connects it with partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[cfg_attr(not(any(test, feature = "planted-bugs")), expect(unreachable_pub, reason = "exported for tests only"))]
 pub enum PlantedBug {
     /// EndTransaction is answered before `PREPARE_*` is committed.
     EndAnsweredBeforeCommit,
@@ -27,3 +26,6 @@ pub enum PlantedBug {
     /// The response to a broker's markers or verifications waits for all partitions, however long one of them takes.
     ResponseAwaitsStuckPartition,
 }
+
+/// The planted bug that is switched on, if any.
+pub(crate) type Planted = odradek_model::Planted<PlantedBug>;

@@ -4,7 +4,7 @@
 use odradek_coordinator::MemoryBudget;
 use odradek_model::ProducerEpoch;
 
-use crate::planted::PlantedBug;
+use crate::planted::Planted;
 
 /// Settings of a [`TransactionCoordinator`](crate::TransactionCoordinator). Except for the maximum timeout, the defaults
 /// are Kafka's.
@@ -25,9 +25,8 @@ pub struct TransactionSettings {
     pub concurrent_wait_ms: i64,
     /// The memory for transactional ids, which all transaction coordinators of a broker share.
     pub memory: MemoryBudget,
-    /// A bug that the coordinator has. In the settings, since each load of a journal creates a new coordinator.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub planted_bug: Option<PlantedBug>,
+    /// The planted bug, which only tests can switch on. It is a setting because each load creates a new coordinator.
+    pub planted: Planted,
     /// The first epoch of a new transactional id. It is 0, except for tests that have to reach the last epoch.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub first_epoch: ProducerEpoch,
@@ -42,8 +41,7 @@ impl Default for TransactionSettings {
             expiration_interval_ms: 3_600_000,
             concurrent_wait_ms: 100,
             memory: MemoryBudget::default(),
-            #[cfg(any(test, feature = "planted-bugs"))]
-            planted_bug: None,
+            planted: Planted::default(),
             #[cfg(any(test, feature = "planted-bugs"))]
             first_epoch: 0,
         }
@@ -60,16 +58,5 @@ impl TransactionSettings {
     #[allow(clippy::unused_self, reason = "the same call as in tests")]
     pub(crate) const fn first_epoch(&self) -> ProducerEpoch {
         0
-    }
-
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub(crate) fn has_bug(&self, bug: PlantedBug) -> bool {
-        self.planted_bug == Some(bug)
-    }
-
-    #[cfg(not(any(test, feature = "planted-bugs")))]
-    #[allow(clippy::unused_self, reason = "the same call as with bugs")]
-    pub(crate) const fn has_bug(&self, _bug: PlantedBug) -> bool {
-        false
     }
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use odradek_model::MonotonicTime;
 
 use crate::marker_sender::MARKER_TIMEOUT_MS;
-use crate::planted::PlantedBug;
+use crate::planted::{Planted, PlantedBug};
 use crate::verification_sender::VERIFICATION_TIMEOUT_MS;
 
 /// How long a response waits for a partition that was not slow: about a hundred times a commit on a healthy one.
@@ -66,7 +66,7 @@ pub struct SharedResponses<C, O> {
     last_request: u64,
     /// Bounded by the partitions that this broker has led within [`PART_TIMEOUT_MS`].
     slow: BTreeMap<PartitionKey, SlowPartition>,
-    planted: Option<PlantedBug>,
+    planted: Planted,
 }
 
 #[derive(Debug)]
@@ -101,13 +101,19 @@ impl<C, O> SharedResponses<C, O> {
     pub fn new(sender_timeout_ms: i64) -> Self {
         // The rest is for the network.
         let max_wait_ms = sender_timeout_ms * 4 / 5;
-        Self { max_wait_ms, requests: BTreeMap::new(), last_request: 0, slow: BTreeMap::new(), planted: None }
+        Self {
+            max_wait_ms,
+            requests: BTreeMap::new(),
+            last_request: 0,
+            slow: BTreeMap::new(),
+            planted: Planted::default(),
+        }
     }
 
     /// Switches a bug on.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted = Some(bug);
+        self.planted.bug = Some(bug);
     }
 
     /// Begins a request whose parts wait for these partitions.
@@ -157,7 +163,7 @@ impl<C, O> SharedResponses<C, O> {
 
     /// Ends the wait of a request. Returns its response, unless [`Self::complete`] has.
     pub fn expire(&mut self, request: u64, now: MonotonicTime) -> Option<(C, Vec<Option<O>>)> {
-        if cfg!(any(test, feature = "planted-bugs")) && self.planted == Some(PlantedBug::ResponseAwaitsStuckPartition) {
+        if self.planted.has(PlantedBug::ResponseAwaitsStuckPartition) {
             return None;
         }
         let WaitingResponse { client, outcomes, running } = self.requests.remove(&request)?;

@@ -21,6 +21,7 @@ use tokio::task::AbortHandle;
 
 use crate::connection::ClientConfig;
 use crate::error::{Error, Subject};
+pub use planted::PlantedBug;
 use sender::{Command, Sender, overloaded};
 use write::WriteResults;
 pub(crate) use write::encode_batch;
@@ -74,10 +75,10 @@ impl Producer {
         self.task.abort();
     }
 
-    /// Plants a bug: a partition keeps its producer id after a batch with an unknown outcome.
+    /// Switches a planted bug on.
     #[cfg(feature = "planted-bugs")]
-    pub fn plant_kept_producer_id(&self) {
-        let _ = self.commands.send(Command::PlantKeptProducerId);
+    pub fn plant(&self, bug: PlantedBug) {
+        let _ = self.commands.send(Command::Plant(bug));
     }
 }
 

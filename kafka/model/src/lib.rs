@@ -11,6 +11,7 @@ mod coordinator_kind;
 mod identity;
 mod offset_reset;
 mod operator_settings;
+mod planted;
 mod principal;
 mod producer;
 mod quorum;
@@ -32,6 +33,7 @@ pub use identity::{
 };
 pub use offset_reset::OffsetReset;
 pub use operator_settings::{LOG_LEVEL, OPERATOR_RESOURCE, operator_setting};
+pub use planted::Planted;
 pub use principal::{InvalidPrincipal, Principal};
 pub use producer::{
     NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use crate::bounds::MAX_BATCH_BYTES;
 use crate::error::{Error, ErrorCode};
-use crate::planted::PlantedBug;
+use crate::planted::{Planted, PlantedBug};
 use crate::record::Record;
 use crate::store::{Command, Reply, Store};
 
@@ -110,18 +110,14 @@ pub struct Leader {
     outbox: VecDeque<Action>,
     /// Explains a timeout to the client.
     last_failure: Option<String>,
-    planted_bug: Option<PlantedBug>,
+    planted: Planted,
 }
 
 impl Leader {
     /// Switches a bug on.
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted_bug = Some(bug);
-    }
-
-    fn has(&self, bug: PlantedBug) -> bool {
-        cfg!(feature = "planted-bugs") && self.planted_bug == Some(bug)
+        self.planted.bug = Some(bug);
     }
 
     /// This instance has won an election. It makes no request before [`Self::start`] or the first command.
@@ -197,7 +193,7 @@ impl Leader {
                 self.in_flight = Some(Request::InitProducerId { sent_ms: now_ms });
                 Some(Action::InitProducerId { current: self.epoch.map(|epoch| epoch.producer) })
             }
-            Some(epoch) if epoch.next_sequence == 0 && !self.has(PlantedBug::NoNoop) => {
+            Some(epoch) if epoch.next_sequence == 0 && !self.planted.has(PlantedBug::NoNoop) => {
                 Some(self.append(Request::Noop, epoch, vec![Record::noop()]))
             }
             Some(epoch) if is_caught_up => self.run_next_command(store, epoch),
@@ -207,7 +203,7 @@ impl Leader {
 
     fn run_next_command(&mut self, store: &Store, epoch: Epoch) -> Option<Action> {
         let (caller, command) = self.waiting.pop_front()?;
-        let result = match store.decide(&command, self.planted_bug) {
+        let result = match store.decide(&command, self.planted) {
             Ok((records, reply)) if records.is_empty() => Ok(reply),
             Ok((records, _)) if records.iter().map(Record::batch_bytes).sum::<usize>() > MAX_BATCH_BYTES => {
                 Err(too_large())
@@ -224,7 +220,8 @@ impl Leader {
 
     fn append(&mut self, request: Request, epoch: Epoch, records: Vec<Record>) -> Action {
         self.in_flight = Some(request);
-        let producer = if self.has(PlantedBug::NoFencing) { Producer { id: -1, epoch: -1 } } else { epoch.producer };
+        let producer =
+            if self.planted.has(PlantedBug::NoFencing) { Producer { id: -1, epoch: -1 } } else { epoch.producer };
         Action::Append { producer, sequence: epoch.next_sequence, records }
     }
 
@@ -234,7 +231,7 @@ impl Leader {
         match outcome {
             Ok(producer) => {
                 let renew_at_ms =
-                    if self.has(PlantedBug::NoRenewal) { u64::MAX } else { sent_ms + RENEWAL_INTERVAL_MS };
+                    if self.planted.has(PlantedBug::NoRenewal) { u64::MAX } else { sent_ms + RENEWAL_INTERVAL_MS };
                 self.epoch = Some(Epoch { producer, next_sequence: 0, renew_at_ms });
             }
             Err(failure) => self.back_off(failure, now_ms),
@@ -251,7 +248,7 @@ impl Leader {
             (Some(Request::Noop), Ok(offset)) => {
                 self.note_appended(offset, 1, PlantedBug::NoopNotAwaited);
                 let is_last = self.epoch.is_some_and(|epoch| epoch.producer.epoch > MAX_WRITING_EPOCH);
-                if is_last && !self.has(PlantedBug::LastEpochsUsed) {
+                if is_last && !self.planted.has(PlantedBug::LastEpochsUsed) {
                     self.end_epoch();
                 }
             }
@@ -265,7 +262,7 @@ impl Leader {
                 }
             }
             (Some(Request::Write { .. }), Err(failure)) => {
-                if !self.has(PlantedBug::UnknownOutcomeIgnored) {
+                if !self.planted.has(PlantedBug::UnknownOutcomeIgnored) {
                     self.end_epoch();
                 }
                 match &failure {
@@ -284,7 +281,7 @@ impl Leader {
 
     fn note_appended(&mut self, offset: i64, records: i32, skipping_bug: PlantedBug) {
         self.last_failure = None;
-        if !self.has(skipping_bug) {
+        if !self.planted.has(skipping_bug) {
             self.written_end = offset.saturating_add(records.into());
         }
         if let Some(epoch) = &mut self.epoch {

@@ -30,7 +30,6 @@ pub use config::{Config, Level, Mode};
 pub use error::{Error, ErrorCode};
 pub use formats::{Direction, Formats, Resolved};
 pub use leader::{Action, Leader, Producer, WRITE_TIMEOUT_MS, WriteFailure};
-#[cfg(feature = "planted-bugs")]
 pub use planted::PlantedBug;
 pub use record::{Record, RecordError, TOPIC};
 pub use schema::{Guid, Reference, Schema, SchemaRequest, Version};

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bugs that tests switch on to show that their checks find them. Product builds cannot switch them on.
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
 
 /// A bug in the registry's leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[cfg_attr(not(feature = "planted-bugs"), expect(unreachable_pub, reason = "exported for tests only"))]
 pub enum PlantedBug {
     /// The leader trusts the election, and writes without a producer epoch.
     NoFencing,
@@ -24,3 +23,6 @@ pub enum PlantedBug {
     /// A permanent delete leaves no record of the highest id.
     HighestIdForgotten,
 }
+
+/// The planted bug that is switched on, if any.
+pub(crate) type Planted = odradek_model::Planted<PlantedBug>;

@@ -36,7 +36,7 @@ mod server;
 pub use consumers::fuzz_instance_record;
 pub use limits::MEMORY_BYTES;
 pub use options::{DEFAULT_INSTANCE_TOPIC, Dialect, Options};
-pub use planted::Planted;
+pub use planted::PlantedBug;
 #[doc(hidden)]
 pub use produce::fuzz_write;
 #[doc(hidden)]

@@ -49,7 +49,7 @@ pub struct Options {
     pub peers: Vec<(String, u16)>,
     /// `None` if the replicas serve plain HTTP.
     pub peer_tls: Option<PeerTls>,
-    /// For tests.
+    /// The planted bug, which only tests can switch on.
     pub planted: Planted,
 }
 
@@ -70,7 +70,7 @@ impl Options {
             registry: None,
             peers: Vec::new(),
             peer_tls: None,
-            planted: Planted::of_environment(),
+            planted: Planted::default(),
         }
     }
 }

@@ -35,7 +35,6 @@ pub(super) fn new(process: &Process, storage: &Storage, log: QuorumLog) -> Resul
     MetadataNode::new(identity, settings, log, process.random.number()).map_err(StorageError::from)
 }
 
-#[allow(clippy::needless_update, reason = "builds with planted bugs have another field")]
 fn controller_settings(config: &Config) -> ControllerSettings {
     ControllerSettings {
         default_partitions: config.settings.number("num.partitions") as i32,

@@ -242,7 +242,9 @@ fn check(
     if partition.leader != Some(proposer) {
         return Err(Error::NotLeader(proposer));
     }
-    if proposed.partition_epoch < partition.partition_epoch && !settings.has(PlantedBug::PartitionEpochNotChecked) {
+    if proposed.partition_epoch < partition.partition_epoch
+        && !settings.planted.has(PlantedBug::PartitionEpochNotChecked)
+    {
         let (given, present) = (proposed.partition_epoch, partition.partition_epoch);
         return Err(Error::StalePartitionEpoch { given, present });
     }
@@ -266,7 +268,7 @@ fn check(
             .is_some_and(|broker| broker.is_active() && replica.broker_epoch.is_none_or(|epoch| epoch == broker.epoch))
     };
     match proposed.isr.iter().find(|replica| !is_eligible(replica)) {
-        Some(replica) if !settings.has(PlantedBug::IneligibleReplicasAccepted) => {
+        Some(replica) if !settings.planted.has(PlantedBug::IneligibleReplicasAccepted) => {
             Err(Error::IneligibleReplica(replica.broker_id))
         }
         _ => Ok(()),

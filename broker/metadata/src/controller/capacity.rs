@@ -116,14 +116,14 @@ impl<'a> Headroom<'a> {
     fn take(&mut self, records: &[Record], max_size: usize, exempt: fn(usize) -> usize) -> Result<(), CapacityError> {
         let changes = records.iter().map(|record| self.image.size_change(record));
         let size = changes.fold(self.size, |size, change| change.applied_to(size));
-        if size > self.size.max(max_size) && !self.settings.has(PlantedBug::MetadataUnlimited) {
+        if size > self.size.max(max_size) && !self.settings.planted.has(PlantedBug::MetadataUnlimited) {
             return Err(CapacityError::Metadata { wanted: size, limit: max_size });
         }
         let new_replicas = self.new_replicas_in(records);
         for (&broker, &new) in &new_replicas {
             let (wanted, limit) = (self.replicas(broker) + new, self.max_replicas(broker));
             let is_exempt = new <= exempt(limit) && wanted.saturating_sub(limit) <= 2 * exempt(limit);
-            if wanted > limit && !is_exempt && !self.settings.has(PlantedBug::ReplicasUnlimited) {
+            if wanted > limit && !is_exempt && !self.settings.planted.has(PlantedBug::ReplicasUnlimited) {
                 return Err(CapacityError::Replicas { broker, wanted, limit });
             }
         }

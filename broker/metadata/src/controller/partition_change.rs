@@ -121,7 +121,7 @@ impl<'a> PartitionChange<'a> {
         self.drop_settled_doubts();
         let removes_replica = old.replicas.iter().any(|broker| !self.replicas.contains(broker));
         let from_elr = leader.is_some_and(|leader| old.elr.contains(&leader));
-        let keeps_epoch = from_elr && self.settings.has(PlantedBug::LeaderEpochNotRaised);
+        let keeps_epoch = from_elr && self.settings.planted.has(PlantedBug::LeaderEpochNotRaised);
         let raises_epoch = (leader != old.leader || removes_replica || self.restarts_epoch) && !keeps_epoch;
         let unchanged = leader == old.leader
             && self.isr == old.isr
@@ -173,7 +173,7 @@ impl<'a> PartitionChange<'a> {
         let stays = |broker: &BrokerId| !self.removing.contains(broker);
         let isr: Vec<BrokerId> = self.isr.iter().copied().filter(stays).collect();
         let replicas: Vec<BrokerId> = self.replicas.iter().copied().filter(stays).collect();
-        let early = self.settings.has(PlantedBug::ReassignmentCompletedEarly) && !replicas.is_empty();
+        let early = self.settings.planted.has(PlantedBug::ReassignmentCompletedEarly) && !replicas.is_empty();
         let in_sync = |brokers: &[BrokerId]| brokers.iter().all(|broker| isr.contains(broker));
         let complete = !isr.is_empty()
             && in_sync(&self.adding)
@@ -187,12 +187,12 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn update_elr(&mut self) {
-        if self.isr.len() >= self.effective_min_isr() && !self.settings.has(PlantedBug::ElrKeptAtMinInSync) {
+        if self.isr.len() >= self.effective_min_isr() && !self.settings.planted.has(PlantedBug::ElrKeptAtMinInSync) {
             self.elr.clear();
             return;
         }
         let excluded =
-            if self.settings.has(PlantedBug::ElrKeepsUnprovenReplicas) { None } else { self.maybe_incomplete };
+            if self.settings.planted.has(PlantedBug::ElrKeepsUnprovenReplicas) { None } else { self.maybe_incomplete };
         let was_eligible = |broker: &BrokerId| self.partition.isr.contains(broker) || self.elr.contains(broker);
         let elr = self.replicas.iter().copied().filter(|broker| {
             was_eligible(broker)
@@ -245,7 +245,7 @@ impl<'a> PartitionChange<'a> {
                 self.isr = vec![leader];
                 self.elr.retain(|broker| *broker != leader);
                 // If the effective min ISR is 1, the leader alone commits records, which the other replicas lack.
-                if self.effective_min_isr() <= 1 && !self.settings.has(PlantedBug::ElrKeptAtMinInSync) {
+                if self.effective_min_isr() <= 1 && !self.settings.planted.has(PlantedBug::ElrKeptAtMinInSync) {
                     self.elr.clear();
                 }
             }
@@ -281,11 +281,11 @@ impl<'a> PartitionChange<'a> {
     fn unclean_leader(&self, may_lead: &impl Fn(BrokerId) -> bool, lost_logs: &[BrokerId]) -> Option<BrokerId> {
         let active = || self.replicas.iter().copied().filter(|broker| may_lead(*broker));
         let is_intact =
-            |broker: &BrokerId| !lost_logs.contains(broker) || self.settings.has(PlantedBug::LostLogElected);
+            |broker: &BrokerId| !lost_logs.contains(broker) || self.settings.planted.has(PlantedBug::LostLogElected);
         let is_sole = self.replicas.len() == 1 && self.isr.is_empty() && self.elr.is_empty();
         let is_most_advanced = |broker: &BrokerId| self.election == Election::MostAdvanced(*broker);
-        let is_allowed =
-            self.election == Election::Unclean || self.settings.has(PlantedBug::UncleanElectionWithoutPermission);
+        let is_allowed = self.election == Election::Unclean
+            || self.settings.planted.has(PlantedBug::UncleanElectionWithoutPermission);
         if is_allowed {
             let is_current =
                 |broker: &BrokerId| is_intact(broker) && !self.doubted.contains(&(*broker, Doubt::OlderCopy));

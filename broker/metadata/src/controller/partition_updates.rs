@@ -110,7 +110,7 @@ pub(super) fn after_restart(
             // A later start does not make the volume any newer, although its metadata log has caught up meanwhile.
             _ if partition.doubt(broker).is_some() => partition.doubt(broker),
             LogsAfterRestart::Complete => None,
-            _ if settings.has(PlantedBug::KilledReplicaTrusted) => None,
+            _ if settings.planted.has(PlantedBug::KilledReplicaTrusted) => None,
             _ => doubt_after_unclean_stop(image, partition, broker, metadata),
         };
         change.doubted.retain(|(doubted, _)| *doubted != broker);

@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Deliberate bugs that tests switch on to prove that they would be detected. They exist only in test builds: this
-//! crate's own tests, or with the feature `planted-bugs` (the simulation).
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
 
-use super::ControllerSettings;
-
-/// A deliberate bug in a decision. Product builds cannot switch any on.
+/// A bug in a decision of the controller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlantedBug {
     /// A restarted broker stays in the ELR although its logs may be incomplete.
@@ -61,17 +58,5 @@ impl PlantedBug {
     ];
 }
 
-impl ControllerSettings {
-    /// Whether the bug is switched on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub(super) fn has(&self, bug: PlantedBug) -> bool {
-        self.planted == Some(bug)
-    }
-
-    /// Always false in a product build.
-    #[cfg(not(any(test, feature = "planted-bugs")))]
-    #[expect(clippy::unused_self, reason = "same signature as in test builds")]
-    pub(super) const fn has(&self, _bug: PlantedBug) -> bool {
-        false
-    }
-}
+/// The planted bug that is switched on, if any.
+pub(super) type Planted = odradek_model::Planted<PlantedBug>;

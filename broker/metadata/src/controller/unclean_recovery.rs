@@ -100,7 +100,7 @@ fn most_advanced(
     // Of equal logs, the first in the order of assignment.
     let candidates = partition.replicas.iter().rev().copied().filter(|broker| present.contains(broker));
     let rank = |broker: &BrokerId| {
-        let report = logs.of(*broker).filter(|_| !settings.has(PlantedBug::LogEndsIgnored));
+        let report = logs.of(*broker).filter(|_| !settings.planted.has(PlantedBug::LogEndsIgnored));
         report.map(|report| (report.log.progress(), !partition.is_older_copy(*broker)))
     };
     let leader = candidates.max_by_key(rank)?;

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bugs that tests switch on, to show that the simulation finds them. Only with the feature `planted-bugs`.
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
 
-/// A bug that tests can switch on. Bugs of the Lease's compare-and-set are in the simulation.
-#[cfg(feature = "planted-bugs")]
+/// A bug in a member of the quorum. Bugs of the Lease's compare-and-set are in the simulation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlantedBug {
     /// One promise suffices with three or more voters.
@@ -39,49 +38,5 @@ pub enum PlantedBug {
     RecordedCommitIgnored,
 }
 
-#[cfg(not(feature = "planted-bugs"))]
-pub(super) use absent::PlantedBug;
-
-#[cfg(not(feature = "planted-bugs"))]
-mod absent {
-    //! The same names, for builds without the feature.
-    #[derive(Clone, Copy)]
-    pub(in super::super) enum PlantedBug {
-        PromiseQuorumOfOne,
-        NonVoterAcquiresLease,
-        NoCatchUp,
-        CommitWithoutPendingSet,
-        ChangeWithoutCheck,
-        PendingForgottenAfterRead,
-        OlderEpochsCounted,
-        UnmatchedAcknowledged,
-        CommittedWithoutMatch,
-        RecoveryWithoutAll,
-        OneWitnessIsEnough,
-        LateResponseDropped,
-        PartsAreNoProgress,
-        StalledBrokerNotFenced,
-        AnnouncementRenewsContact,
-        RecordedCommitIgnored,
-    }
-}
-
-/// The switch.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Planted {
-    #[cfg(feature = "planted-bugs")]
-    pub(super) bug: Option<PlantedBug>,
-}
-
-impl Planted {
-    #[cfg(feature = "planted-bugs")]
-    pub(super) fn has(self, bug: PlantedBug) -> bool {
-        self.bug == Some(bug)
-    }
-
-    #[cfg(not(feature = "planted-bugs"))]
-    #[allow(clippy::unused_self)]
-    pub(super) fn has(self, _: PlantedBug) -> bool {
-        false
-    }
-}
+/// The planted bug that is switched on, if any.
+pub(super) type Planted = odradek_model::Planted<PlantedBug>;

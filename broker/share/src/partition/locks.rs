@@ -38,7 +38,7 @@ impl SharePartition {
         }
         let mut changes = Vec::new();
         for (range, kind) in parts {
-            if kind == ACCEPT && self.has_bug(PlantedBug::LockExpiresWhileStoring) {
+            if kind == ACCEPT && self.context.planted.has(PlantedBug::LockExpiresWhileStoring) {
                 self.accepted_locks.push(range);
             }
             let change = match kind {
@@ -49,7 +49,7 @@ impl SharePartition {
             };
             push(&mut changes, change);
         }
-        Ok(self.apply(&changes) && !self.has_bug(PlantedBug::AnsweredBeforeStored))
+        Ok(self.apply(&changes) && !self.context.planted.has(PlantedBug::AnsweredBeforeStored))
     }
 
     /// Stops at the first offset without a lock, so the member's locks bound the work, not the size of the request.
@@ -60,7 +60,7 @@ impl SharePartition {
         may_renew: bool,
     ) -> Result<(), ShareError> {
         let is_held = |range: &Range| {
-            range.owner().is_some_and(|held| held == owner || self.has_bug(PlantedBug::OwnerNotChecked))
+            range.owner().is_some_and(|held| held == owner || self.context.planted.has(PlantedBug::OwnerNotChecked))
         };
         let mut previous = -1;
         for &Acknowledgement { first, last, types } in batches {
@@ -109,7 +109,7 @@ impl SharePartition {
                 _ => {}
             }
         }
-        if self.has_bug(PlantedBug::LockExpiresWhileStoring) {
+        if self.context.planted.has(PlantedBug::LockExpiresWhileStoring) {
             self.accepted_locks.retain(|range| !expired.contains(range));
             expired.sort_by_key(|range| range.first);
         }

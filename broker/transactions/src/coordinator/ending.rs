@@ -27,7 +27,7 @@ impl TransactionCoordinator {
         // librdkafka aborts while its AddPartitionsToTxn is in flight. If that was refused, the abort ends an empty
         // transaction, not the committed one before.
         let has_begun = self.begun.contains(&request.transactional_id)
-            && !self.settings.has_bug(PlantedBug::AbortAfterRefusedAddFails);
+            && !self.settings.planted.has(PlantedBug::AbortAfterRefusedAddFails);
         match (metadata.state, request.is_commit) {
             (TransactionState::Ongoing, is_commit) => {
                 let changed = metadata.prepared(is_commit, request.version, None, self.wall_ms);
@@ -39,7 +39,7 @@ impl TransactionCoordinator {
             }
             (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) => {
                 let response = TransactionResponse::Producer(Ok(metadata.producer));
-                if self.settings.has_bug(PlantedBug::RepeatedEndNotWritten) {
+                if self.settings.planted.has(PlantedBug::RepeatedEndNotWritten) {
                     return Ok(Decision::Reply(response));
                 }
                 Ok(Decision::Change(metadata.repeated(self.wall_ms), response))

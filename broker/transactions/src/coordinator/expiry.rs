@@ -27,7 +27,7 @@ impl TransactionCoordinator {
                 continue;
             }
             let mut fenced = self.fenced(metadata);
-            if self.settings.has_bug(PlantedBug::TimeoutKeepsEpoch) {
+            if self.settings.planted.has(PlantedBug::TimeoutKeepsEpoch) {
                 fenced.producer = metadata.producer;
             }
             info!(transactional_id = %id, producer = %metadata.producer, "transaction timed out; aborting it");

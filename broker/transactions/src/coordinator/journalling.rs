@@ -79,7 +79,7 @@ impl TransactionCoordinator {
             }
         }
         info!(ids = self.transactions.len(), prepared = prepared.len(), "transaction coordinator loaded");
-        if !self.settings.has_bug(PlantedBug::PreparedNotResumed) {
+        if !self.settings.planted.has(PlantedBug::PreparedNotResumed) {
             for id in prepared {
                 self.resume(&id);
             }

@@ -40,7 +40,7 @@ impl TransactionCoordinator {
                 unmarked.remove(topic);
             }
         }
-        if unmarked.is_empty() || self.settings.has_bug(PlantedBug::CompleteWithoutAllMarkers) {
+        if unmarked.is_empty() || self.settings.planted.has(PlantedBug::CompleteWithoutAllMarkers) {
             self.unmarked.remove(id);
             self.append_complete(id);
         }

@@ -29,7 +29,7 @@ impl TransactionCoordinator {
         let metadata = self.settled(&request.transactional_id)?.ok_or(TransactionError::InvalidProducerIdMapping)?;
         check_producer(metadata, request.producer)?;
         let response = TransactionResponse::Added(Ok(()));
-        if self.settings.has_bug(PlantedBug::RepeatedAddNotWritten) && metadata.contains_all(&request.partitions) {
+        if self.settings.planted.has(PlantedBug::RepeatedAddNotWritten) && metadata.contains_all(&request.partitions) {
             return Ok(Decision::Reply(response));
         }
         let changed = metadata.with_partitions(&request.partitions, self.wall_ms);

@@ -1,22 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A bug that tests switch on to show that their checks find it. Product builds do not contain it.
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
 
-/// Whether a partition keeps its producer id and sequence after a batch with an unknown outcome.
-#[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Planted {
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub(super) keeps_producer_id: bool,
+/// A bug in the producer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PlantedBug {
+    /// A partition keeps its producer id and sequence after a batch with an unknown outcome.
+    ProducerIdKept,
 }
 
-impl Planted {
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub(super) fn keeps_producer_id(self) -> bool {
-        self.keeps_producer_id
-    }
-
-    #[cfg(not(any(test, feature = "planted-bugs")))]
-    #[allow(clippy::unused_self, reason = "the same call as with bugs")]
-    pub(super) const fn keeps_producer_id(self) -> bool {
-        false
-    }
-}
+/// The planted bug that is switched on, if any.
+pub(super) type Planted = odradek_model::Planted<PlantedBug>;

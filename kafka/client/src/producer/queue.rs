@@ -21,7 +21,7 @@ use odradek_records::{BatchOptions, Compression, increment_sequence};
 use odradek_wire::ErrorCode;
 use tokio::time::Instant;
 
-use super::planted::Planted;
+use super::planted::{Planted, PlantedBug};
 use super::write::{NewRecord, RECORD_OVERHEAD_BYTES, WriteError, Written, refuses_producer_id};
 use crate::error::Error;
 use crate::retry::{FIRST_PAUSE, MAX_PAUSE};
@@ -254,7 +254,7 @@ impl Queue {
     /// Ends the retries of the batch. Its records fail if they may be written, and otherwise wait for another batch.
     fn abandon_batch(&mut self, cause: &Arc<Error>, ledger: &mut Ledger) {
         let Some(batch) = self.batch.take() else { return };
-        if !(batch.may_be_written && ledger.planted.keeps_producer_id()) {
+        if !(batch.may_be_written && ledger.planted.has(PlantedBug::ProducerIdKept)) {
             self.retire_producer_id(ledger);
         }
         if batch.may_be_written {

@@ -48,7 +48,7 @@ pub(super) enum Command {
     CountPartitions(TopicName, CountReply),
     SetConfig(Arc<ClientConfig>),
     #[cfg(feature = "planted-bugs")]
-    PlantKeptProducerId,
+    Plant(super::PlantedBug),
 }
 
 /// The end of a request.
@@ -202,7 +202,7 @@ impl Sender {
             },
             Command::SetConfig(config) => self.config = config,
             #[cfg(feature = "planted-bugs")]
-            Command::PlantKeptProducerId => self.ledger.planted.keeps_producer_id = true,
+            Command::Plant(bug) => self.ledger.planted.bug = Some(bug),
         }
     }
 

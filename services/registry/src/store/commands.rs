@@ -11,7 +11,7 @@ use crate::attributes;
 use crate::bounds::{MAX_CONTEXTS, MAX_VERSIONS};
 use crate::config::{Config, Mode};
 use crate::error::{Error, ErrorCode};
-use crate::planted::PlantedBug;
+use crate::planted::{Planted, PlantedBug};
 use crate::record::{Key, Record};
 use crate::schema::{Guid, Schema, Version};
 use crate::subject::{Deleted, GLOBAL_CONTEXT, Subject, VersionSelector};
@@ -113,20 +113,20 @@ type Decision = Result<(Vec<Record>, Reply), Error>;
 
 impl Store {
     /// Valid only if the records become the next ones of the log.
-    pub(crate) fn decide(&self, command: &Command, bug: Option<PlantedBug>) -> Decision {
+    pub(crate) fn decide(&self, command: &Command, planted: Planted) -> Decision {
         match command {
             Command::Register(new) => {
                 if new.basis != Basis::of(self, &new.subject, &new.schema)
-                    && bug != Some(PlantedBug::StaleCheckAccepted)
+                    && !planted.has(PlantedBug::StaleCheckAccepted)
                 {
                     return Ok((Vec::new(), Reply::Stale));
                 }
                 self.register(new)
             }
             Command::DeleteVersion { subject, version, permanent } => {
-                self.delete_version(subject, *version, *permanent, bug)
+                self.delete_version(subject, *version, *permanent, planted)
             }
-            Command::DeleteSubject { subject, permanent } => self.delete_subject(subject, *permanent, bug),
+            Command::DeleteSubject { subject, permanent } => self.delete_subject(subject, *permanent, planted),
             Command::SetConfig { subject, config } => {
                 self.check_writable(subject)?;
                 let old = self.configs.get(subject);
@@ -213,7 +213,7 @@ impl Store {
         subject: &Subject,
         selector: VersionSelector,
         permanent: bool,
-        bug: Option<PlantedBug>,
+        planted: Planted,
     ) -> Decision {
         let deleted =
             if selector == VersionSelector::Latest && !permanent { Deleted::Exclude } else { Deleted::Include };
@@ -224,14 +224,14 @@ impl Store {
         check_order_of_deletes(&name, version.deleted, permanent, codes)?;
         self.check_unreferenced(version, permanent, None)?;
         let records = if permanent {
-            self.delete_permanently(subject, &[version], bug)
+            self.delete_permanently(subject, &[version], planted)
         } else {
             vec![Record::version(&Version { deleted: true, ..version.clone() })]
         };
         Ok((records, Reply::Done(version.version.into())))
     }
 
-    fn delete_subject(&self, subject: &Subject, permanent: bool, bug: Option<PlantedBug>) -> Decision {
+    fn delete_subject(&self, subject: &Subject, permanent: bool, planted: Planted) -> Decision {
         let mut versions = self.versions(subject, Deleted::Include)?;
         self.check_writable(subject)?;
         let is_deleted = versions.iter().all(|version| version.deleted);
@@ -244,7 +244,7 @@ impl Store {
             self.check_unreferenced(version, permanent, Some(subject))?;
         }
         let records = if permanent {
-            self.delete_permanently(subject, &versions, bug)
+            self.delete_permanently(subject, &versions, planted)
         } else {
             vec![Record::delete_subject(subject, last)]
         };
@@ -265,10 +265,10 @@ impl Store {
         Ok(())
     }
 
-    fn delete_permanently(&self, subject: &Subject, versions: &[&Version], bug: Option<PlantedBug>) -> Vec<Record> {
+    fn delete_permanently(&self, subject: &Subject, versions: &[&Version], planted: Planted) -> Vec<Record> {
         let mut records = Vec::new();
         let context = self.context(subject.context());
-        if context.recorded_max_id < context.max_id && bug != Some(PlantedBug::HighestIdForgotten) {
+        if context.recorded_max_id < context.max_id && !planted.has(PlantedBug::HighestIdForgotten) {
             records.push(Record::max_id(subject.context(), context.max_id));
         }
         let mut keys: Vec<Key> = versions.iter().rev().map(|old| Key::Schema(subject.clone(), old.version)).collect();

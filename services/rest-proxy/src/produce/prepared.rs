@@ -208,8 +208,8 @@ pub(super) async fn scan<T: Send + 'static>(
 fn start_producer(call: &Call) -> Producer {
     let producer = Producer::new(call.caller.config(), ProducerOptions::default());
     #[cfg(feature = "planted-bugs")]
-    if call.proxy.options.planted.has(crate::planted::PlantedBug::ProducerIdKept) {
-        producer.plant_kept_producer_id();
+    if call.proxy.options.planted.has(crate::PlantedBug::ProducerIdKept) {
+        producer.plant(odradek_client::PlantedBug::ProducerIdKept);
     }
     producer
 }

@@ -312,7 +312,7 @@ fn node_settings(profile: &Profile) -> NodeSettings {
     let mut controller =
         ControllerSettings { unclean_recovery_timeout_ms: RECOVERY_TIMEOUT_MS as i64, ..ControllerSettings::default() };
     if let Some(Planted::Controller(bug)) = profile.planted {
-        controller.planted = Some(bug);
+        controller.planted.bug = Some(bug);
     }
     let QuorumSettings { min_response_bytes, .. } = QuorumSettings::default();
     NodeSettings {

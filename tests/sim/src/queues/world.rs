@@ -136,7 +136,10 @@ impl World {
             partitions: BTreeMap::new(),
             logs: BTreeMap::new(),
             planned_ends: BTreeMap::new(),
-            share_host: Host::new(ShareStateSettings { planted_bug, ..ShareStateSettings::default() }),
+            share_host: Host::new(ShareStateSettings {
+                planted: odradek_model::Planted { bug: planted_bug },
+                ..ShareStateSettings::default()
+            }),
             group_host: Host::new(groups::settings()),
             calls: BTreeMap::new(),
             state_jobs: BTreeMap::new(),

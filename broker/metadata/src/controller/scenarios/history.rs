@@ -67,7 +67,7 @@ impl RandomHistory {
         for (name, replicas, settings) in TOPICS {
             cluster.topic(name, &[replicas], settings);
         }
-        cluster.settings.planted = planted;
+        cluster.settings.planted.bug = planted;
         let processes = (1..=BROKERS).map(|id| Process::new(id, TOPICS.len(), &cluster)).collect();
         let acknowledged = TOPICS.iter().map(|_| Acknowledged::default()).collect();
         let sessions = BrokerSessions::new(&cluster.image, SESSION_TIMEOUT_MS, 0);

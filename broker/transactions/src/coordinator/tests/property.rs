@@ -16,7 +16,7 @@ use super::driver::{Driver, Event};
 use crate::TransactionSettings;
 use crate::messages::*;
 use crate::metadata::{FENCING_EPOCH, TopicPartitions, TransactionMetadata, TransactionState};
-use crate::planted::PlantedBug;
+use crate::planted::{Planted, PlantedBug};
 use crate::records::{encode_key, encode_value};
 
 /// Two transactional ids, so that events affect each other. `producer` counts back from the newest one of the id.
@@ -51,9 +51,14 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// Ids expire within few steps.
-fn settings(planted_bug: Option<PlantedBug>) -> TransactionSettings {
+fn settings(bug: Option<PlantedBug>) -> TransactionSettings {
     let (id_expiration_ms, expiration_interval_ms) = (100_000, 30_000);
-    TransactionSettings { id_expiration_ms, expiration_interval_ms, planted_bug, ..TransactionSettings::default() }
+    TransactionSettings {
+        id_expiration_ms,
+        expiration_interval_ms,
+        planted: Planted { bug },
+        ..TransactionSettings::default()
+    }
 }
 
 struct World {

@@ -169,9 +169,9 @@ impl History {
     }
 }
 
-fn run(seed: u64, keeps_producer_id: bool) -> Result<(), String> {
+fn run(seed: u64, bug: Option<PlantedBug>) -> Result<(), String> {
     let mut history = History::new(seed);
-    history.ledger.planted = Planted { keeps_producer_id };
+    history.ledger.planted.bug = bug;
     history.run_with_faults();
     history.finish()
 }
@@ -179,13 +179,13 @@ fn run(seed: u64, keeps_producer_id: bool) -> Result<(), String> {
 #[test]
 fn each_result_agrees_with_the_log() {
     for seed in 0..SEEDS {
-        assert_eq!(run(seed, false), Ok(()), "seed {seed}");
+        assert_eq!(run(seed, None), Ok(()), "seed {seed}");
     }
 }
 
 #[test]
 fn a_producer_id_that_is_kept_after_an_unknown_outcome_is_found() {
-    let mut findings = (0..SEEDS).filter_map(|seed| run(seed, true).err());
+    let mut findings = (0..SEEDS).filter_map(|seed| run(seed, Some(PlantedBug::ProducerIdKept)).err());
     assert!(findings.any(|finding| finding.contains("Ok(") && finding.ends_with("offsets []")));
 }
 

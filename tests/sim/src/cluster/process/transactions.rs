@@ -70,7 +70,7 @@ impl Hosted for TransactionCoordinator {
         TransactionSettings {
             abort_interval_ms: ABORT_INTERVAL_MS,
             first_epoch: process.first_producer_epoch,
-            planted_bug,
+            planted: odradek_model::Planted { bug: planted_bug },
             ..TransactionSettings::default()
         }
     }

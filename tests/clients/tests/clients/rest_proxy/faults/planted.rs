@@ -1,19 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The checkers of the run with kills find the bugs of `services/rest-proxy/src/planted.rs`. Each bug needs its fault at
-//! a certain moment, so these schedules are fixed. Each runs without the bug and with it.
+//! a certain moment, so these schedules are fixed. Each runs without the bug and with it, on the proxy of
+//! `tests/planted-proxy`.
 
 use anyhow::{Context, Result, ensure};
-use odradek_harness::{DevCluster, ProxyApi, ProxyProcess, TIMEOUT, eventually};
+use odradek_harness::{DevCluster, ProxyApi, ProxyProcess, TIMEOUT, eventually, program};
 
 use super::callers::{History, Instance, TOPIC, Writer};
 use super::checkers::Log;
 use super::relay::{Fault, RelayedBroker};
 use crate::rest_proxy::cluster::odradek;
 
-/// `schedule` gets the launcher of its proxies.
+/// `schedule` gets the launcher of its proxies, which runs in place of `odradek rest-proxy`.
 fn assert_found(bug: &str, finding: &str, schedule: impl Fn(&[&str]) -> Result<()>) -> Result<()> {
-    schedule(&[]).context("without the bug")?;
-    let error = schedule(&["env", &format!("ODRADEK_PLANTED_BUG={bug}")]).err().context("the bug was not found")?;
+    let proxy = program("odradek-planted-proxy", "ODRADEK_PLANTED_PROXY_BIN")?;
+    let proxy = proxy.to_str().context("the path of the proxy is not UTF-8")?;
+    schedule(&[proxy]).context("without the bug")?;
+    let error = schedule(&[proxy, "--bug", bug]).err().context("the bug was not found")?;
     ensure!(error.to_string().starts_with(finding), "another failure than {finding:?}: {error:#}");
     Ok(())
 }
