@@ -97,9 +97,12 @@ impl<M: CoordinatorMachine, C> Coordinator<M, C> {
     /// stays loaded if the epoch rose only because a follower was removed: another leader in between would have raised it by
     /// two. One that loads has to start again.
     pub fn follow(&mut self, leads: Option<LeaderEpoch>) -> bool {
-        let stays_always = self.planted.has(PlantedBug::StaysAfterOtherLeader);
-        let Some(epoch) = leads else { return stays_always };
-        let is_next = epoch == self.leader_epoch + 1 || stays_always;
+        if self.planted.has(PlantedBug::StaysAfterOtherLeader) && leads.is_none() {
+            return true;
+        }
+        let Some(epoch) = leads else { return false };
+        let is_next = epoch == self.leader_epoch + 1;
+        let is_next = is_next || self.planted.has(PlantedBug::StaysAfterOtherLeader);
         if is_next && self.machine.is_serving() {
             self.leader_epoch = epoch;
         }

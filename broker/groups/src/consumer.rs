@@ -10,6 +10,8 @@ mod heartbeat;
 mod job;
 mod migration;
 mod pending_ids;
+#[cfg(any(test, feature = "planted-bugs"))]
+mod planted;
 mod reconciliation;
 pub(crate) mod records;
 mod regex;

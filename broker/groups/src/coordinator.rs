@@ -22,6 +22,8 @@ mod memory;
 mod modern_groups;
 mod modern_heartbeat;
 mod offset_value;
+#[cfg(any(test, feature = "planted-bugs"))]
+mod planted;
 mod rebalance;
 mod statistics;
 mod tombstones;

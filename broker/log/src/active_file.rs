@@ -189,10 +189,12 @@ impl ActiveFile {
 
     /// Closes the file for ever. To be called before it is truncated or replaced.
     pub(crate) fn retire(&self) {
-        let mut state = self.state.lock();
-        if !self.directory.planted.has(PlantedBug::RetiredFileReopened) {
-            state.name = NameState::Retired;
+        if self.directory.planted.has(PlantedBug::RetiredFileReopened) {
+            let handle = self.state.lock().handle.take();
+            return drop(handle);
         }
+        let mut state = self.state.lock();
+        state.name = NameState::Retired;
         let handle = state.handle.take();
         drop(state);
         drop(handle);
@@ -218,8 +220,8 @@ impl ActiveFile {
         let Some(handle) = handle else { return Ok(false) };
         let FileState { written, synced, reopened_size, .. } = *self.state.lock();
         handle.sync()?;
-        let end = if planted.has(PlantedBug::ClosedFileNotReadBack) { 0 } else { reopened_size };
-        let verified = read_back(&*handle, synced, end);
+        let reopened_size = if planted.has(PlantedBug::ClosedFileNotReadBack) { 0 } else { reopened_size };
+        let verified = read_back(&*handle, synced, reopened_size);
         let mut state = self.state.lock();
         match verified {
             Ok(()) => state.synced = written,

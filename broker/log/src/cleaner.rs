@@ -454,7 +454,7 @@ impl GroupCopy {
             };
             let batch = scanner.batch(header)?;
             let mut filtered = filter.filter(&batch, transaction, is_new_epoch)?;
-            if is_last && filter.planted.has(PlantedBug::SegmentEndsDropped) {
+            if filter.planted.has(PlantedBug::SegmentEndsDropped) && is_last {
                 filtered = Filtered::Emptied(batch.without_records());
             }
             self.has_new_batches |= matches!(filtered, Filtered::Rewritten(_) | Filtered::Emptied(_));

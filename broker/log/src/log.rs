@@ -551,9 +551,9 @@ impl Log {
 
     /// Writes the files with which the next start need not read the active segment.
     fn write_closing_files(&mut self, active: &Segment) -> Result<(), LogError> {
-        if let Some(reserve) = &self.shared.reserve
-            && !self.planted.has(PlantedBug::ShutdownFillsReserve)
-        {
+        let reserve = self.shared.reserve.as_ref();
+        let reserve = if self.planted.has(PlantedBug::ShutdownFillsReserve) { None } else { reserve };
+        if let Some(reserve) = reserve {
             reserve.check_use(&*self.disk, &self.dir, SpaceUse::Shutdown, self.space_to_seal())?;
         }
         self.write_snapshot()?;

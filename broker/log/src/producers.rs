@@ -346,14 +346,18 @@ fn check_marker(state: &ProducerStateEntry, marker: &TransactionMarker, planted:
     let is_late = match marker.version {
         TransactionVersion::V1 => epoch < state.epoch,
         TransactionVersion::V2 => {
-            let is_refused = state.has_open_transaction() || planted.has(PlantedBug::RepeatedMarkersRefused);
+            let is_refused = state.has_open_transaction();
+            let is_refused = is_refused || planted.has(PlantedBug::RepeatedMarkersRefused);
             epoch < state.epoch || epoch == state.epoch && is_refused && epoch != ProducerEpoch::MAX
         }
     };
     if is_late {
         return Err(AppendError::InvalidProducerEpoch { producer_id: id, found: epoch, current: state.epoch });
     }
-    if marker.coordinator_epoch < state.coordinator_epoch && !planted.has(PlantedBug::OldCoordinatorsAccepted) {
+    if planted.has(PlantedBug::OldCoordinatorsAccepted) {
+        return Ok(());
+    }
+    if marker.coordinator_epoch < state.coordinator_epoch {
         return Err(AppendError::CoordinatorFenced {
             producer_id: id,
             found: marker.coordinator_epoch,

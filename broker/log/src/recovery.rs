@@ -331,7 +331,9 @@ impl LogLoader<'_> {
         let mut active = None;
         let mut expected_base = check_from;
         for (at, (base, size)) in to_check.iter().copied().enumerate() {
-            if size == 0 && base < expected_base && !self.planted.has(PlantedBug::FailedRollLeavesSegment) {
+            let is_left_over = size == 0 && base < expected_base;
+            let is_left_over = is_left_over && !self.planted.has(PlantedBug::FailedRollLeavesSegment);
+            if is_left_over {
                 // The last segment, left by a failed roll of an earlier version.
                 self.remove_segment(base)?;
                 sizes.remove(&base);

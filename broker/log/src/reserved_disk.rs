@@ -65,15 +65,20 @@ impl Drop for ReservedDisk {
 
 impl Disk for ReservedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn DiskFile>, DiskError> {
-        if matches!(mode, OpenMode::Create | OpenMode::CreateNew) && !self.planted.has(PlantedBug::ShutdownFillsReserve)
-        {
+        if self.planted.has(PlantedBug::ShutdownFillsReserve) {
+            return self.inner.open(path, mode);
+        }
+        if matches!(mode, OpenMode::Create | OpenMode::CreateNew) {
             self.check_creation(path)?;
         }
         self.inner.open(path, mode)
     }
 
     fn inodes(&self, path: &Path) -> Result<Option<Inodes>, DiskError> {
-        if self.planted.has(PlantedBug::InodesNotReserved) { Ok(None) } else { self.inner.inodes(path) }
+        if self.planted.has(PlantedBug::InodesNotReserved) {
+            return Ok(None);
+        }
+        self.inner.inodes(path)
     }
 
     fn create_dir_all(&self, path: &Path) -> Result<(), DiskError> {

@@ -12,6 +12,8 @@ mod follower_job;
 #[cfg(test)]
 mod fork;
 mod maintenance;
+#[cfg(any(test, feature = "planted-bugs"))]
+mod planted;
 mod read_quorum;
 mod replicating;
 mod roles;
@@ -549,9 +551,8 @@ impl Partition {
 
     /// All transactions below this offset have ended, and their end is committed.
     pub fn last_stable_offset(&self) -> Offset {
-        // With this bug, a marker counts as soon as it is in the log.
-        let is_early = self.planted.has(PlantedBug::UncommittedMarkersStable);
-        let committed = if is_early { Offset::MAX } else { self.high_watermark };
+        let committed = self.high_watermark;
+        let committed = if self.planted.has(PlantedBug::UncommittedMarkersStable) { Offset::MAX } else { committed };
         let stable = self.log.unstable_transactions().last_stable_offset(committed);
         // Retention ignores open transactions.
         stable.min(self.high_watermark).max(self.log.log_start_offset().min(self.high_watermark))
@@ -589,13 +590,14 @@ impl Partition {
         };
         let log_end = self.log.log_end_offset();
         let own_end = if self.flushes_every_record() { log_end.min(self.log.recovery_point()) } else { log_end };
-        let may_move = leader.has_enough_in_sync(self.settings.min_insync_replicas)
-            || self.planted.has(PlantedBug::HighWatermarkMovesUnderMinIsr);
+        let may_move = leader.has_enough_in_sync(self.settings.min_insync_replicas);
+        let may_move = may_move || self.planted.has(PlantedBug::HighWatermarkMovesUnderMinIsr);
         let committed = leader.new_high_watermark(own_end, log_end, &self.local, self.now, self.planted);
+        if self.planted.has(PlantedBug::HighWatermarkFalls) {
+            self.high_watermark = committed.unwrap_or(0).min(self.high_watermark);
+        }
         if let Some(committed) = committed.filter(|committed| may_move && *committed > self.high_watermark) {
             self.raise_high_watermark(committed, &mut effects);
-        } else if self.planted.has(PlantedBug::HighWatermarkFalls) {
-            self.high_watermark = committed.unwrap_or(0).min(self.high_watermark);
         }
         effects
     }

@@ -132,7 +132,9 @@ impl CoordinatorMachine for ShareCoordinator {
         let before = self.topics.len();
         self.topics.retain(|topic| metadata.topic_name(*topic).is_some());
         self.metadata = Some(metadata);
-        if self.topics.len() < before && !self.settings.planted.has(PlantedBug::DeletedTopicKept) {
+        let has_deletions = self.topics.len() < before;
+        let has_deletions = has_deletions && !self.settings.planted.has(PlantedBug::DeletedTopicKept);
+        if has_deletions {
             let deleted = self.entries.keys().filter(|key| !self.topics.contains(&key.partition.topic));
             for key in deleted.cloned().collect::<Vec<_>>() {
                 self.remove(&key);
@@ -162,12 +164,13 @@ impl CoordinatorMachine for ShareCoordinator {
         }
         let response = self.execute(&key, operation, now, wall_ms);
         let reply = match self.changed.get_mut(&key).or(self.in_flight.get_mut(&key)) {
-            Some(responses) if !self.settings.planted.has(PlantedBug::AnsweredBeforeStored) => {
+            _ if self.settings.planted.has(PlantedBug::AnsweredBeforeStored) => Some(Effect::Reply { token, response }),
+            Some(responses) => {
                 self.waiting.add(response_bytes(&response));
                 responses.push((token, response));
                 None
             }
-            _ => Some(Effect::Reply { token, response }),
+            None => Some(Effect::Reply { token, response }),
         };
         reply.into_iter().chain(self.append(wall_ms)).collect()
     }

@@ -88,10 +88,9 @@ impl Entry {
         // No cut moves offset 0, so the epoch can stay that of the pending dead letters.
         let leader_epoch = if start == EpochOffset::EARLIEST { self.writer.leader_epoch } else { start.leader_epoch };
         // The letters are offsets of the stored leader epoch. The leader's next load cuts them, and then the retry succeeds.
-        if leader_epoch != self.writer.leader_epoch
-            && state.pending_dead_letters() > 0
-            && !settings.planted.has(PlantedBug::ResetSkipsCut)
-        {
+        let awaits_cut = leader_epoch != self.writer.leader_epoch && state.pending_dead_letters() > 0;
+        let awaits_cut = awaits_cut && !settings.planted.has(PlantedBug::ResetSkipsCut);
+        if awaits_cut {
             return Err(StateError::Unavailable);
         }
         Ok((Outcome::Done, Some(self.replaced(Writer { state_epoch, leader_epoch, ..self.writer }, Some(state)))))
@@ -109,7 +108,9 @@ impl Entry {
         if leader_epoch < stored_epoch {
             return Err(StateError::FencedLeaderEpoch);
         }
-        if (0..leader_epoch).contains(&stored_epoch) && !settings.planted.has(PlantedBug::StateNotCut) {
+        let needs_cut = (0..leader_epoch).contains(&stored_epoch);
+        let needs_cut = needs_cut && !settings.planted.has(PlantedBug::StateNotCut);
+        if needs_cut {
             let end = epoch_end.filter(|end| end.leader_epoch == stored_epoch && end.offset >= 0);
             state.cut(end.ok_or(StateError::EpochEndNeeded { leader_epoch: stored_epoch })?.offset);
         }
@@ -147,7 +148,8 @@ impl Entry {
             return Err(StateError::Full);
         }
         let update = self.update.as_ref().map(|update| {
-            let earlier = if settings.planted.has(PlantedBug::UpdatesNotCumulative) { &[] } else { &update.ranges[..] };
+            let earlier = &update.ranges[..];
+            let earlier = if settings.planted.has(PlantedBug::UpdatesNotCumulative) { &[] } else { earlier };
             let ranges = overlay(earlier.iter().copied(), &change.ranges, changed.start_offset);
             StateChange { start_offset: changed.start_offset, ranges, ..change }
         });

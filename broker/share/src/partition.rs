@@ -7,6 +7,8 @@
 mod acquire;
 mod locks;
 mod plan;
+#[cfg(any(test, feature = "planted-bugs"))]
+mod planted;
 
 use std::sync::Arc;
 
@@ -46,6 +48,7 @@ pub(crate) struct SharePartition {
     reread_at: MonotonicTime,
     writes: Writes,
     /// Only for [`PlantedBug::LockExpiresWhileStoring`].
+    #[cfg(any(test, feature = "planted-bugs"))]
     accepted_locks: Vec<Range>,
 }
 
@@ -89,6 +92,7 @@ impl SharePartition {
             next_expiry: NEVER,
             reread_at: AT_ONCE,
             writes: Writes::default(),
+            #[cfg(any(test, feature = "planted-bugs"))]
             accepted_locks: Vec::new(),
         }
     }
@@ -138,11 +142,13 @@ impl SharePartition {
         self.writes.in_flight = dirty.first().zip(dirty.last()).map(|(lowest, highest)| (lowest.first, highest.last));
         self.writes.is_needed = false;
         self.writes.sent += 1;
-        let mut start_offset = self.ranges.start();
-        if self.context.planted.has(PlantedBug::StartPastUnfinished) {
-            let locked = self.ranges.all().iter().find(|range| range.owner().is_some());
-            start_offset = locked.map_or(self.ranges.end(), |range| range.first);
-        }
+        let start_offset = self.ranges.start();
+        #[cfg(any(test, feature = "planted-bugs"))]
+        let start_offset = if self.context.planted.has(PlantedBug::StartPastUnfinished) {
+            self.first_locked_offset()
+        } else {
+            start_offset
+        };
         let ranges = dirty.iter().map(|range| self.stored_form(range)).collect();
         let change = StateChange { start_offset, ranges, largest_timestamp: self.largest_timestamp, dead: self.dead };
         Operation::Write { writer: self.writer, sequence: self.writes.sent, change }
@@ -171,6 +177,7 @@ impl SharePartition {
         self.writes.is_failing = !is_stored;
         if is_stored {
             self.allow_letters();
+            #[cfg(any(test, feature = "planted-bugs"))]
             self.accepted_locks.clear();
         } else {
             self.writes.is_needed = true;
@@ -201,7 +208,8 @@ impl SharePartition {
 
     /// Finishes the offsets of `letters` below `end`. Returns whether there were any.
     pub(crate) fn finish_letters(&mut self, letters: &[Letter], end: Option<Offset>) -> bool {
-        let end = end.unwrap_or(if self.context.planted.has(PlantedBug::DeadLetterDropped) { Offset::MAX } else { 0 });
+        let end = if self.context.planted.has(PlantedBug::DeadLetterDropped) { end.or(Some(Offset::MAX)) } else { end };
+        let end = end.unwrap_or(0);
         let written = letters.iter().filter(|letter| letter.first < end);
         let changes: Vec<_> = written.map(|letter| Range::finished(letter.first, letter.last.min(end - 1))).collect();
         self.apply(&changes)

@@ -287,8 +287,9 @@ impl TransactionCoordinator {
             Ok(Decision::Reply(response)) => self.reply_from_memory(*token, response),
             Ok(Decision::Change(metadata, response)) => {
                 self.charge_rewrite(request, &metadata);
-                let is_end = matches!(request, TransactionRequest::EndTransaction(_));
-                if is_end && self.settings.planted.has(PlantedBug::EndAnsweredBeforeCommit) {
+                if self.settings.planted.has(PlantedBug::EndAnsweredBeforeCommit)
+                    && matches!(request, TransactionRequest::EndTransaction(_))
+                {
                     self.reply(*token, response);
                     return self.append(vec![(id, Some(metadata))], Completion::Nothing);
                 }
@@ -305,15 +306,16 @@ impl TransactionCoordinator {
     /// Responds without a record that shows that this coordinator has no successor. The successor may have ended the
     /// transaction that this one confirms, or may know the producer that this one refuses permanently.
     fn reply_from_memory(&mut self, token: RequestToken, response: TransactionResponse) {
-        let needs_barrier = match &response {
-            TransactionResponse::Verified(Ok(missing)) if missing.is_empty() => {
-                !self.settings.planted.has(PlantedBug::VerifiedWithoutBarrier)
-            }
+        let (confirms, refuses) = match &response {
+            TransactionResponse::Verified(Ok(missing)) if missing.is_empty() => (true, false),
             TransactionResponse::Verified(_)
             | TransactionResponse::Added(Err(_))
-            | TransactionResponse::Producer(Err(_)) => !self.settings.planted.has(PlantedBug::RefusedWithoutBarrier),
-            _ => false,
+            | TransactionResponse::Producer(Err(_)) => (false, true),
+            _ => (false, false),
         };
+        let confirms = confirms && !self.settings.planted.has(PlantedBug::VerifiedWithoutBarrier);
+        let refuses = refuses && !self.settings.planted.has(PlantedBug::RefusedWithoutBarrier);
+        let needs_barrier = confirms || refuses;
         self.reply(token, if needs_barrier { TransactionResponse::Unconfirmed(Box::new(response)) } else { response });
     }
 

@@ -27,8 +27,8 @@ pub(super) async fn try_pod(
     observed: &ObservedCluster,
     context: &Context,
 ) -> Result<(), PhaseFailure> {
-    let is_skipped = cluster.annotations().get(names::SKIP_DRY_RUN_ANNOTATION).is_some_and(|value| value == "true")
-        || context.planted.has(PlantedBug::NoDryRun);
+    let is_skipped = cluster.annotations().get(names::SKIP_DRY_RUN_ANNOTATION).is_some_and(|value| value == "true");
+    let is_skipped = is_skipped || context.planted.has(PlantedBug::NoDryRun);
     let Some(live) = observed.stateful_sets.get(&broker).filter(|_| !is_skipped) else { return Ok(()) };
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &live.namespace().unwrap_or_default());
     let (params, next) =

@@ -81,7 +81,9 @@ impl Writer<'_> {
         let found: BTreeMap<String, Secret> = found.into_iter().flatten().collect();
         let now = Context::now().0;
         let mut plan = certificates::plan(self.valid, observed, &found, now);
-        if !plan.dropped_for_clients.is_empty() && !self.context.planted.has(PlantedBug::ClientsCaDroppedAtOnce) {
+        let drops_clients_ca = !plan.dropped_for_clients.is_empty();
+        let drops_clients_ca = drops_clients_ca && !self.context.planted.has(PlantedBug::ClientsCaDroppedAtOnce);
+        if drops_clients_ca {
             let (users, clients) = self.dependent_users(&plan.dropped_for_clients).await?;
             plan = certificates::plan_with_clients(self.valid, observed, &found, &clients, now);
             if plan.dropped_for_clients.is_empty() {

@@ -193,9 +193,10 @@ impl Leader {
                 self.in_flight = Some(Request::InitProducerId { sent_ms: now_ms });
                 Some(Action::InitProducerId { current: self.epoch.map(|epoch| epoch.producer) })
             }
-            Some(epoch) if epoch.next_sequence == 0 && !self.planted.has(PlantedBug::NoNoop) => {
-                Some(self.append(Request::Noop, epoch, vec![Record::noop()]))
+            Some(epoch) if self.planted.has(PlantedBug::NoNoop) => {
+                is_caught_up.then(|| self.run_next_command(store, epoch)).flatten()
             }
+            Some(epoch) if epoch.next_sequence == 0 => Some(self.append(Request::Noop, epoch, vec![Record::noop()])),
             Some(epoch) if is_caught_up => self.run_next_command(store, epoch),
             Some(_) => None,
         }
@@ -220,8 +221,8 @@ impl Leader {
 
     fn append(&mut self, request: Request, epoch: Epoch, records: Vec<Record>) -> Action {
         self.in_flight = Some(request);
-        let producer =
-            if self.planted.has(PlantedBug::NoFencing) { Producer { id: -1, epoch: -1 } } else { epoch.producer };
+        let producer = epoch.producer;
+        let producer = if self.planted.has(PlantedBug::NoFencing) { Producer { id: -1, epoch: -1 } } else { producer };
         Action::Append { producer, sequence: epoch.next_sequence, records }
     }
 
@@ -230,8 +231,8 @@ impl Leader {
         let Some(Request::InitProducerId { sent_ms }) = self.in_flight.take() else { return };
         match outcome {
             Ok(producer) => {
-                let renew_at_ms =
-                    if self.planted.has(PlantedBug::NoRenewal) { u64::MAX } else { sent_ms + RENEWAL_INTERVAL_MS };
+                let renew_at_ms = sent_ms + RENEWAL_INTERVAL_MS;
+                let renew_at_ms = if self.planted.has(PlantedBug::NoRenewal) { u64::MAX } else { renew_at_ms };
                 self.epoch = Some(Epoch { producer, next_sequence: 0, renew_at_ms });
             }
             Err(failure) => self.back_off(failure, now_ms),
@@ -246,44 +247,53 @@ impl Leader {
         });
         match (self.in_flight.take(), outcome) {
             (Some(Request::Noop), Ok(offset)) => {
-                self.note_appended(offset, 1, PlantedBug::NoopNotAwaited);
+                let end = offset.saturating_add(1);
+                let end = if self.planted.has(PlantedBug::NoopNotAwaited) { self.written_end } else { end };
+                self.note_appended(end, 1);
                 let is_last = self.epoch.is_some_and(|epoch| epoch.producer.epoch > MAX_WRITING_EPOCH);
-                if is_last && !self.planted.has(PlantedBug::LastEpochsUsed) {
+                let is_last = is_last && !self.planted.has(PlantedBug::LastEpochsUsed);
+                if is_last {
                     self.end_epoch();
                 }
             }
             // The same NOOP is sent again, so an outage uses up no epochs.
             (Some(Request::Noop), Err(failure)) => self.back_off(failure, now_ms),
             (Some(Request::Write { expected_offset, records }), Ok(offset)) => {
-                self.note_appended(offset, records, PlantedBug::WriteNotAwaited);
+                let end = offset.saturating_add(records.into());
+                let end = if self.planted.has(PlantedBug::WriteNotAwaited) { self.written_end } else { end };
+                self.note_appended(end, records);
                 if offset != expected_offset {
                     let message = "The write has raced with another writer of the registry's topic. Try again";
                     self.fail_current(Error::new(ErrorCode::Store, message));
                 }
             }
+            (Some(Request::Write { .. }), Err(failure)) if self.planted.has(PlantedBug::UnknownOutcomeIgnored) => {
+                self.on_failed_write(failure, now_ms);
+            }
             (Some(Request::Write { .. }), Err(failure)) => {
-                if !self.planted.has(PlantedBug::UnknownOutcomeIgnored) {
-                    self.end_epoch();
-                }
-                match &failure {
-                    WriteFailure::Fenced => {}
-                    WriteFailure::TooLarge => return self.fail_current(too_large()),
-                    WriteFailure::Unknown(reason) => {
-                        let message = format!("The write was not confirmed, but may take effect: {reason}");
-                        self.fail_current(Error::new(ErrorCode::Store, message));
-                    }
-                }
-                self.back_off(failure, now_ms);
+                self.end_epoch();
+                self.on_failed_write(failure, now_ms);
             }
             (None | Some(Request::Abandoned | Request::InitProducerId { .. }), _) => {}
         }
     }
 
-    fn note_appended(&mut self, offset: i64, records: i32, skipping_bug: PlantedBug) {
-        self.last_failure = None;
-        if !self.planted.has(skipping_bug) {
-            self.written_end = offset.saturating_add(records.into());
+    fn on_failed_write(&mut self, failure: WriteFailure, now_ms: u64) {
+        match &failure {
+            WriteFailure::Fenced => {}
+            WriteFailure::TooLarge => return self.fail_current(too_large()),
+            WriteFailure::Unknown(reason) => {
+                let message = format!("The write was not confirmed, but may take effect: {reason}");
+                self.fail_current(Error::new(ErrorCode::Store, message));
+            }
         }
+        self.back_off(failure, now_ms);
+    }
+
+    /// `end` is the offset after the last record of the batch.
+    fn note_appended(&mut self, end: i64, records: i32) {
+        self.last_failure = None;
+        self.written_end = end;
         if let Some(epoch) = &mut self.epoch {
             epoch.next_sequence += records;
         }

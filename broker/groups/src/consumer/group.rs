@@ -81,10 +81,11 @@ impl GroupKind for Consumer {
         let is_rebalancing = group.is_rebalancing() || latest.has_unresolved_regex();
         response.heartbeat_interval_ms = context.settings.members.heartbeat_interval_ms(configured, is_rebalancing);
 
-        let foreign =
-            || latest.regexes().keys().next().filter(|_| context.planted.has(PlantedBug::RegexOfOtherMemberResolved));
-        let regex = latest.member(&request.member_id)?.topic_regex.as_ref().or_else(foreign)?;
-        group.memory.resolver.refresh(regex, &request.requester, latest, context)
+        let mut regex = latest.member(&request.member_id)?.topic_regex.as_ref();
+        if context.planted.has(PlantedBug::RegexOfOtherMemberResolved) {
+            regex = regex.or(latest.regexes().keys().next());
+        }
+        group.memory.resolver.refresh(regex?, &request.requester, latest, context)
     }
 
     fn check_metadata<'a>(

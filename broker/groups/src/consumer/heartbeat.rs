@@ -100,7 +100,8 @@ impl Draft<'_, '_> {
         let is_full = has_subscription && request.rebalance_timeout_ms.is_some() && request.owned.is_some();
         let planted = self.context.planted;
         let is_full = is_full && !(planted.has(PlantedBug::FullHeartbeatWithoutAssignment) && request.member_epoch > 0);
-        let needs_assignment = is_full || has_changed || planted.has(PlantedBug::UnchangedAssignmentSent);
+        let needs_assignment = is_full || has_changed;
+        let needs_assignment = needs_assignment || planted.has(PlantedBug::UnchangedAssignmentSent);
         let current = self.group.current(id);
         response(current.epoch, needs_assignment.then(|| current.assignment()))
     }

@@ -45,9 +45,10 @@ impl Draft<'_, '_> {
         let (mut assigned, revoking): (Vec<_>, Vec<_>) =
             current.assigned.iter().copied().partition(|(partition, _)| target.contains(*partition));
         if may_own_any(owned, &revoking) {
-            let epoch =
-                if self.context.planted.has(PlantedBug::EpochRaisedBeforeRevocation) { epoch } else { current.epoch };
-            return CurrentAssignment { epoch, state: MemberState::Unrevoked, assigned, revoking, ..*current };
+            if self.context.planted.has(PlantedBug::EpochRaisedBeforeRevocation) {
+                return CurrentAssignment { epoch, state: MemberState::Unrevoked, assigned, revoking, ..*current };
+            }
+            return CurrentAssignment { state: MemberState::Unrevoked, assigned, revoking, ..*current };
         }
         let (kept, mut state) = (current.assignment(), MemberState::Stable);
         for partition in target.iter().filter(|partition| !kept.contains(*partition)) {
@@ -68,9 +69,9 @@ impl Draft<'_, '_> {
 
     /// A member does not wait for a partition that it has just revoked itself (KAFKA-19449).
     fn is_owned_by_other(&self, member: &CurrentAssignment, partition: TopicIdPartition) -> bool {
+        #[cfg(any(test, feature = "planted-bugs"))]
         if self.context.planted.has(PlantedBug::RevokingNotOwned) {
-            return self.group.members().any(|(id, _)| self.group.current(id).assignment().contains(partition))
-                && member.assignment_epoch(&partition).is_none();
+            return self.is_assigned_to_other(member, partition);
         }
         member.assignment_epoch(&partition).is_none() && self.group.is_owned(partition)
     }

@@ -24,7 +24,6 @@ use crate::group::Group;
 use crate::messages::{
     DeleteGroup, GroupRequest, GroupResponse, OffsetDelete, OffsetDeleteResponse, offset_delete_error,
 };
-use crate::planted::PlantedBug;
 use crate::status::ClassicState;
 
 /// The next step of a deletion.
@@ -103,11 +102,9 @@ impl GroupCoordinator {
         });
         let step = Step::of(id, offsets);
         let Some(batch) = self.take_step(token, step, request) else { return };
-        if self.planted.has(PlantedBug::TombstoneForEachRepetition) && !batch.is_empty() {
-            let repetitions = request.topics.iter().map(|(_, partitions)| partitions.len()).sum();
-            let changes = batch.into_changes().into_iter().cycle().take(repetitions).collect();
-            self.append(changes, Completion::Reply(token, response));
-            return;
+        #[cfg(any(test, feature = "planted-bugs"))]
+        if self.planted.has(crate::PlantedBug::TombstoneForEachRepetition) && !batch.is_empty() {
+            return self.append_repeated_tombstones(token, request, batch, response);
         }
         self.append_last(token, batch, response);
     }

@@ -39,9 +39,10 @@ pub(super) fn has_allowed_size(group: &ClassicGroup, value: &GroupValue) -> bool
 impl GroupCoordinator {
     /// The time until which the group must not cause work of its own size, if that is in the future.
     pub(super) fn rewrite_delay(&self, group: &ClassicGroup) -> Option<MonotonicTime> {
-        let is_unlimited =
-            self.planted.has(PlantedBug::RewritesUnlimited) || self.planted.has(PlantedBug::RecordForEachStaticJoin);
-        Some(group.next_rewrite).filter(|next| *next > self.now && !is_unlimited)
+        if self.planted.has(PlantedBug::RewritesUnlimited) || self.planted.has(PlantedBug::RecordForEachStaticJoin) {
+            return None;
+        }
+        Some(group.next_rewrite).filter(|next| *next > self.now)
     }
 
     /// Counts work on `bytes` of the group, as far as the joins since the last call did not contain them.
@@ -60,9 +61,11 @@ impl GroupCoordinator {
         if is_stable && let Some(next) = self.rewrite_delay(group) {
             return self.timers.schedule(Timer::Rewrite(Arc::clone(&group.id)), next);
         }
+        if self.planted.has(PlantedBug::RecordForEachStaticJoin) && is_stable {
+            return self.append_replacements(group);
+        }
         let is_in_flight = self.values.get(&group.id).is_some_and(JournalValue::is_changing);
-        let skips_queue = is_stable && self.planted.has(PlantedBug::RecordForEachStaticJoin);
-        if (is_in_flight || !self.bytes_in_flight.admits_any()) && !skips_queue {
+        if is_in_flight || !self.bytes_in_flight.admits_any() {
             if !std::mem::replace(&mut group.is_queued, true) {
                 self.queued_groups.push_back(Arc::clone(&group.id));
             }

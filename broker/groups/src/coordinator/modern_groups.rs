@@ -121,14 +121,17 @@ impl GroupCoordinator {
     fn replay_as<K: Variant>(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<bool, RecordError> {
         let Some((id, record)) = K::decode(key, value)? else { return Ok(false) };
         let taken = self.take_modern_group(id);
-        let is_hidden = self.planted.has(PlantedBug::OffsetsHideStreamsGroup)
+        if self.planted.has(PlantedBug::OffsetsHideStreamsGroup)
             && K::TYPE == GroupType::Streams
             && taken.is_none()
-            && self.offsets.contains_key(id);
+            && self.offsets.contains_key(id)
+        {
+            return Ok(true);
+        }
         let mut group =
             taken.unwrap_or_else(|| Box::new(ModernGroup::new(id.into(), Snapshot::default(), true, &self.settings)));
         group.committed.apply(record);
-        if group.committed.records().next().is_some() && !is_hidden {
+        if group.committed.records().next().is_some() {
             self.groups.insert(Arc::clone(&group.id), K::GROUP(group));
         }
         Ok(true)
@@ -140,9 +143,10 @@ impl GroupCoordinator {
             with_modern_group!(self, &id, |this, group| {
                 group.commit(group.committed.clone());
                 group.check_metadata(&this.context(&id));
-                if !this.planted.has(PlantedBug::SessionsNotRestarted) {
-                    group.committed.members().for_each(|(member, _)| this.update_member_timers(group, member));
+                if this.planted.has(PlantedBug::SessionsNotRestarted) {
+                    return;
                 }
+                group.committed.members().for_each(|(member, _)| this.update_member_timers(group, member));
             });
         }
     }

@@ -15,7 +15,6 @@ use super::{GroupCoordinator, Timer};
 use crate::GroupError;
 use crate::classic::{ClassicGroup, Member};
 use crate::messages::{GroupResponse, SyncGroup, SyncGroupResponse, join_error, sync_error};
-use crate::planted::PlantedBug;
 use crate::records::encode_group_value;
 use crate::status::ClassicState;
 use crate::unstored::{Assignments, Proposal};
@@ -196,7 +195,11 @@ impl GroupCoordinator {
     /// would get other assignments than the next coordinator reads.
     fn propose_assignments(&mut self, group: &mut ClassicGroup, given: Vec<(Arc<str>, Bytes)>) {
         let is_first = matches!(group.unstored.proposal, Proposal::Missing);
-        if !is_first && !self.planted.has(PlantedBug::SecondAssignmentAppended) {
+        #[cfg(any(test, feature = "planted-bugs"))]
+        if self.planted.has(crate::PlantedBug::SecondAssignmentAppended) && !is_first {
+            return self.append_second_assignments(group, given);
+        }
+        if !is_first {
             return;
         }
         let assignments: Assignments = given.into_iter().filter(|(id, _)| group.members.contains_key(id)).collect();
@@ -205,11 +208,9 @@ impl GroupCoordinator {
             self.fail_assignment(group, GroupError::UnknownServerError);
         } else if !self.reserve_for_record(&group.id, value.encoded_len()) {
             self.fail_assignment(group, GroupError::MemoryLimitReached);
-        } else if is_first {
+        } else {
             group.unstored.proposal = Proposal::Queued(assignments);
             self.store_group(group);
-        } else {
-            self.append_group(group, &value, Completion::Assignment { group: Arc::clone(&group.id), assignments });
         }
     }
 

@@ -13,8 +13,6 @@ use super::journalling::Completion;
 use crate::GroupError;
 use crate::group::match_group;
 use crate::messages::{GroupResponse, TxnOffsetCommit, refused_commit};
-#[cfg(any(test, feature = "planted-bugs"))]
-use crate::planted::Planted;
 use crate::planted::PlantedBug;
 use crate::records::{MAX_KEY_TEXT, RecordKey};
 use crate::status::ClassicState;
@@ -88,12 +86,9 @@ impl GroupCoordinator {
 
     /// The transaction that decides about a record.
     pub(super) fn transaction_of(&self, producer: Option<ProducerId>) -> Option<ProducerId> {
-        producer.filter(|_| !self.planted.has(PlantedBug::TransactionalOffsetsVisibleAtOnce))
-    }
-
-    /// Switches a bug on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted = Planted { bug: Some(bug) };
+        if self.planted.has(PlantedBug::TransactionalOffsetsVisibleAtOnce) {
+            return None;
+        }
+        producer
     }
 }

@@ -277,7 +277,7 @@ impl<K: GroupKind> Draft<'_, '_, K> {
 
 pub(crate) fn empty_classic_group<K: GroupKind>(group: &Snapshot<K>, context: &Context<'_>) -> GroupValue {
     let (protocol_type, state_timestamp) = (Arc::from(CONSUMER), context.wall_ms);
-    let generation =
-        if context.planted.has(PlantedBug::GenerationFallsOnDowngrade) { 0 } else { group.target_epoch().epoch };
+    let generation = group.target_epoch().epoch;
+    let generation = if context.planted.has(PlantedBug::GenerationFallsOnDowngrade) { 0 } else { generation };
     GroupValue { protocol_type, generation, protocol: None, leader: None, state_timestamp, members: Vec::new() }
 }

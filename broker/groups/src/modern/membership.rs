@@ -81,8 +81,10 @@ impl<K: GroupKind> Draft<'_, '_, K> {
         }
         let current = self.group.current(id);
         let is_assigned = |owned: &SortedSet<_>| {
+            if self.context.planted.has(PlantedBug::PreviousEpochWithForeignPartitions) {
+                return true;
+            }
             owned.as_slice().iter().all(|item| may_keep(current, item))
-                || self.context.planted.has(PlantedBug::PreviousEpochWithForeignPartitions)
         };
         let is_previous = epoch < current.epoch && epoch == current.previous_epoch;
         let is_valid = epoch == current.epoch || (is_previous && owned.is_some_and(is_assigned));

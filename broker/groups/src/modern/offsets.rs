@@ -49,10 +49,12 @@ impl<K: GroupKind> Snapshot<K> {
     fn check_owner(&self, id: &str, epoch: i32, topics: &[TopicCommit], planted: Planted) -> Result<(), GroupError> {
         let current = self.current(id);
         let is_owned = |topic: &TopicCommit| {
+            if planted.has(PlantedBug::RevokedPartitionCommitted) {
+                return true;
+            }
             let items = topic.partitions.iter().map(|one| K::item_of(self.index(), topic, one.partition));
             let mut epochs = items.map(|item| current.assignment_epoch(&item?));
             epochs.all(|since| since.is_some_and(|since| since <= epoch))
-                || planted.has(PlantedBug::RevokedPartitionCommitted)
         };
         let is_still_owner = epoch < current.epoch && topics.iter().all(is_owned);
         self.check_member_epoch(id, if is_still_owner { current.epoch } else { epoch })

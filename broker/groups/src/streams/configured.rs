@@ -42,7 +42,9 @@ impl ConfiguredTopology {
         let mut this = Self { topology: Arc::clone(topology), topics_hash, ..Self::default() };
         this.problem =
             this.decide_sizes(topology, metadata, planted).and_then(|()| this.check_internal_topics(metadata)).err();
-        if this.problem.is_none() || (planted.has(PlantedBug::TasksWhileNotReady) && !this.missing_topics.is_empty()) {
+        let is_ready = this.problem.is_none();
+        let is_ready = is_ready || (planted.has(PlantedBug::TasksWhileNotReady) && !this.missing_topics.is_empty());
+        if is_ready {
             for subtopology in topology.subtopologies() {
                 let mut inputs: Vec<_> =
                     subtopology.inputs().map(|name| (Arc::clone(name), this.sizes[name])).collect();
@@ -116,8 +118,14 @@ impl ConfiguredTopology {
         for subtopology in all {
             subtopology.copartition_groups.iter().try_for_each(|group| self.copartition(subtopology, group))?;
         }
-        let choose = if planted.has(PlantedBug::ChangelogOfWrongSize) { i32::min } else { i32::max };
-        let tasks: Vec<_> = all.iter().map(|one| one.inputs().map(|name| self.sizes[name]).reduce(choose)).collect();
+        let count_tasks = |subtopology: &Subtopology| {
+            let sizes = subtopology.inputs().map(|name| self.sizes[name]);
+            if planted.has(PlantedBug::ChangelogOfWrongSize) {
+                return sizes.min();
+            }
+            sizes.max()
+        };
+        let tasks: Vec<_> = all.iter().map(count_tasks).collect();
         for (name, writers) in &topology.changelogs {
             self.sizes
                 .entry(Arc::clone(name))

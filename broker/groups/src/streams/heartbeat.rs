@@ -81,8 +81,8 @@ impl Draft<'_, '_> {
         // A client reports its tasks after a lost response. Kafka does not repeat the assignment then.
         let current = self.group.current(id);
         let differs = |owned: &Tasks| owned.as_slice().iter().ne(current.assigned.iter().map(|(task, _)| task));
-        let is_behind = (request.member_epoch != old_epoch || owned.is_some_and(differs))
-            && !self.context.planted.has(PlantedBug::LostTasksNotRepeated);
+        let is_behind = request.member_epoch != old_epoch || owned.is_some_and(differs);
+        let is_behind = is_behind && !self.context.planted.has(PlantedBug::LostTasksNotRepeated);
         let is_join = request.member_epoch == ConsumerHeartbeat::JOIN_EPOCH;
         response.assignment = (is_join || has_changed || is_behind).then(|| current.assignment());
         response.member_epoch = current.epoch;

@@ -53,12 +53,18 @@ impl Draft<'_, '_> {
     }
 
     fn is_unreleased(&self, id: &Arc<str>, task: &Task) -> bool {
-        let planted = self.context.planted;
         let is_other = |owner: &Arc<str>| {
-            owner != id && (!planted.has(PlantedBug::TaskActiveTwice) || self.group.current(owner).is_assigned(task))
+            if self.context.planted.has(PlantedBug::TaskActiveTwice) {
+                return owner != id && self.group.current(owner).is_assigned(task);
+            }
+            owner != id
         };
-        (task.role == TaskRole::Active && self.group.index().owners(task.clone()).any(is_other))
-            || (!planted.has(PlantedBug::TaskTwiceInProcess) && self.is_in_process(id, task))
+        let is_active_elsewhere =
+            task.role == TaskRole::Active && self.group.index().owners(task.clone()).any(is_other);
+        if self.context.planted.has(PlantedBug::TaskTwiceInProcess) {
+            return is_active_elsewhere;
+        }
+        is_active_elsewhere || self.is_in_process(id, task)
     }
 
     /// Whether another thread of the member's process owns the task in any role.

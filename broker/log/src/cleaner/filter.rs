@@ -77,16 +77,15 @@ impl RecordFilter {
         if header.base_offset >= self.mapped_end || transaction == BatchTransaction::NeededMarker {
             return Ok(Filtered::Unchanged);
         }
-        let is_expired = header.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= self.now_ms)
-            || self.planted.has(PlantedBug::TombstonesRemovedAtOnce);
+        let is_expired = header.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
+        let is_expired = is_expired || self.planted.has(PlantedBug::TombstonesRemovedAtOnce);
         // The records that the last tombstones of a batch delete may still be there if the map was full before them.
         let is_mapped = header.last_offset() < self.mapped_end;
         let new_horizon_ms = is_mapped.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
         let retained = batch.retain(new_horizon_ms, |offset, record| match transaction {
             BatchTransaction::Aborted => !is_mapped,
-            BatchTransaction::UnneededMarker => {
-                !is_expired || self.keeps_expired(offset, PlantedBug::MarkersRemovedByTimeAlone)
-            }
+            BatchTransaction::UnneededMarker if self.planted.has(PlantedBug::MarkersRemovedByTimeAlone) => !is_expired,
+            BatchTransaction::UnneededMarker => !is_expired || self.keeps_expired(offset),
             BatchTransaction::NeededMarker | BatchTransaction::Committed => self.keeps(offset, record, is_expired),
         })?;
         Ok(match retained {
@@ -111,25 +110,23 @@ impl RecordFilter {
         if record.value.is_some() || !is_expired {
             return true;
         }
-        self.has_kept_dirty |= self.is_dirty(offset);
-        self.is_dirty(offset) || self.keeps_expired(offset, PlantedBug::TombstonesRemovedByTimeAlone)
+        let is_dirty = offset >= self.dirty_start;
+        let is_dirty = is_dirty && !self.planted.has(PlantedBug::TombstonesRemovedAtOnce);
+        self.has_kept_dirty |= is_dirty;
+        if self.planted.has(PlantedBug::TombstonesRemovedByTimeAlone) {
+            return is_dirty;
+        }
+        is_dirty || self.keeps_expired(offset)
     }
 
     /// Decides about a tombstone or a marker that this log no longer needs, and notes the decision.
-    fn keeps_expired(&mut self, offset: Offset, by_time_alone: PlantedBug) -> bool {
-        if self.planted.has(by_time_alone) {
-            return false;
-        }
+    fn keeps_expired(&mut self, offset: Offset) -> bool {
         if self.is_held {
             self.has_kept_expired = true;
         } else {
             self.removal_offset = self.removal_offset.max(offset + 1);
         }
         self.is_held
-    }
-
-    fn is_dirty(&self, offset: Offset) -> bool {
-        offset >= self.dirty_start && !self.planted.has(PlantedBug::TombstonesRemovedAtOnce)
     }
 
     /// Whether the producer's next sequence number may depend on this batch.

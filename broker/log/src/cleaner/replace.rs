@@ -53,7 +53,8 @@ impl Log {
                 // then only compared it with earlier records, and the next one removes it.
                 let is_pending =
                     pass.filter.has_kept_expired || (self.removals.is_pending && pass.filter.has_kept_dirty);
-                self.removals.set_pending(is_pending && !self.planted.has(PlantedBug::NoPassAfterHold));
+                let is_pending = is_pending && !self.planted.has(PlantedBug::NoPassAfterHold);
+                self.removals.set_pending(is_pending);
                 self.record_removals(0)?;
                 self.first_dirty_offset = pass.filter.mapped_end;
                 pass.phase = Phase::Complete;

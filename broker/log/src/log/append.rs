@@ -419,7 +419,9 @@ impl Log {
     /// [`has_unflushed_segments`](Self::has_unflushed_segments).
     pub(crate) fn roll(&mut self, base_offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.check_writable()?;
-        if self.unflushed_files.len() >= MAX_UNFLUSHED_FILES && !self.planted.has(PlantedBug::UnflushedFilesUnbounded) {
+        let must_flush = self.unflushed_files.len() >= MAX_UNFLUSHED_FILES;
+        let must_flush = must_flush && !self.planted.has(PlantedBug::UnflushedFilesUnbounded);
+        if must_flush {
             self.flush().map_err(|error| LogError::Disk(error.0))?;
         }
         let path = FileKind::Log.path(&self.dir, base_offset);
@@ -456,11 +458,12 @@ impl Log {
         let batches = FileToSync::Segment(Arc::clone(&self.active_file));
         self.unflushed_files.push(UnflushedFile { base_offset: base, dir_version, file: batches });
         for (kind, file) in files {
-            let file = if self.planted.has(PlantedBug::UnflushedFilesUnbounded) {
-                FileToSync::Open { file, _permit: None }
-            } else {
-                FileToSync::new(file, kind.path(&self.dir, base), &self.cache)
-            };
+            if self.planted.has(PlantedBug::UnflushedFilesUnbounded) {
+                let file = FileToSync::Open { file, _permit: None };
+                self.unflushed_files.push(UnflushedFile { base_offset: base, dir_version, file });
+                continue;
+            }
+            let file = FileToSync::new(file, kind.path(&self.dir, base), &self.cache);
             self.unflushed_files.push(UnflushedFile { base_offset: base, dir_version, file });
         }
         self.try_write_snapshot();
@@ -508,7 +511,10 @@ impl Log {
 
 /// The time from which the producer of a batch counts as idle.
 fn append_time(header: &BatchHeader, now_ms: Timestamp, planted: Planted) -> Timestamp {
-    if planted.has(PlantedBug::ProducersExpireByTimestamp) { header.max_timestamp } else { now_ms }
+    if planted.has(PlantedBug::ProducersExpireByTimestamp) {
+        return header.max_timestamp;
+    }
+    now_ms
 }
 
 fn append_error(error: LogError) -> AppendError {

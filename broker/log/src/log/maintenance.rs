@@ -446,7 +446,10 @@ impl Log {
         keep_batches().map_err(|error| last.damaged(scanner.position(), error))?;
         // Below `offset` after a gap, and before a batch whose offset is too high.
         let end = order.next_offset;
-        aborted.retain(|aborted| aborted.last_offset < end && !self.planted.has(PlantedBug::AbortedIndexTruncated));
+        aborted.retain(|aborted| aborted.last_offset < end);
+        if self.planted.has(PlantedBug::AbortedIndexTruncated) {
+            aborted.clear();
+        }
         let size = scanner.position();
         let file = self.shorten_file(&last.path, size, end)?;
         self.disk.sync_dir(&self.dir)?;

@@ -21,7 +21,9 @@ impl Log {
     /// fsync of the directory: a power loss must not bring back truncated records after new ones.
     pub(super) fn shorten_file(&self, path: &Path, size: u64, end: Offset) -> Result<Arc<dyn DiskFile>, DiskError> {
         let file = self.disk.open(path, OpenMode::ReadWrite)?;
-        if file.len()? > size && !self.planted.has(PlantedBug::TruncatedFileReused) {
+        let removes_bytes = file.len()? > size;
+        let removes_bytes = removes_bytes && !self.planted.has(PlantedBug::TruncatedFileReused);
+        if removes_bytes {
             let guard = &self.shared.guard;
             // After an ordinary election only followers have got the bytes, and a copy would delay each failover.
             if size == 0 || guard.is_consumed_from(end) {

@@ -113,9 +113,10 @@ impl LogLoader<'_> {
         if has(DAMAGED_SEGMENTS) {
             files.damaged_before = read_damaged_segments(self.disk, self.dir)?;
         }
-        if !self.planted.has(PlantedBug::FailedRollLeavesSegment) {
-            self.set_empty_files_aside(&mut files);
+        if self.planted.has(PlantedBug::FailedRollLeavesSegment) {
+            return Ok(files);
         }
+        self.set_empty_files_aside(&mut files);
         Ok(files)
     }
 

@@ -30,11 +30,14 @@ impl LogLoader<'_> {
         segments: &[Arc<Segment>],
         (log_start, log_end): (Offset, Offset),
     ) -> Result<bool, DiskError> {
+        if self.planted.has(PlantedBug::OldestEpochMovedBack) {
+            return Ok(false);
+        }
         let known = epochs.entries().to_vec();
         let start = known.first().map_or(Offset::MAX, |oldest| oldest.start_offset);
         // Earlier versions stored the oldest epoch with a start that was too low. One header shows that.
         let may_be_too_low = !self.had_clean_shutdown && start <= segments[0].base_offset;
-        if (start <= log_start && !may_be_too_low) || self.planted.has(PlantedBug::OldestEpochMovedBack) {
+        if start <= log_start && !may_be_too_low {
             return Ok(false);
         }
         let EarlierBatches { epochs: earlier, count, end } = self.find_earlier_batches(segments, known.first())?;

@@ -185,7 +185,8 @@ impl LogLoader<'_> {
             report.rebuilt.push(format!("{offset:020}.snapshot"));
             self.remove_snapshot(offset, snapshots)?;
         }
-        let from = if self.planted.has(PlantedBug::BatchAtLogStartSkipped) { self.log_start } else { *usable.start() };
+        let from = *usable.start();
+        let from = if self.planted.has(PlantedBug::BatchAtLogStartSkipped) { self.log_start } else { from };
         Ok(ProducerReplay::new(ProducerStateManager::default(), from))
     }
 

@@ -67,7 +67,10 @@ impl LogLoader<'_> {
         // Earlier versions delete segments without storing the log start. They do not seal their segments either.
         let is_current = stored.log_start.is_some() && stored.latest.values().any(|seal| seal.end_offset == last);
         let is_deleted = first <= self.log_start.max(stored.log_start.unwrap_or(0));
-        if is_deleted || !is_current || self.planted.has(PlantedBug::LostSegmentIsGap) {
+        if is_deleted || !is_current {
+            return Ok(());
+        }
+        if self.planted.has(PlantedBug::LostSegmentIsGap) {
             return Ok(());
         }
         let lost = stored.latest.range(..=self.log_start).rfind(|(_, seal)| seal.end_offset > self.log_start);
@@ -129,13 +132,13 @@ impl LogLoader<'_> {
             // Only a seal tells the empty file that compaction leaves from one that has lost its content.
             None => (seal.is_some() || !files.empty_aborted.contains(&base)).then(Vec::new),
         };
-        let is_trusted = self.planted.has(PlantedBug::AbortedIndexTrusted);
-        let aborted = aborted.filter(|aborted| is_trusted || seal.is_none_or(|seal| seal.matches_aborted(aborted)));
+        let seal = if self.planted.has(PlantedBug::AbortedIndexTrusted) { None } else { seal };
+        let aborted = aborted.filter(|aborted| seal.is_none_or(|seal| seal.matches_aborted(aborted)));
         if aborted.is_none() && files.indexed.remove(&base) && (seal.is_some() || files.aborted.contains(&base)) {
             report.rebuilt.push(format!("{base:020}.txnindex"));
         }
         let found = aborted.map(|aborted| SegmentSeal::of_aborted(base, end_offset, size, &aborted));
-        files.seals.extend(seal.filter(|_| !is_trusted).or(found).map(|seal| (base, seal)));
+        files.seals.extend(seal.or(found).map(|seal| (base, seal)));
         Ok(())
     }
 
@@ -159,7 +162,10 @@ impl LogLoader<'_> {
         }
         let offsets = end.offset..end_offset;
         let is_cut = matches!(end.error, None | Some(BatchError::Incomplete { .. }));
-        if !is_cut || !BatchOrder::is_hole(&offsets) || self.planted.has(PlantedBug::LostSegmentIsGap) {
+        if !is_cut || !BatchOrder::is_hole(&offsets) {
+            return Ok(None);
+        }
+        if self.planted.has(PlantedBug::LostSegmentIsGap) {
             return Ok(None);
         }
         let (file, reason) = match seal {

@@ -242,9 +242,9 @@ fn check(
     if partition.leader != Some(proposer) {
         return Err(Error::NotLeader(proposer));
     }
-    if proposed.partition_epoch < partition.partition_epoch
-        && !settings.planted.has(PlantedBug::PartitionEpochNotChecked)
-    {
+    let is_stale = proposed.partition_epoch < partition.partition_epoch;
+    let is_stale = is_stale && !settings.planted.has(PlantedBug::PartitionEpochNotChecked);
+    if is_stale {
         let (given, present) = (proposed.partition_epoch, partition.partition_epoch);
         return Err(Error::StalePartitionEpoch { given, present });
     }
@@ -262,15 +262,16 @@ fn check(
     if proposed.recovering && !partition.recovering {
         return Err(Error::RecoveringAfterRecovered);
     }
+    if settings.planted.has(PlantedBug::IneligibleReplicasAccepted) {
+        return Ok(());
+    }
     let is_eligible = |replica: &ProposedReplica| {
         image
             .broker(replica.broker_id)
             .is_some_and(|broker| broker.is_active() && replica.broker_epoch.is_none_or(|epoch| epoch == broker.epoch))
     };
     match proposed.isr.iter().find(|replica| !is_eligible(replica)) {
-        Some(replica) if !settings.planted.has(PlantedBug::IneligibleReplicasAccepted) => {
-            Err(Error::IneligibleReplica(replica.broker_id))
-        }
-        _ => Ok(()),
+        Some(replica) => Err(Error::IneligibleReplica(replica.broker_id)),
+        None => Ok(()),
     }
 }

@@ -116,14 +116,16 @@ impl<'a> Headroom<'a> {
     fn take(&mut self, records: &[Record], max_size: usize, exempt: fn(usize) -> usize) -> Result<(), CapacityError> {
         let changes = records.iter().map(|record| self.image.size_change(record));
         let size = changes.fold(self.size, |size, change| change.applied_to(size));
-        if size > self.size.max(max_size) && !self.settings.planted.has(PlantedBug::MetadataUnlimited) {
+        let max_size = if self.settings.planted.has(PlantedBug::MetadataUnlimited) { usize::MAX } else { max_size };
+        if size > self.size.max(max_size) {
             return Err(CapacityError::Metadata { wanted: size, limit: max_size });
         }
         let new_replicas = self.new_replicas_in(records);
         for (&broker, &new) in &new_replicas {
             let (wanted, limit) = (self.replicas(broker) + new, self.max_replicas(broker));
             let is_exempt = new <= exempt(limit) && wanted.saturating_sub(limit) <= 2 * exempt(limit);
-            if wanted > limit && !is_exempt && !self.settings.planted.has(PlantedBug::ReplicasUnlimited) {
+            let is_exempt = is_exempt || self.settings.planted.has(PlantedBug::ReplicasUnlimited);
+            if wanted > limit && !is_exempt {
                 return Err(CapacityError::Replicas { broker, wanted, limit });
             }
         }

@@ -249,7 +249,8 @@ impl Request<'_> {
     /// form.
     fn check_collisions(&self, name: &TopicName, form: &str) -> Result<(), CreateTopicError> {
         let is_reserved = TopicName::new(form).is_ok_and(|form| form.is_internal());
-        if is_reserved && !self.settings.planted.has(PlantedBug::InternalNamesNotReserved) {
+        let is_reserved = is_reserved && !self.settings.planted.has(PlantedBug::InternalNamesNotReserved);
+        if is_reserved {
             // Also if an earlier version has created a colliding topic: clients need their coordinators.
             if name.is_internal() {
                 return Ok(());

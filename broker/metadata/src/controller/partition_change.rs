@@ -120,9 +120,10 @@ impl<'a> PartitionChange<'a> {
         self.update_last_known_isr();
         self.drop_settled_doubts();
         let removes_replica = old.replicas.iter().any(|broker| !self.replicas.contains(broker));
-        let from_elr = leader.is_some_and(|leader| old.elr.contains(&leader));
-        let keeps_epoch = from_elr && self.settings.planted.has(PlantedBug::LeaderEpochNotRaised);
-        let raises_epoch = (leader != old.leader || removes_replica || self.restarts_epoch) && !keeps_epoch;
+        let mut raises_epoch = leader != old.leader || removes_replica || self.restarts_epoch;
+        if self.settings.planted.has(PlantedBug::LeaderEpochNotRaised) {
+            raises_epoch &= leader.is_none_or(|leader| !old.elr.contains(&leader));
+        }
         let unchanged = leader == old.leader
             && self.isr == old.isr
             && same_members(&self.elr, &old.elr)
@@ -173,12 +174,13 @@ impl<'a> PartitionChange<'a> {
         let stays = |broker: &BrokerId| !self.removing.contains(broker);
         let isr: Vec<BrokerId> = self.isr.iter().copied().filter(stays).collect();
         let replicas: Vec<BrokerId> = self.replicas.iter().copied().filter(stays).collect();
-        let early = self.settings.planted.has(PlantedBug::ReassignmentCompletedEarly) && !replicas.is_empty();
         let in_sync = |brokers: &[BrokerId]| brokers.iter().all(|broker| isr.contains(broker));
         let complete = !isr.is_empty()
             && in_sync(&self.adding)
             && (self.adding.len() >= self.removing.len() || in_sync(&replicas));
-        if complete || early {
+        let complete =
+            complete || (self.settings.planted.has(PlantedBug::ReassignmentCompletedEarly) && !replicas.is_empty());
+        if complete {
             self.isr = isr;
             self.replicas = replicas;
             self.adding.clear();
@@ -187,12 +189,14 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn update_elr(&mut self) {
-        if self.isr.len() >= self.effective_min_isr() && !self.settings.planted.has(PlantedBug::ElrKeptAtMinInSync) {
+        let has_min_isr = self.isr.len() >= self.effective_min_isr();
+        let has_min_isr = has_min_isr && !self.settings.planted.has(PlantedBug::ElrKeptAtMinInSync);
+        if has_min_isr {
             self.elr.clear();
             return;
         }
-        let excluded =
-            if self.settings.planted.has(PlantedBug::ElrKeepsUnprovenReplicas) { None } else { self.maybe_incomplete };
+        let excluded = self.maybe_incomplete;
+        let excluded = if self.settings.planted.has(PlantedBug::ElrKeepsUnprovenReplicas) { None } else { excluded };
         let was_eligible = |broker: &BrokerId| self.partition.isr.contains(broker) || self.elr.contains(broker);
         let elr = self.replicas.iter().copied().filter(|broker| {
             was_eligible(broker)
@@ -245,7 +249,9 @@ impl<'a> PartitionChange<'a> {
                 self.isr = vec![leader];
                 self.elr.retain(|broker| *broker != leader);
                 // If the effective min ISR is 1, the leader alone commits records, which the other replicas lack.
-                if self.effective_min_isr() <= 1 && !self.settings.planted.has(PlantedBug::ElrKeptAtMinInSync) {
+                let commits_alone = self.effective_min_isr() <= 1;
+                let commits_alone = commits_alone && !self.settings.planted.has(PlantedBug::ElrKeptAtMinInSync);
+                if commits_alone {
                     self.elr.clear();
                 }
             }
@@ -280,12 +286,12 @@ impl<'a> PartitionChange<'a> {
     /// after all lost power; in an unclean election any active replica, preferably one with an intact log.
     fn unclean_leader(&self, may_lead: &impl Fn(BrokerId) -> bool, lost_logs: &[BrokerId]) -> Option<BrokerId> {
         let active = || self.replicas.iter().copied().filter(|broker| may_lead(*broker));
-        let is_intact =
-            |broker: &BrokerId| !lost_logs.contains(broker) || self.settings.planted.has(PlantedBug::LostLogElected);
+        let lost_logs = if self.settings.planted.has(PlantedBug::LostLogElected) { &[] } else { lost_logs };
+        let is_intact = |broker: &BrokerId| !lost_logs.contains(broker);
         let is_sole = self.replicas.len() == 1 && self.isr.is_empty() && self.elr.is_empty();
         let is_most_advanced = |broker: &BrokerId| self.election == Election::MostAdvanced(*broker);
-        let is_allowed = self.election == Election::Unclean
-            || self.settings.planted.has(PlantedBug::UncleanElectionWithoutPermission);
+        let is_allowed = self.election == Election::Unclean;
+        let is_allowed = is_allowed || self.settings.planted.has(PlantedBug::UncleanElectionWithoutPermission);
         if is_allowed {
             let is_current =
                 |broker: &BrokerId| is_intact(broker) && !self.doubted.contains(&(*broker, Doubt::OlderCopy));

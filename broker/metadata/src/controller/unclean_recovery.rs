@@ -100,8 +100,10 @@ fn most_advanced(
     // Of equal logs, the first in the order of assignment.
     let candidates = partition.replicas.iter().rev().copied().filter(|broker| present.contains(broker));
     let rank = |broker: &BrokerId| {
-        let report = logs.of(*broker).filter(|_| !settings.planted.has(PlantedBug::LogEndsIgnored));
-        report.map(|report| (report.log.progress(), !partition.is_older_copy(*broker)))
+        if settings.planted.has(PlantedBug::LogEndsIgnored) {
+            return None;
+        }
+        logs.of(*broker).map(|report| (report.log.progress(), !partition.is_older_copy(*broker)))
     };
     let leader = candidates.max_by_key(rank)?;
 

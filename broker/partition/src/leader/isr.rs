@@ -77,8 +77,8 @@ impl Leader {
             return false;
         }
         let joining = pending.is_some_and(|pending| pending.joining == Some(broker));
-        self.leadership.in_sync.contains(&broker)
-            || (joining && !planted.has(PlantedBug::HighWatermarkFromCommittedIsr))
+        let joining = joining && !planted.has(PlantedBug::HighWatermarkFromCommittedIsr);
+        self.leadership.in_sync.contains(&broker) || joining
     }
 
     /// The change in flight.
@@ -109,10 +109,11 @@ impl Leader {
             return None;
         }
         let progress = self.followers.get(&broker)?;
-        let has_all = progress.log_end.is_some_and(|end| {
-            end >= committed.end && (end >= self.epoch_start_offset || planted.has(PlantedBug::JoinBelowEpochStart))
-        });
-        let has_no_deleted = progress.log_start >= Some(committed.start) || planted.has(PlantedBug::JoinBelowLogStart);
+        let epoch_start = self.epoch_start_offset;
+        let epoch_start = if planted.has(PlantedBug::JoinBelowEpochStart) { Offset::MIN } else { epoch_start };
+        let has_all = progress.log_end.is_some_and(|end| end >= committed.end && end >= epoch_start);
+        let has_no_deleted = progress.log_start >= Some(committed.start);
+        let has_no_deleted = has_no_deleted || planted.has(PlantedBug::JoinBelowLogStart);
         if !has_all || !has_no_deleted || !is_eligible(progress, brokers.status(broker), planted) {
             return None;
         }
@@ -150,7 +151,8 @@ impl Leader {
         let local = self.local;
         in_sync.sort_by_key(|broker| (*broker != local, broker.0));
         let member = |broker: BrokerId| {
-            let progress = self.followers.get(&broker).filter(|_| !planted.has(PlantedBug::BrokerEpochUnchecked));
+            let progress = self.followers.get(&broker);
+            let progress = if planted.has(PlantedBug::BrokerEpochUnchecked) { None } else { progress };
             IsrMember { broker, broker_epoch: progress.and_then(|progress| progress.broker_epoch) }
         };
         let change = IsrChange {
@@ -196,8 +198,8 @@ impl Leader {
 /// the broker epoch of its fetches (KIP-903).
 pub(crate) fn is_eligible(progress: &FollowerProgress, status: Option<BrokerStatus>, planted: Planted) -> bool {
     status.is_some_and(|status| {
-        let same_registration =
-            progress.broker_epoch == Some(status.epoch) || planted.has(PlantedBug::BrokerEpochUnchecked);
+        let same_registration = progress.broker_epoch == Some(status.epoch);
+        let same_registration = same_registration || planted.has(PlantedBug::BrokerEpochUnchecked);
         !status.fenced && !status.shutting_down && same_registration
     })
 }

@@ -170,9 +170,10 @@ impl Partition {
 
     /// Takes over what the broker knows about refused batches of a producer, before its next one is queued.
     pub fn add_early_refusal(&mut self, refusal: EarlyRefusal) {
-        if !self.planted.has(PlantedBug::EarlyRefusalForgotten) {
-            self.refusals.add_early(refusal);
+        if self.planted.has(PlantedBug::EarlyRefusalForgotten) {
+            return;
         }
+        self.refusals.add_early(refusal);
     }
 
     /// Whether batches are queued, or in a job that is not complete.
@@ -190,9 +191,9 @@ impl Partition {
         self.writing_bytes = self.queue.iter().map(QueuedBatch::size_bytes).sum();
         let mut batches = std::mem::take(&mut self.queue);
         let mut overtaking = Vec::new();
-        let mut has_transactions = batches.iter().any(|queued| queued.batch.header().is_transactional());
+        let has_transactions = batches.iter().any(|queued| queued.batch.header().is_transactional());
         // The retry of a transaction's first batch would hide this bug.
-        has_transactions &= !self.planted.has(PlantedBug::RefusedVerificationForgotten);
+        let has_transactions = has_transactions && !self.planted.has(PlantedBug::RefusedVerificationForgotten);
         if has_transactions || !self.refusals.is_empty() {
             let mut admitted = BTreeSet::new();
             batches.retain(|queued| match self.refusals.admit(&queued.batch, &log, &mut admitted, self.now) {
@@ -219,9 +220,9 @@ impl Partition {
         let has_failed = matches!(results.last(), Some(Err(LogAppendError::Disk(_) | LogAppendError::Failed { .. })));
         let mut effects = Vec::new();
         if has_failed {
-            if !self.planted.has(PlantedBug::FailedWriteForgotten) {
-                self.refusals.record(batches[results.len() - 1].sequence, self.now);
-            }
+            let failed = batches[results.len() - 1].sequence;
+            let failed = if self.planted.has(PlantedBug::FailedWriteForgotten) { None } else { failed };
+            self.refusals.record(failed, self.now);
             let queued = std::mem::take(&mut self.queue);
             let refused = batches[results.len()..].iter().copied().chain(queued.iter().map(QueuedBatch::request));
             self.refuse(refused, ProduceOutcome::StorageFailed, &mut effects);

@@ -83,9 +83,8 @@ impl Partition {
     pub(super) fn reported_log_start(&self) -> Offset {
         let log_start = self.log.log_start_offset();
         if self.planted.has(PlantedBug::LogStartNotStored) {
-            log_start
-        } else {
-            log_start.min(self.stored_start.offset)
+            return log_start;
         }
+        log_start.min(self.stored_start.offset)
     }
 }

@@ -129,16 +129,16 @@ impl Partition {
 
     /// Validates a follower's fetch without recording progress.
     pub fn follower_view(&self, fetch: &FollowerFetch) -> Result<FollowerFetchOutcome, FollowerFetchError> {
-        let unchecked = self.planted.has(PlantedBug::FetchEpochUnchecked);
-        let leader = self.leader((!unchecked).then_some(fetch.leader_epoch))?;
+        let leader_epoch = Some(fetch.leader_epoch);
+        let leader_epoch = if self.planted.has(PlantedBug::FetchEpochUnchecked) { None } else { leader_epoch };
+        let leader = self.leader(leader_epoch)?;
         let replica = fetch.replica;
         let Some(progress) = leader.followers.get(&replica) else {
             return Err(FollowerFetchError::NotAReplica { replica });
         };
         let status = self.local.brokers.status(replica).filter(|status| !status.fenced);
-        if let Some(status) = status.filter(|status| status.epoch > fetch.broker_epoch)
-            && !self.planted.has(PlantedBug::BrokerEpochUnchecked)
-        {
+        let status = if self.planted.has(PlantedBug::BrokerEpochUnchecked) { None } else { status };
+        if let Some(status) = status.filter(|status| status.epoch > fetch.broker_epoch) {
             let (found, current) = (fetch.broker_epoch, status.epoch);
             return Err(FollowerFetchError::StaleBrokerEpoch { replica, found, current });
         }
@@ -155,9 +155,10 @@ impl Partition {
             return Err(out_of_range);
         }
         let view = self.view_from(leader.epoch_start_offset);
+        let may_miss_removed = progress.may_miss_removed(offset, fetch.broker_epoch, view.removal_offset);
+        let may_miss_removed = may_miss_removed && !self.planted.has(PlantedBug::MissedRemovalsIgnored);
         if let Some(epoch) = fetch.last_fetched_epoch
-            && progress.may_miss_removed(offset, fetch.broker_epoch, view.removal_offset)
-            && !self.planted.has(PlantedBug::MissedRemovalsIgnored)
+            && may_miss_removed
         {
             let TopicPartition { topic, partition } = &self.id.topic_partition;
             tracing::info!(

@@ -57,16 +57,14 @@ impl MaintenanceJob {
     /// Records from this offset on are not compacted, and remove no earlier ones: they may still be lost, by a
     /// truncation or with the machine's power.
     fn cleanable_end(&self) -> Offset {
-        let committed = if self.planted.has(PlantedBug::UncommittedRecordsCompacted) {
-            self.log.log_end_offset()
-        } else {
-            self.log.unstable_transactions().last_stable_offset(self.high_watermark)
-        };
-        if self.planted.has(PlantedBug::UnflushedRecordsCompacted) {
-            committed
-        } else {
-            committed.min(self.log.recovery_point())
+        let mut committed = self.log.unstable_transactions().last_stable_offset(self.high_watermark);
+        if self.planted.has(PlantedBug::UncommittedRecordsCompacted) {
+            committed = self.log.log_end_offset();
         }
+        if self.planted.has(PlantedBug::UnflushedRecordsCompacted) {
+            return committed;
+        }
+        committed.min(self.log.recovery_point())
     }
 
     /// Replaces segments by a cleaned one. Blocks.

@@ -120,12 +120,13 @@ impl Partition {
         plan: &FetchPlan,
         response: LeaderFetchResponse,
     ) -> Result<Option<FollowerJob>, FollowError> {
-        let accepts_late_responses = self.planted.has(PlantedBug::LateResponsesAccepted);
         let keeps_committed = matches!(response, LeaderFetchResponse::Diverging { .. }) && self.keeps_records_from(0);
         let Role::Follower(follower) = &mut self.role else {
             return Ok(None);
         };
-        if follower.pending != Some(FollowerStep::Fetch(*plan)) && !accepts_late_responses {
+        let is_awaited = follower.pending == Some(FollowerStep::Fetch(*plan));
+        let is_awaited = is_awaited || self.planted.has(PlantedBug::LateResponsesAccepted);
+        if !is_awaited {
             return Ok(None);
         }
         follower.pending = None;

@@ -99,7 +99,8 @@ impl Partition {
     ) -> Result<Vec<PartitionEffect>, LogError> {
         self.now = self.now.max(now);
         let epochs = (leadership.leader_epoch, leadership.partition_epoch);
-        let again = epochs == self.epochs && !self.planted.has(PlantedBug::RepeatedMetadataSettles);
+        let again = epochs == self.epochs;
+        let again = again && !self.planted.has(PlantedBug::RepeatedMetadataSettles);
         if self.closed.is_some() || epochs < self.epochs || again {
             return Ok(Vec::new());
         }
@@ -128,8 +129,8 @@ impl Partition {
         if epochs.0 != self.epochs.0 {
             self.transactions.start_epoch(self.log.get().open_transactions());
             let is_first = epochs.0 == 0 && self.log.log_end_offset() == 0;
-            let has_predecessor = !is_first && !self.planted.has(PlantedBug::OldLeadersRefusalsIgnored);
-            self.refusals.start_epoch(has_predecessor, self.log.get(), self.now);
+            let is_first = is_first || self.planted.has(PlantedBug::OldLeadersRefusalsIgnored);
+            self.refusals.start_epoch(!is_first, self.log.get(), self.now);
         }
         self.epochs = epochs;
         if self.checkpoint_due {
@@ -160,10 +161,9 @@ impl Partition {
             }
             role => *role = Role::Follower(Follower::new(following)),
         }
-        if self.planted.has(PlantedBug::TruncateToHighWatermark) && !self.log.is_taken() {
-            let truncated = self.log.get().truncate_to(self.high_watermark, 0);
-            self.generation = self.reader.generation();
-            tracing::debug!(?truncated, "planted bug");
+        #[cfg(any(test, feature = "planted-bugs"))]
+        if self.planted.has(PlantedBug::TruncateToHighWatermark) {
+            self.truncate_to_high_watermark();
         }
         let mut effects = self.wake_all(ProduceOutcome::NotLeader);
         effects.extend(self.advance_high_watermark());
@@ -204,9 +204,10 @@ impl Partition {
     pub(super) fn close_with(&mut self, outcome: ProduceOutcome) -> Vec<PartitionEffect> {
         self.role = Role::Idle;
         self.closed = Some(outcome);
-        if !self.planted.has(PlantedBug::ViewOutlivesReplica) {
-            self.reader.close();
+        if self.planted.has(PlantedBug::ViewOutlivesReplica) {
+            return self.wake_all(outcome);
         }
+        self.reader.close();
         self.wake_all(outcome)
     }
 
@@ -289,17 +290,5 @@ impl Partition {
     /// The ISR change without a known outcome, if any.
     pub fn pending_isr_change(&self) -> Option<&IsrChange> {
         self.leader_state().and_then(Leader::pending_change)
-    }
-
-    /// Switches a bug of the log on.
-    #[cfg(all(not(test), feature = "planted-bugs"))]
-    pub fn plant_in_log(&mut self, bug: odradek_log::PlantedBug) {
-        self.log.get().plant(bug);
-    }
-
-    /// Switches a planted bug on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted.bug = Some(bug);
     }
 }

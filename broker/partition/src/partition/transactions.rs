@@ -273,15 +273,18 @@ impl Partition {
             // Another verification is running. If this answer replaced it, two answers could void each other for ever.
             return completed;
         }
-        if !asked.is_void || self.planted.has(PlantedBug::LateTransactionChecksAccepted) {
+        let is_valid = !asked.is_void;
+        let is_valid = is_valid || self.planted.has(PlantedBug::LateTransactionChecksAccepted);
+        if is_valid {
             let is_of_epoch = |batch: &mut UnconfirmedBatch| batch.queued.batch.header().producer_epoch == asked.epoch;
             while let Some(batch) = asked.batches.pop_front_if(is_of_epoch) {
                 match answer {
                     Ok(()) => self.queue.push(batch.queued),
                     Err(refusal) => {
-                        if !self.planted.has(PlantedBug::RefusedVerificationForgotten) {
-                            self.refusals.record(batch.queued.sequence(), self.now);
-                        }
+                        let refused = batch.queued.sequence();
+                        let refused =
+                            if self.planted.has(PlantedBug::RefusedVerificationForgotten) { None } else { refused };
+                        self.refusals.record(refused, self.now);
                         let QueuedBatch { token, awaits_commit, .. } = batch.queued;
                         if !awaits_commit || self.waits.cancel(token) {
                             completed.refused.push(AppendOutcome { token, result: Err(refusal.into()) });

@@ -100,12 +100,14 @@ impl<S: QuorumStorage> QuorumMember<S> {
         // An earlier recovery without the excluded voters acquired the Lease, and may have ended before its epoch
         // record was committed.
         let excluded_voters = if voters.is_disjoint(&self.excluded) { self.excluded.clone() } else { VoterSet::new() };
-        let ignores_commit = self.planted.has(PlantedBug::RecordedCommitIgnored);
+        let recorded_commit = view.committed;
+        let recorded_commit =
+            if self.planted.has(PlantedBug::RecordedCommitIgnored) { LogPosition::default() } else { recorded_commit };
         self.role = Role::Candidate(Candidate {
             epoch: view.epoch,
             voters,
             requirement,
-            recorded_commit: if ignores_commit { LogPosition::default() } else { view.committed },
+            recorded_commit,
             promises: BTreeMap::new(),
             source: None,
             failed_sources: BTreeMap::new(),
@@ -206,10 +208,10 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let (others, needed) = candidate.required_promises(self.voter);
         let needed = if self.planted.has(PlantedBug::PromiseQuorumOfOne) { 0 } else { needed };
         let has_caught_up = |voter: &&Voter| {
-            candidate
-                .promises
-                .get(*voter)
-                .is_some_and(|position| *position <= own || self.planted.has(PlantedBug::NoCatchUp))
+            if self.planted.has(PlantedBug::NoCatchUp) {
+                return candidate.promises.contains_key(*voter);
+            }
+            candidate.promises.get(*voter).is_some_and(|position| *position <= own)
         };
         // Without the recorded commit point, it leads only if no other broker has a more advanced log.
         let is_most_advanced = || {

@@ -97,9 +97,10 @@ impl<S: QuorumStorage> QuorumMember<S> {
             return;
         }
         let outcome = self.read_log_after(fetch);
-        let matched = outcome.is_match()
-            || (self.planted.has(PlantedBug::UnmatchedAcknowledged)
-                && fetch.position.end <= self.storage.position().end);
+        let mut matched = outcome.is_match();
+        if self.planted.has(PlantedBug::UnmatchedAcknowledged) {
+            matched |= fetch.position.end <= self.storage.position().end;
+        }
         self.record_fetch(voter, fetch, matched);
         self.advance_commit();
         if matched {
@@ -144,12 +145,11 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let pending = self.pending_sets();
         let Role::Controller(state) = &self.role else { return };
         let (epoch_record_end, voters) = (state.epoch_record_end, state.voters.clone());
-        let end = if self.planted.has(PlantedBug::CommitWithoutPendingSet) {
-            self.acknowledged_end([&voters])
-        } else {
-            self.acknowledged_end(pending.iter().chain([&voters]))
-        };
-        if end < epoch_record_end && !self.planted.has(PlantedBug::OlderEpochsCounted) {
+        let pending = if self.planted.has(PlantedBug::CommitWithoutPendingSet) { Vec::new() } else { pending };
+        let end = self.acknowledged_end(pending.iter().chain([&voters]));
+        let has_epoch_record = end >= epoch_record_end;
+        let has_epoch_record = has_epoch_record || self.planted.has(PlantedBug::OlderEpochsCounted);
+        if !has_epoch_record {
             return;
         }
         self.set_committed(end);
@@ -314,6 +314,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         }
         let Role::Controller(state) = &self.role else { return };
         let required_end = state.epoch_record_end.max(self.commit_end);
+        let required_end = if self.planted.has(PlantedBug::ChangeWithoutCheck) { Offset::MIN } else { required_end };
         let replicas = self.replica_health(required_end);
         if self.hand_over_lease(&replicas) {
             return;
@@ -324,7 +325,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let voters = change.applied(&state.voters);
         // A commit quorum of the new set must have acknowledged the epoch record, and all committed records, in this
         // epoch.
-        if self.acknowledged_end([&voters]) < required_end && !self.planted.has(PlantedBug::ChangeWithoutCheck) {
+        if self.acknowledged_end([&voters]) < required_end {
             return;
         }
         let base = self.lease.newest.clone().expect("a holder has a view of the Lease");
@@ -369,8 +370,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
                     rack: rack(voter),
                     alive: has_session && !is_replaced && !self.is_unreachable(voter.broker_id),
                     must_replace: is_replaced || self.now > lost_at + self.settings.replace_voter_after_ms,
-                    caught_up: replica.acknowledged_end >= required_end
-                        || self.planted.has(PlantedBug::ChangeWithoutCheck),
+                    caught_up: replica.acknowledged_end >= required_end,
                     cordoned: cordoned(voter),
                 });
             }

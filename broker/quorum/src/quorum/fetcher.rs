@@ -104,11 +104,9 @@ impl<S: QuorumStorage> QuorumMember<S> {
         }
         let accepted = self.storage.promised().clone();
         let position = self.storage.position();
-        let drops_late_responses = self.planted.has(PlantedBug::LateResponseDropped);
-        let flow = FlowControl {
-            max_bytes: (!drops_late_responses).then_some(self.response_bytes()),
-            is_retry: std::mem::replace(&mut self.fetcher.is_unanswered, true),
-        };
+        let max_bytes = Some(self.response_bytes());
+        let max_bytes = if self.planted.has(PlantedBug::LateResponseDropped) { None } else { max_bytes };
+        let flow = FlowControl { max_bytes, is_retry: std::mem::replace(&mut self.fetcher.is_unanswered, true) };
         let body = match &self.fetcher.download {
             Some(download) if download.from == from => {
                 let at = download.bytes.len() as u64;
@@ -130,8 +128,9 @@ impl<S: QuorumStorage> QuorumMember<S> {
             }
         };
         let request = self.send_request(from, body);
+        let timed_out = if self.planted.has(PlantedBug::LateResponseDropped) { None } else { timed_out };
         let first_request = timed_out
-            .filter(|earlier| earlier.accepted == accepted && earlier.position == position && !drops_late_responses)
+            .filter(|earlier| earlier.accepted == accepted && earlier.position == position)
             .map_or(request, |earlier| earlier.first_request);
         self.fetcher.in_flight =
             Some(InFlightFetch { to: from, first_request, request, accepted, position, sent_at: self.now });
@@ -208,7 +207,8 @@ impl<S: QuorumStorage> QuorumMember<S> {
                     return;
                 }
                 // Only if the logs match are the records below the commit point the same.
-                let matched = outcome.is_match() || self.planted.has(PlantedBug::CommittedWithoutMatch);
+                let matched = outcome.is_match();
+                let matched = matched || self.planted.has(PlantedBug::CommittedWithoutMatch);
                 let is_at_end = matches!(&outcome, FetchOutcome::Batches(batches) if batches.is_empty());
                 let applied = self.apply_fetch_outcome(sender.broker_id, outcome);
                 if self.is_stopped() {

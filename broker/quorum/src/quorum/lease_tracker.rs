@@ -400,11 +400,8 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let revision = LeaseRevision::of(view);
         let is_undecided =
             |set: &&StoredVoterSet| set.revision.uid == revision.uid && set.revision.order() >= revision.order();
-        let pending: Vec<_> = if self.planted.has(PlantedBug::PendingForgottenAfterRead) {
-            Vec::new()
-        } else {
-            sets.pending.iter().filter(is_undecided).cloned().collect()
-        };
+        let pending: Vec<_> = sets.pending.iter().filter(is_undecided).cloned().collect();
+        let pending = if self.planted.has(PlantedBug::PendingForgottenAfterRead) { Vec::new() } else { pending };
         let voters = view.voters.iter().copied().collect();
         // Renewals with the same voters are not stored. But if writes were missed, the Lease may have had other
         // voters in between. Then the revision is stored again. Otherwise those other voters would seem newer than

@@ -88,8 +88,8 @@ impl<S: QuorumStorage> QuorumMember<S> {
             .filter(|voter| **voter != self.voter && !self.excluded.contains(voter) && !responses.contains_key(voter))
             .copied()
             .collect();
-        let skips_missing = self.planted.has(PlantedBug::RecoveryWithoutAll);
-        if !missing.is_empty() && !skips_missing {
+        let missing = if self.planted.has(PlantedBug::RecoveryWithoutAll) { Vec::new() } else { missing };
+        if !missing.is_empty() {
             if now >= expires_at - self.settings.request_timeout_ms {
                 self.log_missing_voters(&missing);
             }
@@ -127,7 +127,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             + 1;
         let excluded_voters = members.intersection(&self.excluded).copied().collect();
         let mut members: VoterSet = members.difference(&self.excluded).copied().collect();
-        if skips_missing {
+        if self.planted.has(PlantedBug::RecoveryWithoutAll) {
             members.retain(|voter| responses.contains_key(voter));
         }
         self.become_recovery_candidate(epoch, voters, members, base, excluded_voters);

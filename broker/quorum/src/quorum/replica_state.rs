@@ -95,7 +95,8 @@ impl<S: QuorumStorage> QuorumMember<S> {
     fn record_request(&mut self, voter: Voter, flow: FlowControl, part: (Offset, u64)) -> Option<&mut ReplicaState> {
         let (now, log_fails, timeout_ms) = (self.now, self.log_fails, self.settings.request_timeout_ms);
         let is_known = self.brokers.contains_key(&voter.broker_id);
-        let has_parts = part.1 > 0 && !self.planted.has(PlantedBug::PartsAreNoProgress);
+        let has_parts = part.1 > 0;
+        let has_parts = has_parts && !self.planted.has(PlantedBug::PartsAreNoProgress);
         let pending = self.pending_sets();
         let Role::Controller(state) = &mut self.role else { return None };
         let voters = &state.voters;

@@ -188,13 +188,14 @@ impl<S: QuorumStorage> QuorumMember<S> {
     }
 
     fn report_silence(&mut self, broker: BrokerId) {
-        let needs_no_witness = self.planted.has(PlantedBug::OneWitnessIsEnough);
         let is_active = self.is_active_controller();
         let Some(contact) = self.contacts.get_mut(&broker) else { return };
         // After a pause of this process the responses are old.
         let now = self.now;
         let is_found = |check: &SilenceCheck| {
-            check.is_silent && (check.is_confirmed || needs_no_witness) && now < check.started_at + CHECK_MS
+            let is_confirmed = check.is_confirmed;
+            let is_confirmed = is_confirmed || self.planted.has(PlantedBug::OneWitnessIsEnough);
+            check.is_silent && is_confirmed && now < check.started_at + CHECK_MS
         };
         if !is_active || !contact.check.as_ref().is_some_and(is_found) {
             return;

@@ -108,9 +108,9 @@ impl Acquisition<'_> {
     /// Adds the unfinished part of a span to `kept`. Returns the first offset that it has not decided.
     fn take_span(&mut self, source: &Range, span: Span, kept: &mut Vec<Range>) -> Offset {
         let finished_below = source.delayed_until();
-        if Some(span.timestamp) < finished_below
-            && !self.partition.context.planted.has(PlantedBug::JoinedFinishedRedelivered)
-        {
+        let is_finished = Some(span.timestamp) < finished_below;
+        let is_finished = is_finished && !self.partition.context.planted.has(PlantedBug::JoinedFinishedRedelivered);
+        if is_finished {
             return span.last + 1;
         }
         let is_early = source.delivery_count == 0 && span.timestamp > self.partition.due_until(self.now);

@@ -9,7 +9,7 @@ use crate::planted::PlantedBug;
 use crate::ranges::{Range, State, push};
 
 const GAP: i8 = 0;
-const ACCEPT: i8 = 1;
+pub(super) const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
@@ -36,11 +36,12 @@ impl SharePartition {
                 first = last + 1;
             }
         }
+        #[cfg(any(test, feature = "planted-bugs"))]
+        if self.context.planted.has(PlantedBug::LockExpiresWhileStoring) {
+            self.keep_accepted_locks(&parts);
+        }
         let mut changes = Vec::new();
         for (range, kind) in parts {
-            if kind == ACCEPT && self.context.planted.has(PlantedBug::LockExpiresWhileStoring) {
-                self.accepted_locks.push(range);
-            }
             let change = match kind {
                 RELEASE => self.fail(range, self.back_off_until(&range, now)),
                 REJECT => self.archive(range, true),
@@ -49,7 +50,9 @@ impl SharePartition {
             };
             push(&mut changes, change);
         }
-        Ok(self.apply(&changes) && !self.context.planted.has(PlantedBug::AnsweredBeforeStored))
+        let needs_write = self.apply(&changes);
+        let needs_write = needs_write && !self.context.planted.has(PlantedBug::AnsweredBeforeStored);
+        Ok(needs_write)
     }
 
     /// Stops at the first offset without a lock, so the member's locks bound the work, not the size of the request.
@@ -60,7 +63,10 @@ impl SharePartition {
         may_renew: bool,
     ) -> Result<(), ShareError> {
         let is_held = |range: &Range| {
-            range.owner().is_some_and(|held| held == owner || self.context.planted.has(PlantedBug::OwnerNotChecked))
+            if self.context.planted.has(PlantedBug::OwnerNotChecked) {
+                return range.owner().is_some();
+            }
+            range.owner() == Some(owner)
         };
         let mut previous = -1;
         for &Acknowledgement { first, last, types } in batches {
@@ -75,7 +81,7 @@ impl SharePartition {
             if held - 1 != last - first {
                 return Err(ShareError::InvalidRecordState);
             }
-            if types.iter().any(|kind| !(GAP..=RENEW).contains(kind)) {
+            if types.iter().any(|kind| ![GAP, ACCEPT, RELEASE, REJECT, RENEW].contains(kind)) {
                 return Err(ShareError::InvalidRequest("an acknowledgement has an unknown type"));
             }
             if !may_renew && types.contains(&RENEW) {
@@ -102,16 +108,16 @@ impl SharePartition {
             return 0;
         }
         let (mut expired, mut next) = (Vec::new(), NEVER);
-        for range in self.ranges.all().iter().chain(&self.accepted_locks) {
+        for range in self.ranges.all() {
             match range.state {
                 State::Locked { deadline, .. } if deadline <= now.monotonic => expired.push(*range),
                 State::Locked { deadline, .. } => next = next.min(deadline),
                 _ => {}
             }
         }
+        #[cfg(any(test, feature = "planted-bugs"))]
         if self.context.planted.has(PlantedBug::LockExpiresWhileStoring) {
-            self.accepted_locks.retain(|range| !expired.contains(range));
-            expired.sort_by_key(|range| range.first);
+            self.expire_accepted_locks(now, &mut expired, &mut next);
         }
         self.next_expiry = next.max(now.after(EXPIRY_INTERVAL_MS));
         let changes: Vec<_> = expired.iter().map(|range| self.fail(*range, self.back_off_until(range, now))).collect();

@@ -138,8 +138,8 @@ impl SharePartition {
 
     /// Joins neighbours if all records that were handed out in and between them are earlier than both.
     pub(super) fn join(&self, earlier: Range, later: Range, now: Now) -> Option<Range> {
-        let largest =
-            if self.context.planted.has(PlantedBug::JoinIgnoresLargestTimestamp) { 0 } else { self.largest_timestamp };
+        let largest = self.largest_timestamp;
+        let largest = if self.context.planted.has(PlantedBug::JoinIgnoresLargestTimestamp) { 0 } else { largest };
         let mut joined = earlier.joined(later).filter(|range| range.delayed_until() > Some(largest.max(now.wall)))?;
         if self.context.planted.has(PlantedBug::JoinTakesLaterTime) {
             joined.state = std::cmp::max_by_key(earlier, later, Range::delayed_until).state;
@@ -150,8 +150,9 @@ impl SharePartition {
     /// Joins the pairs that give the shortest ranges; an eighth of the bound, so that scans are rare. Returns whether it
     /// found any.
     fn join_closest(&mut self, now: Now) -> bool {
-        let hides_locks = self.context.planted.has(PlantedBug::JoinAcrossAcquired);
-        let ranges = self.ranges.all().iter().filter(|range| !(hides_locks && range.owner().is_some()));
+        let ranges = self.ranges.all().iter();
+        let ranges = ranges
+            .filter(|range| !(self.context.planted.has(PlantedBug::JoinAcrossAcquired) && range.owner().is_some()));
         let mut pairs: Vec<_> =
             ranges.clone().zip(ranges.skip(1)).filter_map(|(a, b)| self.join(*a, *b, now)).collect();
         pairs.sort_by_key(Range::offsets);

@@ -26,8 +26,8 @@ impl TransactionCoordinator {
         let metadata = self.settled(&request.transactional_id)?.ok_or(unknown)?;
         // librdkafka aborts while its AddPartitionsToTxn is in flight. If that was refused, the abort ends an empty
         // transaction, not the committed one before.
-        let has_begun = self.begun.contains(&request.transactional_id)
-            && !self.settings.planted.has(PlantedBug::AbortAfterRefusedAddFails);
+        let has_begun = self.begun.contains(&request.transactional_id);
+        let has_begun = has_begun && !self.settings.planted.has(PlantedBug::AbortAfterRefusedAddFails);
         match (metadata.state, request.is_commit) {
             (TransactionState::Ongoing, is_commit) => {
                 let changed = metadata.prepared(is_commit, request.version, None, self.wall_ms);

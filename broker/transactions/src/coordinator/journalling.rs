@@ -79,10 +79,11 @@ impl TransactionCoordinator {
             }
         }
         info!(ids = self.transactions.len(), prepared = prepared.len(), "transaction coordinator loaded");
-        if !self.settings.planted.has(PlantedBug::PreparedNotResumed) {
-            for id in prepared {
-                self.resume(&id);
-            }
+        if self.settings.planted.has(PlantedBug::PreparedNotResumed) {
+            prepared.clear();
+        }
+        for id in prepared {
+            self.resume(&id);
         }
         self.schedule_checks();
     }

@@ -40,7 +40,9 @@ impl TransactionCoordinator {
                 unmarked.remove(topic);
             }
         }
-        if unmarked.is_empty() || self.settings.planted.has(PlantedBug::CompleteWithoutAllMarkers) {
+        let has_all_markers = unmarked.is_empty();
+        let has_all_markers = has_all_markers || self.settings.planted.has(PlantedBug::CompleteWithoutAllMarkers);
+        if has_all_markers {
             self.unmarked.remove(id);
             self.append_complete(id);
         }

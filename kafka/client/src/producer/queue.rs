@@ -254,9 +254,10 @@ impl Queue {
     /// Ends the retries of the batch. Its records fail if they may be written, and otherwise wait for another batch.
     fn abandon_batch(&mut self, cause: &Arc<Error>, ledger: &mut Ledger) {
         let Some(batch) = self.batch.take() else { return };
-        if !(batch.may_be_written && ledger.planted.has(PlantedBug::ProducerIdKept)) {
-            self.retire_producer_id(ledger);
+        if ledger.planted.has(PlantedBug::ProducerIdKept) && batch.may_be_written {
+            return self.fail(0..batch.records, true, |_| Some(cause), ledger);
         }
+        self.retire_producer_id(ledger);
         if batch.may_be_written {
             self.fail(0..batch.records, true, |_| Some(cause), ledger);
         }

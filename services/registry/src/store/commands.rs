@@ -116,9 +116,9 @@ impl Store {
     pub(crate) fn decide(&self, command: &Command, planted: Planted) -> Decision {
         match command {
             Command::Register(new) => {
-                if new.basis != Basis::of(self, &new.subject, &new.schema)
-                    && !planted.has(PlantedBug::StaleCheckAccepted)
-                {
+                let is_stale = new.basis != Basis::of(self, &new.subject, &new.schema);
+                let is_stale = is_stale && !planted.has(PlantedBug::StaleCheckAccepted);
+                if is_stale {
                     return Ok((Vec::new(), Reply::Stale));
                 }
                 self.register(new)
@@ -268,7 +268,9 @@ impl Store {
     fn delete_permanently(&self, subject: &Subject, versions: &[&Version], planted: Planted) -> Vec<Record> {
         let mut records = Vec::new();
         let context = self.context(subject.context());
-        if context.recorded_max_id < context.max_id && !planted.has(PlantedBug::HighestIdForgotten) {
+        let is_unrecorded = context.recorded_max_id < context.max_id;
+        let is_unrecorded = is_unrecorded && !planted.has(PlantedBug::HighestIdForgotten);
+        if is_unrecorded {
             records.push(Record::max_id(subject.context(), context.max_id));
         }
         let mut keys: Vec<Key> = versions.iter().rev().map(|old| Key::Schema(subject.clone(), old.version)).collect();

@@ -22,13 +22,18 @@ pub(in crate::controller) fn logs_after_restart(
     let same_kernel = !before.boot_id.is_empty() && before.boot_id == registration.boot_id;
     let last_run = before.last_unfenced_registration;
     if last_run.is_some_and(|record| registration.metadata_at_start.end <= record) {
-        let is_trusted = same_kernel && settings.planted.has(PlantedBug::OlderCopyTrusted);
-        return if is_trusted { LogsAfterRestart::Complete } else { LogsAfterRestart::OlderCopy };
+        if settings.planted.has(PlantedBug::OlderCopyTrusted) && same_kernel {
+            return LogsAfterRestart::Complete;
+        }
+        return LogsAfterRestart::OlderCopy;
+    }
+    if settings.planted.has(PlantedBug::StopProofNotChecked) {
+        return LogsAfterRestart::Complete;
     }
     // A broker epoch is at least the offset of its registration, and lower than the offset of the next one.
     let stopped_after_last_run =
         registration.clean_shutdown_of.zip(last_run).is_some_and(|(stopped, record)| stopped >= record);
-    if registration.clean_shutdown_of == Some(before.epoch) || settings.planted.has(PlantedBug::StopProofNotChecked) {
+    if registration.clean_shutdown_of == Some(before.epoch) {
         LogsAfterRestart::Complete
     } else if same_kernel || stopped_after_last_run {
         LogsAfterRestart::Unconfirmed
