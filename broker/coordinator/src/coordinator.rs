@@ -72,7 +72,7 @@ impl<M: CoordinatorMachine, C> Coordinator<M, C> {
         }
     }
 
-    /// Switches a bug on.
+    /// Switches a planted bug on.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, bug: PlantedBug) {
         self.planted.bug = Some(bug);

@@ -315,7 +315,7 @@ impl Log {
         Ok((log, report))
     }
 
-    /// Plants a bug, for tests of checks.
+    /// Switches a planted bug on.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, bug: PlantedBug) {
         self.planted.bug = Some(bug);

@@ -221,7 +221,7 @@ impl CoordinatorMachine for ShareCoordinator {
 }
 
 impl ShareCoordinator {
-    /// Switches a bug on.
+    /// Switches a planted bug on.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, bug: PlantedBug) {
         self.settings.planted.bug = Some(bug);

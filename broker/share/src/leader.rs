@@ -56,7 +56,7 @@ impl<W> ShareLeader<W> {
         }
     }
 
-    /// Switches a bug on in the share partitions that are loaded from now on.
+    /// Switches a planted bug on in the share partitions that are loaded from now on.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, bug: crate::PlantedBug) {
         self.context.planted.bug = Some(bug);

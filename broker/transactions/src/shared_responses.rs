@@ -110,7 +110,7 @@ impl<C, O> SharedResponses<C, O> {
         }
     }
 
-    /// Switches a bug on.
+    /// Switches a planted bug on.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, bug: PlantedBug) {
         self.planted.bug = Some(bug);

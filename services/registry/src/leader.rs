@@ -114,7 +114,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Switches a bug on.
+    /// Switches a planted bug on.
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, bug: PlantedBug) {
         self.planted.bug = Some(bug);

@@ -14,6 +14,7 @@ mod layers;
 mod manifest;
 mod module_cycles;
 mod pages;
+mod planted;
 mod rust_paths;
 mod server_parts;
 mod simulation;
@@ -30,6 +31,7 @@ pub use functions::functions_too_long;
 pub use layers::{unknown_folders, upward_dependencies};
 pub use module_cycles::module_cycles;
 pub use pages::{broken_links, documentation_too_large, pages_outside_the_index};
+pub use planted::bugs_planted_by_the_environment;
 pub use server_parts::{parts_that_use_the_broker, too_many_broker_fields};
 pub use simulation::{bugs_in_the_simulated_broker, simulated_broker_too_long};
 pub use sources::{

@@ -77,6 +77,11 @@ fn the_simulated_broker_has_no_planted_bugs_of_its_own() {
 }
 
 #[test]
+fn no_environment_variable_switches_a_planted_bug_on() {
+    assert_clean(odradek_tidy::bugs_planted_by_the_environment);
+}
+
+#[test]
 fn modules_do_not_import_each_other_in_a_cycle() {
     assert_clean(module_cycles);
 }
