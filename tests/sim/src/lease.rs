@@ -16,7 +16,7 @@ pub(crate) struct ControllerLease {
     malformed_until: u64,
     /// The newest state that was deleted or replaced by a backup.
     lost: Option<LeaseView>,
-    /// A planted mistake.
+    /// A planted bug.
     pub(crate) without_compare_and_set: bool,
 }
 

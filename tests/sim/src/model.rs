@@ -86,9 +86,9 @@ pub const MAX_LOG: usize = 5;
 /// The highest epoch.
 pub const MAX_EPOCH: usize = 6;
 
-/// A mistake in the protocol, which a search must find. `tests/sim/model.rs` has the section that each contradicts.
+/// A planted bug in the protocol, which a search must find. `tests/sim/model.rs` has the section that each contradicts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mistake {
+pub enum PlantedBug {
     /// A broker that is no voter acquires the Lease.
     NonVoterAcquiresLease,
     /// A restart forgets the promise.
@@ -157,7 +157,7 @@ pub struct SearchResult {
 }
 
 /// Visits states breadth first until there are no more, the bound is reached, or a property is broken.
-pub fn search(bounds: &Bounds, mistake: Option<Mistake>) -> SearchResult {
+pub fn search(bounds: &Bounds, bug: Option<PlantedBug>) -> SearchResult {
     assert!(bounds.brokers <= MAX_BROKERS && bounds.log <= MAX_LOG && usize::from(bounds.max_epoch) <= MAX_EPOCH);
     let start = symmetry::canonical(State::new(bounds), bounds);
     let mut seen: HashSet<u128, BuildHasherDefault<Fingerprinted>> = HashSet::default();
@@ -176,7 +176,7 @@ pub fn search(bounds: &Bounds, mistake: Option<Mistake>) -> SearchResult {
             return found;
         }
         next.clear();
-        if let Err(violation) = steps::all(&state, bounds, mistake, &mut next) {
+        if let Err(violation) = steps::all(&state, bounds, bug, &mut next) {
             found.violation = Some(violation);
             return found;
         }

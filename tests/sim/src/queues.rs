@@ -17,5 +17,5 @@ mod log;
 mod profile;
 mod world;
 
-pub use profile::{Mistake, Profile};
+pub use profile::{Planted, Profile};
 pub use world::run;

@@ -115,10 +115,10 @@ impl Oracle {
                 let may_have_lost = self.may_have_lost_transactions();
                 // A coordinator without its last records may give a producer an earlier epoch again. Then a partition takes
                 // new batches for repeated ones.
-                let may_be_mistaken = may_have_lost
+                let may_pass_for_retry = may_have_lost
                     && matches!(other, Observation::Acknowledged { values, .. } | Observation::AcknowledgedImplicitly { values, .. }
                         if self.transactions.includes(values[0]));
-                if !may_be_mistaken {
+                if !may_pass_for_retry {
                     self.records.observe(client, other)?;
                 }
                 if !may_have_lost || matches!(other, Observation::SentInTransaction { .. }) {

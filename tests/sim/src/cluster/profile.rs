@@ -20,7 +20,7 @@ pub(super) const RETENTION_BYTES: u64 = 12_288;
 /// The setting for tombstones.
 pub(super) const DELETE_RETENTION: &str = "delete.retention.ms";
 
-/// A mistake that a run must find.
+/// A planted bug that a run must find.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Planted {
     /// In the partitions.
@@ -203,7 +203,7 @@ pub struct Profile {
     pub members: usize,
     /// Whether some of them use the classic protocol.
     pub migrates: bool,
-    /// The mistake.
+    /// The planted bug.
     pub planted: Option<Planted>,
 }
 

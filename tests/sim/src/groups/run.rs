@@ -54,7 +54,7 @@ pub struct Profile {
     pub message_faults: u64,
     /// Chance that an append fails, and that an append or a job is slow.
     pub journal_faults: u64,
-    /// The mistake.
+    /// The planted bug.
     pub planted: Option<PlantedBug>,
 }
 

@@ -4,12 +4,12 @@
 mod lost_lease;
 
 use super::state::{Broker, Lease, Log, Needs, Record, Request, Role, State, Voters, commit_quorum, promise_quorum};
-use super::{Bounds, MAX_BROKERS, Mistake};
+use super::{Bounds, MAX_BROKERS, PlantedBug};
 
 struct Steps<'a> {
     state: &'a State,
     bounds: &'a Bounds,
-    mistake: Option<Mistake>,
+    bug: Option<PlantedBug>,
     next: &'a mut Vec<State>,
 }
 
@@ -17,10 +17,10 @@ struct Steps<'a> {
 pub(super) fn all(
     state: &State,
     bounds: &Bounds,
-    mistake: Option<Mistake>,
+    bug: Option<PlantedBug>,
     next: &mut Vec<State>,
 ) -> Result<(), String> {
-    let mut steps = Steps { state, bounds, mistake, next };
+    let mut steps = Steps { state, bounds, bug, next };
     for broker in (0..bounds.brokers).filter(|broker| bounds.dead & (1 << broker) == 0) {
         steps.restart(broker);
         steps.acquire_lease(broker);
@@ -47,8 +47,8 @@ pub(super) fn all(
 }
 
 impl Steps<'_> {
-    fn has(&self, mistake: Mistake) -> bool {
-        self.mistake == Some(mistake)
+    fn has(&self, bug: PlantedBug) -> bool {
+        self.bug == Some(bug)
     }
 
     fn is_alive(&self, broker: usize) -> bool {
@@ -64,7 +64,7 @@ impl Steps<'_> {
     fn is_sole_voter(&self, broker: usize) -> bool {
         let me = self.state.brokers[broker];
         let only = me.pending.is_none() && me.seen.is_some_and(|seen| seen.voters == self.state.bit(broker));
-        only && !self.has(Mistake::SoleVoterPromises)
+        only && !self.has(PlantedBug::SoleVoterPromises)
     }
 
     fn step(&mut self, change: impl FnOnce(&mut State)) {
@@ -75,7 +75,7 @@ impl Steps<'_> {
 
     fn restart(&mut self, broker: usize) {
         let me = self.state.brokers[broker];
-        let forgets = self.has(Mistake::PromiseForgotten) && me.promised.0 > 0;
+        let forgets = self.has(PlantedBug::PromiseForgotten) && me.promised.0 > 0;
         if me.role != Role::Follower || forgets {
             self.step(|next| {
                 next.brokers[broker].role = Role::Follower;
@@ -95,14 +95,14 @@ impl Steps<'_> {
         }
         let bit = self.state.bit(broker);
         let first = lease.voters == 0 && me.log.len() == 0;
-        if !first && lease.voters & bit == 0 && !self.has(Mistake::NonVoterAcquiresLease) {
+        if !first && lease.voters & bit == 0 && !self.has(PlantedBug::NonVoterAcquiresLease) {
             return;
         }
         // Promise quorums of one, two or four voters need not overlap (coordination.md, "Lease recovery").
         let higher = |other: usize| self.is_alive(other) && self.state.brokers[other].promised.0 > lease.epoch;
         let asks = match lease.voters.count_ones() {
-            0..=2 => !self.has(Mistake::AcquisitionWithoutEpochCheck),
-            4 => !self.has(Mistake::AcquisitionOfFourWithoutEpochCheck),
+            0..=2 => !self.has(PlantedBug::AcquisitionWithoutEpochCheck),
+            4 => !self.has(PlantedBug::AcquisitionOfFourWithoutEpochCheck),
             _ => false,
         };
         if asks && (0..MAX_BROKERS).any(higher) {
@@ -141,7 +141,7 @@ impl Steps<'_> {
             if asked & bit == 0 || promised & bit != 0 || refuses {
                 continue;
             }
-            let ahead = theirs.log.position() > best.position() && !self.has(Mistake::NoCatchUp);
+            let ahead = theirs.log.position() > best.position() && !self.has(PlantedBug::NoCatchUp);
             let best = if ahead { theirs.log } else { best };
             self.step(|next| {
                 next.brokers[other].promised = (epoch, broker as u8);
@@ -158,8 +158,8 @@ impl Steps<'_> {
         let Role::Candidate { epoch, voters, needs, promised, best } = me.role else { return Ok(()) };
         let quorum = promise_quorum(voters);
         let enough = match needs {
-            Needs::PromiseQuorum if self.has(Mistake::PromiseQuorumOfOne) => true,
-            // Only voters promise and become candidates, unless by mistake.
+            Needs::PromiseQuorum if self.has(PlantedBug::PromiseQuorumOfOne) => true,
+            // Only voters promise and become candidates, unless a bug is planted.
             Needs::PromiseQuorum => promised.count_ones() >= quorum,
             Needs::Majority => (promised & voters).count_ones() >= quorum.max(voters.count_ones() / 2 + 1),
             Needs::All(members) => promised & members == members,
@@ -200,7 +200,7 @@ impl Steps<'_> {
         for other in self.others(broker) {
             let theirs = self.state.brokers[other];
             let ours = (epoch, broker as u8);
-            let promised_higher = theirs.promised.0 > epoch && !self.has(Mistake::FollowsLowerEpoch);
+            let promised_higher = theirs.promised.0 > epoch && !self.has(PlantedBug::FollowsLowerEpoch);
             if self.is_sole_voter(other) || promised_higher || (theirs.promised.0 == epoch && theirs.promised != ours) {
                 continue;
             }
@@ -218,7 +218,7 @@ impl Steps<'_> {
             next.brokers[other].promised = ours.max(theirs.promised);
             next.brokers[other].log = copy;
             let has =
-                if self.has(Mistake::UnmatchedAcknowledged) { theirs.log.len().min(log.len()) } else { copy.len() };
+                if self.has(PlantedBug::UnmatchedAcknowledged) { theirs.log.len().min(log.len()) } else { copy.len() };
             let acknowledged = &mut next.acknowledged[folder][usize::from(epoch)];
             let before = if acknowledged.0 == broker as u8 { acknowledged.1 } else { 0 };
             let end = before.max(has as u8);
@@ -234,7 +234,7 @@ impl Steps<'_> {
     fn quorum_end(&self, broker: usize, epoch: u8, voters: Voters) -> usize {
         let own = self.state.bit(broker);
         let log_end = self.state.brokers[broker].log.len();
-        let to_any_controller = self.has(Mistake::AcknowledgedForAnyEpoch);
+        let to_any_controller = self.has(PlantedBug::AcknowledgedForAnyEpoch);
         let end_of = |folder: usize| {
             let row = self.state.acknowledged[folder];
             let (to, end) = row[usize::from(epoch)];
@@ -263,11 +263,11 @@ impl Steps<'_> {
         let me = self.state.brokers[broker];
         let voters = me.seen.map_or(0, |seen| seen.voters);
         let mut end = self.quorum_end(broker, epoch, voters);
-        if let Some((_, pending)) = me.pending.filter(|_| !self.has(Mistake::CommitWithoutPendingSet)) {
+        if let Some((_, pending)) = me.pending.filter(|_| !self.has(PlantedBug::CommitWithoutPendingSet)) {
             let of_pending = self.quorum_end(broker, epoch, pending);
-            end = if self.has(Mistake::CommitWithoutOldSet) { of_pending } else { end.min(of_pending) };
+            end = if self.has(PlantedBug::CommitWithoutOldSet) { of_pending } else { end.min(of_pending) };
         }
-        let counts = end >= Self::epoch_record_end(me.log, epoch) || self.has(Mistake::OlderEpochsCounted);
+        let counts = end >= Self::epoch_record_end(me.log, epoch) || self.has(PlantedBug::OlderEpochsCounted);
         if end <= commit_end || !counts {
             return Ok(());
         }
@@ -297,7 +297,7 @@ impl Steps<'_> {
         }
         let request = |voters| Request { uid: seen.uid, sequence: seen.sequence, epoch, holder: broker as u8, voters };
         self.send(request(seen.voters), |_| {});
-        if me.pending.is_some() && !self.has(Mistake::SecondChangeWhilePending) {
+        if me.pending.is_some() && !self.has(PlantedBug::SecondChangeWhilePending) {
             return;
         }
         let required = Self::epoch_record_end(me.log, epoch).max(commit_end);
@@ -306,7 +306,7 @@ impl Steps<'_> {
             .filter(|folder| seen.voters & (1 << folder) != 0 && self.state.broker_of(*folder).is_none());
         for folder in present.chain(obsolete).collect::<Vec<_>>() {
             let voters = seen.voters ^ (1 << folder);
-            if self.quorum_end(broker, epoch, voters) < required && !self.has(Mistake::ChangeWithoutCheck) {
+            if self.quorum_end(broker, epoch, voters) < required && !self.has(PlantedBug::ChangeWithoutCheck) {
                 continue;
             }
             self.send(request(voters), |next| next.brokers[broker].pending = Some((seen.sequence, voters)));
@@ -327,7 +327,7 @@ impl Steps<'_> {
 
     /// The API server applies a request, or refuses it. A request that is never applied needs no step.
     fn apply_requests(&mut self) {
-        let without_compare_and_set = self.has(Mistake::LeaseWithoutCompareAndSet);
+        let without_compare_and_set = self.has(PlantedBug::LeaseWithoutCompareAndSet);
         for at in 0..2 {
             let Some(request) = self.state.requests[at] else { continue };
             self.step(|next| {
@@ -356,7 +356,7 @@ impl Steps<'_> {
         let holds_lease = matches!(me.role, Role::Controller { epoch, .. } if epoch == lease.epoch)
             && lease.holder == Some(broker as u8);
         let candidate_of_it = matches!(me.role, Role::Candidate { epoch, .. } if epoch >= lease.epoch);
-        let forgets = self.has(Mistake::PendingForgottenAfterRead);
+        let forgets = self.has(PlantedBug::PendingForgottenAfterRead);
         let mut next = self.state.clone();
         let me = &mut next.brokers[broker];
         let undecided = |(sequence, _): &(u8, Voters)| {
@@ -390,7 +390,7 @@ impl Steps<'_> {
         if !named.into_iter().all(is_within_budget) {
             return;
         }
-        let keeps = self.has(Mistake::LostFolderKeepsIdentity);
+        let keeps = self.has(PlantedBug::LostFolderKeepsIdentity);
         self.step(|next| {
             let broker = &mut next.brokers[broker];
             if keeps && broker.log.len() == 0 {

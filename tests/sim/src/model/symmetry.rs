@@ -137,13 +137,13 @@ fn signature_to(state: &State, other: usize, broker: usize, signature_of_other: 
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::super::{Mistake, fingerprint, steps};
+    use super::super::{PlantedBug, fingerprint, steps};
     use super::*;
     use crate::Random;
 
     fn successors(state: &State, bounds: &Bounds, names: Option<Names>) -> BTreeSet<u128> {
         let mut next = Vec::new();
-        steps::all(state, bounds, None::<Mistake>, &mut next).expect("nothing is broken");
+        steps::all(state, bounds, None::<PlantedBug>, &mut next).expect("nothing is broken");
         let renamed = |state: State| names.map_or(state.clone(), |names| state.renamed(names));
         next.into_iter().map(|state| fingerprint(&renamed(state))).collect()
     }

@@ -10,7 +10,7 @@ pub(super) const MAX_BACKOFF_MS: i64 = 3_000;
 
 /// A planted bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mistake {
+pub enum Planted {
     Leader(odradek_share::PlantedBug),
     State(odradek_share_state::PlantedBug),
 }
@@ -42,7 +42,7 @@ pub struct Profile {
     pub message_faults: u64,
     /// Chance that an append or a read fails, and that it is slow.
     pub disk_faults: u64,
-    pub planted: Option<Mistake>,
+    pub planted: Option<Planted>,
 }
 
 impl Profile {

@@ -26,7 +26,7 @@ use self::workers::Worker;
 use super::checker::Checker;
 use super::host::{Host, Times};
 use super::log::Log;
-use super::profile::{Mistake, Profile};
+use super::profile::{Planted, Profile};
 use crate::groups::Topics;
 use crate::network::Network;
 use crate::simulation::{Event as SimulationEvent, Simulation};
@@ -122,7 +122,7 @@ impl World {
         let network = Network::new(profile.message_faults, profile.message_faults, (1, 10));
         let mut sim = Simulation::new(seed, 0, network, has_trace);
         sim.faults_end = FAULTS_MS;
-        let planted_bug = if let Some(Mistake::State(bug)) = profile.planted { Some(bug) } else { None };
+        let planted_bug = if let Some(Planted::State(bug)) = profile.planted { Some(bug) } else { None };
         let mut topics = Topics::default();
         topics.share_offset_reset = Some(if profile.starts_at_latest { "latest" } else { "earliest" });
         Self {

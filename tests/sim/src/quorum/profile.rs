@@ -5,7 +5,7 @@ use odradek_quorum::quorum::PlantedBug;
 
 use crate::Random;
 
-/// A mistake that a run must find.
+/// A planted bug that a run must find.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Planted {
     /// In the quorum's members.
@@ -58,7 +58,7 @@ pub struct Profile {
     pub overwrites_lease: bool,
     /// Whether brokers are cordoned, and no longer.
     pub cordons: bool,
-    /// The mistake.
+    /// The planted bug.
     pub planted: Option<Planted>,
 }
 

@@ -74,28 +74,28 @@ fn the_same_seed_gives_the_same_history() {
     }
 }
 
-/// Looks for each mistake in histories of the emphasis that shows it soonest.
-fn find_mistakes(mistakes: impl IntoIterator<Item = (Planted, Emphasis)>) {
-    let profile_of = |seed, (mistake, emphasis), is_planted: bool| Profile {
-        planted: is_planted.then_some(mistake),
+/// Looks for each planted bug in histories of the emphasis that shows it soonest.
+fn find_planted_bugs(bugs: impl IntoIterator<Item = (Planted, Emphasis)>) {
+    let profile_of = |seed, (bug, emphasis), is_planted: bool| Profile {
+        planted: is_planted.then_some(bug),
         ..Profile::with(seed, emphasis)
     };
-    crate::histories::find_mistakes(mistakes, profile_of, run);
+    crate::histories::find_planted_bugs(bugs, profile_of, run);
 }
 
-/// As [`find_mistakes`], in histories with transactions.
-fn find_mistakes_of_transactions(mistakes: impl IntoIterator<Item = (Planted, Emphasis)>) {
-    let profile_of = |seed, (mistake, emphasis), is_planted: bool| Profile {
-        planted: is_planted.then_some(mistake),
+/// As [`find_planted_bugs`], in histories with transactions.
+fn find_planted_bugs_of_transactions(bugs: impl IntoIterator<Item = (Planted, Emphasis)>) {
+    let profile_of = |seed, (bug, emphasis), is_planted: bool| Profile {
+        planted: is_planted.then_some(bug),
         transactions: true,
         ..Profile::with(seed, emphasis)
     };
-    crate::histories::find_mistakes(mistakes, profile_of, run);
+    crate::histories::find_planted_bugs(bugs, profile_of, run);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_of_partitions_is_found() {
+fn every_planted_bug_of_partitions_is_found() {
     let all = [
         (PartitionBug::HighWatermarkFromCommittedIsr, Emphasis::Stale),
         (PartitionBug::ShrinkBeforeCommit, Emphasis::Stale),
@@ -110,28 +110,28 @@ fn every_mistake_of_partitions_is_found() {
         (PartitionBug::RepeatedMetadataSettles, Emphasis::Stale),
         (PartitionBug::UnknownOutcomeReverted, Emphasis::Network),
     ];
-    find_mistakes(all.into_iter().map(|(bug, emphasis)| (Planted::Partition(bug), emphasis)));
+    find_planted_bugs(all.into_iter().map(|(bug, emphasis)| (Planted::Partition(bug), emphasis)));
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_about_deleted_records_is_found() {
+fn every_planted_bug_about_deleted_records_is_found() {
     let profile_of = |seed, bug, is_planted: bool| Profile {
         planted: is_planted.then_some(Planted::Partition(bug)),
         ..with_power_losses_after_deletions(seed)
     };
-    crate::histories::find_mistakes([PartitionBug::LogStartNotStored], profile_of, run);
+    crate::histories::find_planted_bugs([PartitionBug::LogStartNotStored], profile_of, run);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_about_refused_batches_is_found() {
-    find_mistakes([
+fn every_planted_bug_about_refused_batches_is_found() {
+    find_planted_bugs([
         (Planted::Partition(PartitionBug::FailedWriteForgotten), Emphasis::Disks),
         (Planted::Partition(PartitionBug::EarlyRefusalForgotten), Emphasis::Network),
         (Planted::Partition(PartitionBug::OldLeadersRefusalsIgnored), Emphasis::Elections),
     ]);
-    find_mistakes_of_transactions([(
+    find_planted_bugs_of_transactions([(
         Planted::Partition(PartitionBug::RefusedVerificationForgotten),
         Emphasis::Network,
     )]);
@@ -139,7 +139,7 @@ fn every_mistake_about_refused_batches_is_found() {
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_about_links_is_found() {
+fn every_planted_bug_about_links_is_found() {
     let quorum = [
         QuorumBug::LateResponseDropped,
         QuorumBug::PartsAreNoProgress,
@@ -148,13 +148,13 @@ fn every_mistake_about_links_is_found() {
     ];
     let all =
         quorum.map(Planted::Quorum).into_iter().chain([Planted::Replication(ReplicationBug::SlowFetchesRepeated)]);
-    find_mistakes(all.map(|planted| (planted, Emphasis::Links)));
+    find_planted_bugs(all.map(|planted| (planted, Emphasis::Links)));
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_about_fetch_sessions_is_found() {
-    find_mistakes([
+fn every_planted_bug_about_fetch_sessions_is_found() {
+    find_planted_bugs([
         (Planted::Replication(ReplicationBug::SessionEpochUnchecked), Emphasis::Stale),
         (Planted::Replication(ReplicationBug::OnlyUrgentChangesListed), Emphasis::Calm),
         (Planted::Replication(ReplicationBug::IdleFetchesNotCounted), Emphasis::Elections),
@@ -163,29 +163,29 @@ fn every_mistake_about_fetch_sessions_is_found() {
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_about_damaged_logs_is_found() {
+fn every_planted_bug_about_damaged_logs_is_found() {
     let all = [ReplicationBug::DamageNotReported, ReplicationBug::DamageForgotten, ReplicationBug::DamageNotRepaired]
         .map(Planted::Replication);
-    find_mistakes(all.map(|planted| (planted, Emphasis::Disks)));
+    find_planted_bugs(all.map(|planted| (planted, Emphasis::Disks)));
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_about_restored_volumes_is_found() {
+fn every_planted_bug_about_restored_volumes_is_found() {
     let profile_of = |seed, bug, is_planted: bool| Profile {
         planted: is_planted.then_some(Planted::Controller(bug)),
         restores: true,
         ..Profile::with(seed, Emphasis::Restarts)
     };
-    crate::histories::find_mistakes(ControllerBug::OF_RESTORES, profile_of, run);
+    crate::histories::find_planted_bugs(ControllerBug::OF_RESTORES, profile_of, run);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_about_repeated_losses_of_power_is_found() {
+fn every_planted_bug_about_repeated_losses_of_power_is_found() {
     let profile_of =
         |seed, planted, is_planted: bool| Profile { planted: is_planted.then_some(planted), ..with_slow_flushes(seed) };
-    crate::histories::find_mistakes(
+    crate::histories::find_planted_bugs(
         [ReplicationBug::InterruptedStartForgotten, ReplicationBug::RecoveryPointNotStored].map(Planted::Replication),
         profile_of,
         run,
@@ -194,8 +194,8 @@ fn every_mistake_about_repeated_losses_of_power_is_found() {
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_of_compaction_is_found() {
-    find_mistakes([
+fn every_planted_bug_of_compaction_is_found() {
+    find_planted_bugs([
         (Planted::Partition(PartitionBug::UncommittedRecordsCompacted), Emphasis::Stale),
         (Planted::Log(LogBug::SegmentEndsDropped), Emphasis::Calm),
         (Planted::Log(LogBug::TombstonesRemovedAtOnce), Emphasis::Calm),
@@ -209,31 +209,31 @@ fn every_mistake_of_compaction_is_found() {
         planted: is_planted.then_some(Planted::Partition(bug)),
         ..with_slow_flushes(seed)
     };
-    crate::histories::find_mistakes([PartitionBug::UnflushedRecordsCompacted], profile_of, run);
+    crate::histories::find_planted_bugs([PartitionBug::UnflushedRecordsCompacted], profile_of, run);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_of_coordinators_is_found() {
-    find_mistakes([(Planted::Coordinator(CoordinatorBug::StaysAfterOtherLeader), Emphasis::Stale)]);
+fn every_planted_bug_of_coordinators_is_found() {
+    find_planted_bugs([(Planted::Coordinator(CoordinatorBug::StaysAfterOtherLeader), Emphasis::Stale)]);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_of_groups_is_found() {
+fn every_planted_bug_of_groups_is_found() {
     let profile_of = |seed, bug, is_planted: bool| Profile {
         planted: is_planted.then_some(Planted::Groups(bug)),
         ..Profile::with(seed, Emphasis::Restarts).with_group(&crate::groups::profile_for(seed, bug))
     };
     // This one needs a load of a compacted journal in which offsets come first, which only `groups` causes often enough.
-    let mistakes = crate::groups::mistakes().filter(|bug| *bug != GroupBug::OffsetsHideStreamsGroup);
-    crate::histories::find_mistakes(mistakes, profile_of, run);
+    let bugs = crate::groups::planted_bugs().filter(|bug| *bug != GroupBug::OffsetsHideStreamsGroup);
+    crate::histories::find_planted_bugs(bugs, profile_of, run);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_about_transactions_is_found() {
-    find_mistakes_of_transactions([
+fn every_planted_bug_about_transactions_is_found() {
+    find_planted_bugs_of_transactions([
         (Planted::Partition(PartitionBug::LateTransactionChecksAccepted), Emphasis::Stale),
         (Planted::Partition(PartitionBug::UncommittedMarkersStable), Emphasis::Stale),
         (Planted::Transactions(TransactionBug::EndAnsweredBeforeCommit), Emphasis::Stale),
@@ -256,12 +256,12 @@ fn every_mistake_about_transactions_is_found() {
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_of_the_controller_is_found() {
+fn every_planted_bug_of_the_controller_is_found() {
     let emphasis = |bug| match bug {
         ControllerBug::IneligibleReplicasAccepted | ControllerBug::PartitionEpochNotChecked => Emphasis::Stale,
         ControllerBug::LeaderEpochNotRaised => Emphasis::Restarts,
         ControllerBug::ReassignmentCompletedEarly => Emphasis::Churn,
         _ => Emphasis::Disks,
     };
-    find_mistakes(ControllerBug::ALL.map(|bug| (Planted::Controller(bug), emphasis(bug))));
+    find_planted_bugs(ControllerBug::ALL.map(|bug| (Planted::Controller(bug), emphasis(bug))));
 }

@@ -6,7 +6,7 @@ use odradek_groups::PlantedBug;
 use odradek_sim::Happening;
 use odradek_sim::groups::{Profile, run};
 
-const CONSUMER_MISTAKES: [PlantedBug; 9] = [
+const CONSUMER_BUGS: [PlantedBug; 9] = [
     PlantedBug::RevokingNotOwned,
     PlantedBug::EpochRaisedBeforeRevocation,
     PlantedBug::PreviousEpochWithForeignPartitions,
@@ -18,7 +18,7 @@ const CONSUMER_MISTAKES: [PlantedBug; 9] = [
     PlantedBug::RegexOfOtherMemberResolved,
 ];
 
-const STREAMS_MISTAKES: [PlantedBug; 7] = [
+const STREAMS_BUGS: [PlantedBug; 7] = [
     PlantedBug::TaskActiveTwice,
     PlantedBug::TaskTwiceInProcess,
     PlantedBug::ChangelogOfWrongSize,
@@ -28,13 +28,13 @@ const STREAMS_MISTAKES: [PlantedBug; 7] = [
     PlantedBug::LostTasksNotRepeated,
 ];
 
-pub(crate) fn mistakes() -> impl Iterator<Item = PlantedBug> {
-    CONSUMER_MISTAKES.into_iter().chain(STREAMS_MISTAKES)
+pub(crate) fn planted_bugs() -> impl Iterator<Item = PlantedBug> {
+    CONSUMER_BUGS.into_iter().chain(STREAMS_BUGS)
 }
 
-/// A group of the type that the mistake affects.
+/// A group of the type that the planted bug affects.
 pub(crate) fn profile_for(seed: u64, bug: PlantedBug) -> Profile {
-    if STREAMS_MISTAKES.contains(&bug) { Profile::of_streams(seed) } else { Profile::of_consumers(seed) }
+    if STREAMS_BUGS.contains(&bug) { Profile::of_streams(seed) } else { Profile::of_consumers(seed) }
 }
 
 #[test]
@@ -56,8 +56,8 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 #[test]
-fn every_mistake_is_found() {
+fn every_planted_bug_is_found() {
     let profile_of =
         |seed, bug, is_planted: bool| Profile { planted: is_planted.then_some(bug), ..profile_for(seed, bug) };
-    crate::histories::find_mistakes(mistakes(), profile_of, run);
+    crate::histories::find_planted_bugs(planted_bugs(), profile_of, run);
 }

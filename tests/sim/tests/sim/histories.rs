@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs the histories of many seeds on all processors, for the tests of all simulations. Variables of the
-//! environment: `ODRADEK_LINES` is how much of a failing history is printed, `ODRADEK_MISTAKE` selects planted
-//! mistakes by a part of their names, and `ODRADEK_THREADS` is how many histories run at once.
+//! environment: `ODRADEK_LINES` is how much of a failing history is printed, `ODRADEK_BUG` selects planted
+//! bugs by a part of their names, and `ODRADEK_THREADS` is how many histories run at once.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use odradek_sim::{Happening, Outcome, Tally};
 
-/// A planted mistake must be found with one of these seeds.
-const SEEDS_FOR_A_MISTAKE: Range<u64> = 0..10_000;
+/// A planted bug must be found with one of these seeds.
+const SEEDS_FOR_A_BUG: Range<u64> = 0..10_000;
 
 /// Runs the history of a seed with a profile, and keeps its trace if the last argument says so.
 type Run<P> = fn(u64, &P, bool) -> Outcome;
@@ -100,20 +100,20 @@ pub(crate) fn check_all<P: Debug>(
     }
 }
 
-/// Fails unless each mistake breaks a property in one of the histories, which must be good without it. `profile_of`
-/// gives a seed's profile with and without the mistake.
-pub(crate) fn find_mistakes<M: Copy + Debug + Sync, P>(
-    mistakes: impl IntoIterator<Item = M>,
+/// Fails unless each planted bug breaks a property in one of the histories, which must be good without it. `profile_of`
+/// gives a seed's profile with and without the planted bug.
+pub(crate) fn find_planted_bugs<M: Copy + Debug + Sync, P>(
+    bugs: impl IntoIterator<Item = M>,
     profile_of: impl Fn(u64, M, bool) -> P + Sync,
     run: Run<P>,
 ) {
-    let selected = std::env::var("ODRADEK_MISTAKE").unwrap_or_default();
+    let selected = std::env::var("ODRADEK_BUG").unwrap_or_default();
     let (mut missed, mut failing) = (Vec::new(), Vec::new());
-    for mistake in mistakes.into_iter().filter(|mistake| format!("{mistake:?}").contains(&selected)) {
+    for bug in bugs.into_iter().filter(|bug| format!("{bug:?}").contains(&selected)) {
         let mut is_found = false;
         run_all(
-            SEEDS_FOR_A_MISTAKE,
-            |seed| profile_of(seed, mistake, true),
+            SEEDS_FOR_A_BUG,
+            |seed| profile_of(seed, bug, true),
             run,
             |seed, outcome| {
                 let violation = match outcome {
@@ -121,21 +121,21 @@ pub(crate) fn find_mistakes<M: Copy + Debug + Sync, P>(
                     Some(Outcome { violation: Some(violation), .. }) => violation.0.chars().take(200).collect(),
                     None => "an assertion failed".to_owned(),
                 };
-                let without = catch_unwind(AssertUnwindSafe(|| run(seed, &profile_of(seed, mistake, false), false)));
+                let without = catch_unwind(AssertUnwindSafe(|| run(seed, &profile_of(seed, bug, false), false)));
                 if without.is_ok_and(|outcome| outcome.violation.is_none()) {
                     is_found = true;
                 } else {
-                    failing.push(format!("{mistake:?}, seed {seed}"));
+                    failing.push(format!("{bug:?}, seed {seed}"));
                 }
-                println!("{mistake:?}: seed {seed}, found {is_found}: {violation}");
+                println!("{bug:?}: seed {seed}, found {is_found}: {violation}");
                 !is_found
             },
         );
         if !is_found {
-            println!("{mistake:?}: not found");
-            missed.push(mistake);
+            println!("{bug:?}: not found");
+            missed.push(bug);
         }
     }
-    assert!(failing.is_empty(), "these histories fail without their mistake too: {failing:?}");
-    assert!(missed.is_empty(), "not found in {SEEDS_FOR_A_MISTAKE:?}: {missed:?}");
+    assert!(failing.is_empty(), "these histories fail without their bug too: {failing:?}");
+    assert!(missed.is_empty(), "not found in {SEEDS_FOR_A_BUG:?}: {missed:?}");
 }

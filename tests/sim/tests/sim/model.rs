@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Searches of the model of the coordination protocol: none finds a violation, and each planted mistake is found.
+//! Searches of the model of the coordination protocol: none finds a violation, and each planted bug is found.
 //! The output says how far each search went; only "complete" means all states within its bounds.
 
 use std::time::Instant;
 
-use odradek_sim::model::{Bounds, Mistake, SearchResult, search};
+use odradek_sim::model::{Bounds, PlantedBug, SearchResult, search};
 
 /// States of each search in `make test`: some seconds. The searches of [`small`] end before.
 const STATES_IN_TEST: usize = 15_000;
 /// States of each search in `make model`, unless `ODRADEK_STATES` is set: minutes and up to 2 GB each.
 const STATES: usize = 4_000_000;
-/// States within which a mistake must be found.
-const STATES_FOR_A_MISTAKE: usize = 1_500_000;
+/// States within which a planted bug must be found.
+const STATES_FOR_A_BUG: usize = 1_500_000;
 
 fn print_head() {
     println!(
@@ -157,74 +157,74 @@ fn each_large_search_finds_nothing() {
     }
 }
 
-/// Each mistake, the section of docs/protocol/coordination.md that it contradicts, and bounds within which it must
+/// Each planted bug, the section of docs/protocol/coordination.md that it contradicts, and bounds within which it must
 /// be found.
-fn mistakes() -> Vec<(Mistake, &'static str, Bounds)> {
+fn planted_bugs() -> Vec<(PlantedBug, &'static str, Bounds)> {
     vec![
-        (Mistake::NonVoterAcquiresLease, "Acquiring the Lease", no_changes(Bounds::of(3, 2, 2, 2, 2))),
-        (Mistake::PromiseForgotten, "Promises", no_changes(Bounds::of(3, 3, 2, 2, 2))),
-        (Mistake::FollowsLowerEpoch, "Promises", no_changes(Bounds::of(3, 3, 2, 2, 2))),
-        (Mistake::SoleVoterPromises, "Promises", lost_lease(Bounds::of(2, 2, 2, 2, 3))),
-        (Mistake::PromiseQuorumOfOne, "Catching up", no_changes(Bounds::of(3, 3, 2, 2, 2))),
-        (Mistake::PromiseQuorumOfOne, "Catching up", no_changes(Bounds::of(4, 4, 2, 2, 2))),
-        (Mistake::PromiseQuorumOfOne, "Catching up", no_changes(Bounds::of(5, 5, 2, 2, 2))),
-        (Mistake::NoCatchUp, "Catching up", no_changes(Bounds::of(3, 3, 2, 2, 2))),
-        (Mistake::NoCatchUp, "Catching up", no_changes(Bounds::of(5, 5, 2, 2, 2))),
-        (Mistake::OlderEpochsCounted, "Commit", no_changes(Bounds::of(3, 3, 4, 2, 4))),
-        (Mistake::UnmatchedAcknowledged, "Commit", no_changes(Bounds::of(3, 3, 3, 3, 3))),
-        (Mistake::AcknowledgedForAnyEpoch, "Commit", no_changes(Bounds::of(3, 3, 3, 3, 3))),
-        (Mistake::ChangeWithoutCheck, "Changing voters", Bounds::of(2, 1, 2, 2, 3)),
-        (Mistake::CommitWithoutPendingSet, "Changing voters", Bounds::of(2, 1, 2, 3, 3)),
-        (Mistake::CommitWithoutOldSet, "Changing voters", Bounds::of(2, 2, 2, 3, 3)),
-        (Mistake::SecondChangeWhilePending, "Changing voters", Bounds::of(3, 1, 2, 2, 3)),
-        (Mistake::PendingForgottenAfterRead, "Unknown outcomes", Bounds::of(2, 1, 2, 3, 3)),
-        (Mistake::LeaseWithoutCompareAndSet, "Stored state", Bounds::of(2, 2, 3, 3, 5)),
-        (Mistake::LostFolderKeepsIdentity, "Directory identity", no_changes(lost_folder(Bounds::of(3, 3, 2, 2, 2)))),
-        (Mistake::LostLeaseIsBootstrap, "Lease recovery", no_changes(lost_lease(Bounds::of(2, 2, 3, 3, 4)))),
-        (Mistake::RecoveryWithoutAll, "Lease recovery", no_changes(lost_lease(Bounds::of(3, 3, 2, 2, 3)))),
-        (Mistake::RecoveryWithoutPromises, "Lease recovery", no_changes(lost_lease(Bounds::of(3, 3, 2, 2, 3)))),
-        (Mistake::RepairWithPromiseQuorum, "Lease recovery", no_changes(lost_lease(Bounds::of(2, 2, 2, 2, 4)))),
-        (Mistake::AcquisitionWithoutEpochCheck, "Lease recovery", no_changes(lost_lease(Bounds::of(2, 2, 2, 2, 4)))),
+        (PlantedBug::NonVoterAcquiresLease, "Acquiring the Lease", no_changes(Bounds::of(3, 2, 2, 2, 2))),
+        (PlantedBug::PromiseForgotten, "Promises", no_changes(Bounds::of(3, 3, 2, 2, 2))),
+        (PlantedBug::FollowsLowerEpoch, "Promises", no_changes(Bounds::of(3, 3, 2, 2, 2))),
+        (PlantedBug::SoleVoterPromises, "Promises", lost_lease(Bounds::of(2, 2, 2, 2, 3))),
+        (PlantedBug::PromiseQuorumOfOne, "Catching up", no_changes(Bounds::of(3, 3, 2, 2, 2))),
+        (PlantedBug::PromiseQuorumOfOne, "Catching up", no_changes(Bounds::of(4, 4, 2, 2, 2))),
+        (PlantedBug::PromiseQuorumOfOne, "Catching up", no_changes(Bounds::of(5, 5, 2, 2, 2))),
+        (PlantedBug::NoCatchUp, "Catching up", no_changes(Bounds::of(3, 3, 2, 2, 2))),
+        (PlantedBug::NoCatchUp, "Catching up", no_changes(Bounds::of(5, 5, 2, 2, 2))),
+        (PlantedBug::OlderEpochsCounted, "Commit", no_changes(Bounds::of(3, 3, 4, 2, 4))),
+        (PlantedBug::UnmatchedAcknowledged, "Commit", no_changes(Bounds::of(3, 3, 3, 3, 3))),
+        (PlantedBug::AcknowledgedForAnyEpoch, "Commit", no_changes(Bounds::of(3, 3, 3, 3, 3))),
+        (PlantedBug::ChangeWithoutCheck, "Changing voters", Bounds::of(2, 1, 2, 2, 3)),
+        (PlantedBug::CommitWithoutPendingSet, "Changing voters", Bounds::of(2, 1, 2, 3, 3)),
+        (PlantedBug::CommitWithoutOldSet, "Changing voters", Bounds::of(2, 2, 2, 3, 3)),
+        (PlantedBug::SecondChangeWhilePending, "Changing voters", Bounds::of(3, 1, 2, 2, 3)),
+        (PlantedBug::PendingForgottenAfterRead, "Unknown outcomes", Bounds::of(2, 1, 2, 3, 3)),
+        (PlantedBug::LeaseWithoutCompareAndSet, "Stored state", Bounds::of(2, 2, 3, 3, 5)),
+        (PlantedBug::LostFolderKeepsIdentity, "Directory identity", no_changes(lost_folder(Bounds::of(3, 3, 2, 2, 2)))),
+        (PlantedBug::LostLeaseIsBootstrap, "Lease recovery", no_changes(lost_lease(Bounds::of(2, 2, 3, 3, 4)))),
+        (PlantedBug::RecoveryWithoutAll, "Lease recovery", no_changes(lost_lease(Bounds::of(3, 3, 2, 2, 3)))),
+        (PlantedBug::RecoveryWithoutPromises, "Lease recovery", no_changes(lost_lease(Bounds::of(3, 3, 2, 2, 3)))),
+        (PlantedBug::RepairWithPromiseQuorum, "Lease recovery", no_changes(lost_lease(Bounds::of(2, 2, 2, 2, 4)))),
+        (PlantedBug::AcquisitionWithoutEpochCheck, "Lease recovery", no_changes(lost_lease(Bounds::of(2, 2, 2, 2, 4)))),
         (
-            Mistake::AcquisitionOfFourWithoutEpochCheck,
+            PlantedBug::AcquisitionOfFourWithoutEpochCheck,
             "Lease recovery",
             no_changes(lost_lease(Bounds::of(4, 4, 1, 1, 2))),
         ),
     ]
 }
 
-/// Mistakes that take more steps than `make test` has time for.
-fn remote_mistakes() -> Vec<(Mistake, &'static str, Bounds)> {
+/// Planted bugs that take more steps than `make test` has time for.
+fn remote_bugs() -> Vec<(PlantedBug, &'static str, Bounds)> {
     vec![
-        (Mistake::RepairBeforeCommit, "Lease recovery", lost_lease(Bounds::of(2, 2, 3, 1, 4))),
-        (Mistake::RaisedEpochIsNewer, "Stored state", lost_lease(Bounds::of(2, 2, 3, 1, 4))),
+        (PlantedBug::RepairBeforeCommit, "Lease recovery", lost_lease(Bounds::of(2, 2, 3, 1, 4))),
+        (PlantedBug::RaisedEpochIsNewer, "Stored state", lost_lease(Bounds::of(2, 2, 3, 1, 4))),
     ]
 }
 
 #[test]
-fn every_mistake_is_found() {
-    expect_found(mistakes(), STATES_FOR_A_MISTAKE);
+fn every_planted_bug_is_found() {
+    expect_found(planted_bugs(), STATES_FOR_A_BUG);
 }
 
 #[test]
 #[ignore = "half a minute and some GB: make model"]
-fn every_remote_mistake_is_found() {
-    expect_found(remote_mistakes(), STATES);
+fn every_planted_bug_that_needs_a_long_search_is_found() {
+    expect_found(remote_bugs(), STATES);
 }
 
-fn expect_found(mistakes: Vec<(Mistake, &'static str, Bounds)>, states: usize) {
-    let only = std::env::var("ODRADEK_MISTAKE").unwrap_or_default();
+fn expect_found(bugs: Vec<(PlantedBug, &'static str, Bounds)>, states: usize) {
+    let only = std::env::var("ODRADEK_BUG").unwrap_or_default();
     let mut missed = Vec::new();
-    println!("{:<36} {:<20} {:>6} {:>10} {:<5}", "mistake", "section", "voters", "states", "found");
-    for (mistake, section, bounds) in mistakes {
-        if !format!("{mistake:?}").contains(&only) {
+    println!("{:<36} {:<20} {:>6} {:>10} {:<5}", "bug", "section", "voters", "states", "found");
+    for (bug, section, bounds) in bugs {
+        if !format!("{bug:?}").contains(&only) {
             continue;
         }
-        let found = search(&Bounds { states, ..bounds.clone() }, Some(mistake));
+        let found = search(&Bounds { states, ..bounds.clone() }, Some(bug));
         let is_found = found.violation.is_some();
-        println!("{:<36} {section:<20} {:>6} {:>10} {is_found}", format!("{mistake:?}"), bounds.voters, found.states);
+        println!("{:<36} {section:<20} {:>6} {:>10} {is_found}", format!("{bug:?}"), bounds.voters, found.states);
         if !is_found {
-            missed.push((mistake, bounds));
+            missed.push((bug, bounds));
         }
     }
     assert_eq!(missed, []);

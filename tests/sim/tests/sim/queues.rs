@@ -4,32 +4,32 @@
 use odradek_share::PlantedBug as Leader;
 use odradek_share_state::PlantedBug as State;
 use odradek_sim::Happening;
-use odradek_sim::queues::{Mistake, Profile, run};
+use odradek_sim::queues::{Planted, Profile, run};
 
-const MISTAKES: [Mistake; 14] = [
-    Mistake::Leader(Leader::AcquiredForgotten),
-    Mistake::Leader(Leader::StartPastUnfinished),
-    Mistake::Leader(Leader::AnsweredBeforeStored),
-    Mistake::Leader(Leader::LockExpiresWhileStoring),
-    Mistake::Leader(Leader::OwnerNotChecked),
-    Mistake::Leader(Leader::DeadLetterDropped),
-    Mistake::State(State::OldLeaderWriteAccepted),
-    Mistake::State(State::AnsweredBeforeStored),
-    Mistake::State(State::StateNotCut),
-    Mistake::State(State::ResetSkipsCut),
-    Mistake::State(State::DeletionForgetsEpoch),
-    Mistake::State(State::NotBeforeNotStored),
-    Mistake::State(State::UpdatesNotCumulative),
-    Mistake::State(State::DeletedTopicKept),
+const BUGS: [Planted; 14] = [
+    Planted::Leader(Leader::AcquiredForgotten),
+    Planted::Leader(Leader::StartPastUnfinished),
+    Planted::Leader(Leader::AnsweredBeforeStored),
+    Planted::Leader(Leader::LockExpiresWhileStoring),
+    Planted::Leader(Leader::OwnerNotChecked),
+    Planted::Leader(Leader::DeadLetterDropped),
+    Planted::State(State::OldLeaderWriteAccepted),
+    Planted::State(State::AnsweredBeforeStored),
+    Planted::State(State::StateNotCut),
+    Planted::State(State::ResetSkipsCut),
+    Planted::State(State::DeletionForgetsEpoch),
+    Planted::State(State::NotBeforeNotStored),
+    Planted::State(State::UpdatesNotCumulative),
+    Planted::State(State::DeletedTopicKept),
 ];
 
 /// These show only if delayed ranges are joined.
-const JOIN_MISTAKES: [Mistake; 5] = [
-    Mistake::Leader(Leader::JoinAcrossAcquired),
-    Mistake::Leader(Leader::JoinTakesLaterTime),
-    Mistake::Leader(Leader::JoinIgnoresLargestTimestamp),
-    Mistake::Leader(Leader::JoinedFinishedRedelivered),
-    Mistake::State(State::LargestTimestampNotStored),
+const JOIN_BUGS: [Planted; 5] = [
+    Planted::Leader(Leader::JoinAcrossAcquired),
+    Planted::Leader(Leader::JoinTakesLaterTime),
+    Planted::Leader(Leader::JoinIgnoresLargestTimestamp),
+    Planted::Leader(Leader::JoinedFinishedRedelivered),
+    Planted::State(State::LargestTimestampNotStored),
 ];
 
 #[test]
@@ -47,12 +47,12 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 #[test]
-fn every_mistake_is_found() {
-    let profile_of = |seed, mistake, is_planted: bool| {
-        let profile = Profile { planted: is_planted.then_some(mistake), ..Profile::of_seed(seed) };
-        if JOIN_MISTAKES.contains(&mistake) {
+fn every_planted_bug_is_found() {
+    let profile_of = |seed, bug, is_planted: bool| {
+        let profile = Profile { planted: is_planted.then_some(bug), ..Profile::of_seed(seed) };
+        if JOIN_BUGS.contains(&bug) {
             Profile { has_delays: true, sets_clocks_back: true, max_waiting_ranges: 4, ..profile }
-        } else if mistake == Mistake::State(State::ResetSkipsCut) {
+        } else if bug == Planted::State(State::ResetSkipsCut) {
             Profile {
                 has_administrator: true,
                 loses_records: true,
@@ -67,5 +67,5 @@ fn every_mistake_is_found() {
             profile
         }
     };
-    crate::histories::find_mistakes(MISTAKES.into_iter().chain(JOIN_MISTAKES), profile_of, run);
+    crate::histories::find_planted_bugs(BUGS.into_iter().chain(JOIN_BUGS), profile_of, run);
 }

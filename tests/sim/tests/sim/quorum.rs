@@ -12,7 +12,7 @@ fn random_histories_keep_committed_records_and_recover() {
 
 #[test]
 #[ignore = "a minute: make sim"]
-fn every_planted_mistake_is_found() {
+fn every_planted_bug_is_found() {
     let members = [
         PlantedBug::PromiseQuorumOfOne,
         PlantedBug::NonVoterAcquiresLease,
@@ -31,8 +31,8 @@ fn every_planted_mistake_is_found() {
     ];
     let others = [Planted::LeaseWithoutCompareAndSet, Planted::LostFolderKeepsIdentity];
     let profile_of =
-        |seed, mistake, is_planted: bool| Profile { planted: is_planted.then_some(mistake), ..Profile::of_seed(seed) };
-    crate::histories::find_mistakes(members.into_iter().map(Planted::Member).chain(others), profile_of, run);
+        |seed, bug, is_planted: bool| Profile { planted: is_planted.then_some(bug), ..Profile::of_seed(seed) };
+    crate::histories::find_planted_bugs(members.into_iter().map(Planted::Member).chain(others), profile_of, run);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use odradek_registry::PlantedBug;
 use odradek_sim::Happening;
 use odradek_sim::registry::{Profile, run};
 
-const MISTAKES: [PlantedBug; 9] = [
+const BUGS: [PlantedBug; 9] = [
     PlantedBug::NoFencing,
     PlantedBug::NoNoop,
     PlantedBug::NoopNotAwaited,
@@ -32,14 +32,14 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 #[test]
-fn every_mistake_is_found() {
-    let profile_of = |seed, mistake, is_planted: bool| {
-        let profile = Profile { planted: is_planted.then_some(mistake), ..Profile::of_seed(seed) };
-        match mistake {
+fn every_planted_bug_is_found() {
+    let profile_of = |seed, bug, is_planted: bool| {
+        let profile = Profile { planted: is_planted.then_some(bug), ..Profile::of_seed(seed) };
+        match bug {
             PlantedBug::NoRenewal => Profile { idle_times: 500, message_faults: 0, ..profile },
             PlantedBug::LastEpochsUsed => Profile { epoch: i16::MAX - 2, idle_times: 0, message_faults: 0, ..profile },
             _ => profile,
         }
     };
-    crate::histories::find_mistakes(MISTAKES, profile_of, run);
+    crate::histories::find_planted_bugs(BUGS, profile_of, run);
 }

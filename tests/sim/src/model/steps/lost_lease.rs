@@ -2,7 +2,7 @@
 //! A lost Lease: missing, replaced or restored from a backup (docs/protocol/coordination.md, "Lease recovery").
 
 use super::super::state::{Broker, Lease, Needs, Role, State, Voters};
-use super::super::{MAX_BROKERS, Mistake};
+use super::super::{MAX_BROKERS, PlantedBug};
 use super::Steps;
 
 impl Steps<'_> {
@@ -10,7 +10,7 @@ impl Steps<'_> {
     pub(super) fn is_lease_lost(&self, broker: &Broker) -> bool {
         let Some(lease) = self.state.lease else { return true };
         let is_older_than = |seen: Lease| {
-            let counts_as_newer = lease.epoch > seen.epoch && self.has(Mistake::RaisedEpochIsNewer);
+            let counts_as_newer = lease.epoch > seen.epoch && self.has(PlantedBug::RaisedEpochIsNewer);
             lease.epoch < seen.epoch || (lease.order() < seen.order() && !counts_as_newer)
         };
         lease.epoch < broker.promised.0 || broker.seen.is_some_and(is_older_than)
@@ -51,7 +51,7 @@ impl Steps<'_> {
     /// succeeded. Its epoch record must be committed: after a repair there may be two controllers, and one has
     /// committed none.
     pub(super) fn repair(&mut self, broker: usize, epoch: u8, commit_end: usize) {
-        if commit_end == 0 && !self.has(Mistake::RepairBeforeCommit) {
+        if commit_end == 0 && !self.has(PlantedBug::RepairBeforeCommit) {
             return;
         }
         let me = self.state.brokers[broker];
@@ -60,7 +60,7 @@ impl Steps<'_> {
             return;
         }
         let Some(seen) = me.seen else { return };
-        let needs = if self.has(Mistake::RepairWithPromiseQuorum) { Needs::PromiseQuorum } else { Needs::Majority };
+        let needs = if self.has(PlantedBug::RepairWithPromiseQuorum) { Needs::PromiseQuorum } else { Needs::Majority };
         self.step(|next| {
             next.overwrite_lease(broker, epoch, seen.voters);
             next.brokers[broker].seen = me.seen;
@@ -85,7 +85,7 @@ impl Steps<'_> {
         if self.bounds.lease_losses == 0 || !(is_lost_to_broker || is_lost_to_others) {
             return;
         }
-        if self.has(Mistake::LostLeaseIsBootstrap)
+        if self.has(PlantedBug::LostLeaseIsBootstrap)
             && self.state.lease.is_none()
             && me.promised.0 < self.bounds.max_epoch
         {
@@ -109,7 +109,7 @@ impl Steps<'_> {
             let before = members;
             for folder in (0..2 * MAX_BROKERS).filter(|folder| before & (1 << folder) != 0) {
                 let Some(theirs) = answer(folder) else {
-                    if self.has(Mistake::RecoveryWithoutAll) {
+                    if self.has(PlantedBug::RecoveryWithoutAll) {
                         members &= !(1 << folder);
                         continue;
                     }
@@ -125,7 +125,7 @@ impl Steps<'_> {
                     newest = if theirs_seen.order() > newest.order() { theirs_seen } else { newest };
                 }
             }
-            if members == before || self.has(Mistake::RecoveryWithoutAll) {
+            if members == before || self.has(PlantedBug::RecoveryWithoutAll) {
                 break;
             }
         }
@@ -134,10 +134,10 @@ impl Steps<'_> {
         if newest.voters & bit == 0 || epoch > self.bounds.max_epoch {
             return;
         }
-        if self.has(Mistake::RecoveryWithoutAll) {
+        if self.has(PlantedBug::RecoveryWithoutAll) {
             members = bit;
         }
-        let counts_responses_as_promises = self.has(Mistake::RecoveryWithoutPromises);
+        let counts_responses_as_promises = self.has(PlantedBug::RecoveryWithoutPromises);
         self.step(|next| {
             let me = &mut next.brokers[broker];
             me.promised = (epoch, broker as u8);

@@ -13,7 +13,7 @@ use super::requests::{Connection, Exchange, Waiter};
 use super::{BrokerEvent, Event, World};
 use crate::Happening;
 use crate::queues::log::Log;
-use crate::queues::profile::{LOCK_MS, MAX_BACKOFF_MS, Mistake, Profile};
+use crate::queues::profile::{LOCK_MS, MAX_BACKOFF_MS, Planted, Profile};
 
 pub(super) fn config(profile: &Profile) -> ShareGroupConfig {
     ShareGroupConfig {
@@ -52,7 +52,7 @@ impl Broker {
         let Profile { max_ranges, max_waiting_ranges, .. } = *profile;
         let budget = Arc::new(Budget::new(Limits { max_ranges, max_waiting_ranges, ..Limits::default() }));
         let mut leader = ShareLeader::new(Arc::clone(&budget), incarnation);
-        if let Some(Mistake::Leader(bug)) = profile.planted {
+        if let Some(Planted::Leader(bug)) = profile.planted {
             leader.plant(bug);
         }
         Self {
