@@ -18,7 +18,8 @@
 //! of the controller Lease. A seed determines every choice, so the same seed always produces the same history.
 //!
 //! Checkers are kept separate from the code that they check, and they must find every bug that a test plants
-//! deliberately. This crate must not depend on the wire protocol, tokio or a real clock.
+//! deliberately, with the [`ViolationKind`] that the test names for it. This crate must not depend on the wire protocol,
+//! tokio or a real clock.
 
 pub mod cluster;
 pub mod groups;
@@ -32,7 +33,9 @@ mod random;
 pub mod registry;
 mod simulation;
 mod tally;
+mod violation;
 
 pub use random::Random;
-pub use simulation::{Outcome, Violation};
+pub use simulation::Outcome;
 pub use tally::{Happening, Tally};
+pub use violation::{Violation, ViolationKind};

@@ -36,6 +36,8 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 use state::State;
 
+use crate::Violation;
+
 /// The bounds of a search.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Bounds {
@@ -153,7 +155,7 @@ pub struct SearchResult {
     /// The highest epoch with a committed record.
     pub highest_epoch: u8,
     /// Two controllers that disagree, and the state.
-    pub violation: Option<String>,
+    pub violation: Option<Violation>,
 }
 
 /// Visits states breadth first until there are no more, the bound is reached, or a property is broken.

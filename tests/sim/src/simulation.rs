@@ -19,17 +19,13 @@ use uuid::Uuid;
 use self::api_server::{ApiServer, LeaseRequest};
 use crate::lease::ControllerLease;
 use crate::network::Network;
-use crate::{Happening, Random, Tally};
+use crate::{Happening, Random, Tally, Violation, ViolationKind};
 
 /// Events of a run; more are an endless exchange of messages.
 const MAX_EVENTS: u64 = 3_000_000;
 
-/// A broken property.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Violation(pub String);
-
 /// The result of a run.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Outcome {
     /// The first broken property.
     pub violation: Option<Violation>,
@@ -166,7 +162,7 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
             self.events += 1;
             self.add_to_hash(at);
             if self.events > MAX_EVENTS {
-                self.violate(format!("more than {MAX_EVENTS} events"));
+                self.violate(ViolationKind::Livelock, format!("more than {MAX_EVENTS} events"));
             }
             let event = match *event {
                 Scheduled::Input(process, input) => self.input_arrives(process, input),
@@ -311,7 +307,7 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
         }
     }
 
-    pub(crate) fn violate(&mut self, reason: String) {
-        self.check(Err(Violation(reason)));
+    pub(crate) fn violate(&mut self, kind: ViolationKind, reason: String) {
+        self.check(Err(Violation::new(kind, reason)));
     }
 }

@@ -11,9 +11,9 @@ use super::message::Request;
 use super::process::{Input, Process};
 use super::workload::security::padding;
 use super::world::{Event, World};
-use crate::Happening;
 use crate::network::{Endpoint, Link};
 use crate::simulation::ProcessId;
+use crate::{Happening, ViolationKind};
 
 /// The bandwidth of a slow link while clients write: less than they produce.
 pub(super) const BYTES_PER_SECOND: u64 = 1_500;
@@ -70,9 +70,10 @@ impl World {
         if has_decided
             && let Some(((broker, _), (end, since))) = lacking.iter().find(|(_, (_, since))| now - since > STALL_MS)
         {
-            self.sim.violate(format!(
-                "broker {broker} has lacked the metadata up to {end} since {since}, and is not fenced"
-            ));
+            self.sim.violate(
+                ViolationKind::WrongBrokersFenced,
+                format!("broker {broker} has lacked the metadata up to {end} since {since}, and is not fenced"),
+            );
         }
         self.metadata_watch = MetadataWatch { controller, lacking };
     }
@@ -88,7 +89,10 @@ impl World {
         self.run_until(self.sim.now + SETTLE_MS);
         let controller = self.controller();
         if controller.is_none() {
-            self.sim.violate("there is no controller, though nothing is broken".to_owned());
+            self.sim.violate(
+                ViolationKind::ClusterUnavailable,
+                "there is no controller, though nothing is broken".to_owned(),
+            );
         }
         controller
     }
@@ -115,9 +119,15 @@ impl World {
             self.run_until(self.sim.now + 100);
             let (now, fenced) = (quorum(self), self.fenced_brokers());
             if now != before || !fenced.is_empty() {
-                self.sim.violate(format!("links are only slow, but {fenced:?} are fenced, and the quorum is {now:?}"));
+                self.sim.violate(
+                    ViolationKind::SlowLinksDisruptQuorum,
+                    format!("links are only slow, but {fenced:?} are fenced, and the quorum is {now:?}"),
+                );
             } else if self.sim.now > deadline {
-                self.sim.violate(format!("broker {behind} has not got the metadata in time over a slow link"));
+                self.sim.violate(
+                    ViolationKind::SlowLinksDisruptQuorum,
+                    format!("broker {behind} has not got the metadata in time over a slow link"),
+                );
             }
         }
         self.sim.tally.note(Happening::SlowMetadataArrived);
@@ -151,7 +161,7 @@ impl World {
         while self.sim.violation.is_none() && self.sim.now < until {
             let (fenced, controller) = (self.fenced_brokers(), self.controller());
             if fenced != [target] || controller.is_none_or(|id| id == target) {
-                self.sim.violate(format!(
+                self.sim.violate(ViolationKind::WrongBrokersFenced, format!(
                     "links of {target} fail in one direction, but {fenced:?} are fenced, and the controller is {controller:?}"
                 ));
             }

@@ -48,7 +48,7 @@ use self::successors::Successors;
 use self::transactions::Transactions;
 use super::process::ProcessObservation;
 use super::workload::{AdminCommand, Observation};
-use crate::Violation;
+use crate::{Violation, ViolationKind};
 
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
@@ -82,6 +82,10 @@ impl Oracle {
                 self.fetches.note_caught_up(broker, *key, fetch, *until);
                 Ok(())
             }
+            ProcessObservation::UnrequestedRead(both) => Err(Violation::new(
+                ViolationKind::FetchSessionDiffers,
+                format!("the fetch session of leader {broker} differs from the follower's: {both}"),
+            )),
             ProcessObservation::IsrShrinks { key, epochs, leaving, at } => {
                 self.fetches.check_shrink(broker, *key, *epochs, leaving, *at)
             }

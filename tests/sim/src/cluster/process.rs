@@ -193,6 +193,8 @@ pub(super) enum ProcessObservation {
         fetch: FollowerFetch,
         until: u64,
     },
+    /// A leader has read a partition at a position that is not in the follower's request. The text shows both.
+    UnrequestedRead(String),
     /// A leader has decided to remove followers from the ISR.
     IsrShrinks {
         key: TopicIdPartition,
@@ -249,7 +251,7 @@ impl ProcessObservation {
     pub(super) fn line(&self) -> String {
         match self {
             Self::FetchAccepted(accepted) => format!("{accepted:?}"),
-            Self::CaughtUp { .. } | Self::IsrShrinks { .. } => format!("{self:?}"),
+            Self::CaughtUp { .. } | Self::IsrShrinks { .. } | Self::UnrequestedRead(_) => format!("{self:?}"),
             Self::Image(image) => format!("publishes metadata up to {}", image.end_offset()),
             Self::Proposed(key, change) => {
                 let in_sync: Vec<_> = change.in_sync.iter().map(|member| member.broker.0).collect();

@@ -17,9 +17,9 @@ use super::workload::{
     ProducerKind, SOLE, TRANSACTIONAL, TransactionalProducer,
 };
 use super::world::World;
-use crate::Happening;
 use crate::groups::Checker;
 use crate::simulation::Outcome;
+use crate::{Happening, Violation, ViolationKind};
 
 /// Time until the cluster has a controller, its brokers and its topics.
 const READY_MS: u64 = 20_000;
@@ -63,7 +63,8 @@ impl World {
             self.run_until(self.sim.now + 50);
             if self.sim.now > READY_MS {
                 let states = self.states();
-                self.sim.violate(format!("not ready within {READY_MS} ms: {states}"));
+                self.sim
+                    .violate(ViolationKind::ClusterUnavailable, format!("not ready within {READY_MS} ms: {states}"));
             }
         }
         self.watch_metadata();
@@ -214,7 +215,7 @@ impl World {
             if waited <= SCRUBBING_MS && self.has_unrepaired_log() {
                 continue;
             }
-            let Some(missing) = self.missing() else {
+            let Err(Violation { kind, reason: missing }) = self.check_recovered() else {
                 self.sim.tally.add(Happening::RecoveredOnSlowLinks, is_slow.into());
                 self.check_disks();
                 self.check_compacted_replicas(self.may_have_open_transactions());
@@ -229,7 +230,7 @@ impl World {
             }
             if self.sim.now - copied_at > RECOVERY_MS {
                 let states = self.states();
-                self.sim.violate(format!("no recovery within {RECOVERY_MS} ms: {missing}; {states}"));
+                self.sim.violate(kind, format!("no recovery within {RECOVERY_MS} ms: {missing}; {states}"));
             }
         }
     }
@@ -239,7 +240,10 @@ impl World {
         let processes = self.machines.iter_mut().filter_map(|machine| machine.process.as_mut());
         for key in processes.flat_map(Process::give_up_refused_records).collect::<Vec<_>>() {
             if !self.may_lose_records.contains(&key) && !self.may_stay_leaderless.contains(&key) {
-                self.sim.violate(format!("a follower of {key:?} refuses to truncate, although no record may be lost"));
+                self.sim.violate(
+                    ViolationKind::CommittedRecordLost,
+                    format!("a follower of {key:?} refuses to truncate, although no record may be lost"),
+                );
             }
         }
     }
@@ -253,13 +257,14 @@ impl World {
         processes.enumerate().map(state).collect::<Vec<_>>().join("\n")
     }
 
-    /// What the cluster still lacks; `None` if it has recovered.
-    fn missing(&self) -> Option<String> {
-        self.check_brokers()
-            .and_then(|()| self.check_clients(&self.partition_ends()?))
-            .and_then(|()| self.check_members())
-            .and_then(|()| self.check_expired_removed())
-            .err()
+    /// Whether the cluster has recovered. The error says what it still lacks.
+    fn check_recovered(&self) -> Result<(), Violation> {
+        self.check_brokers().map_err(|reason| Violation::new(ViolationKind::ClusterUnavailable, reason))?;
+        // The group comes before the partitions: while its members keep writing, their coordinator's log is rarely
+        // replicated up to its end, and that would hide the cause.
+        self.check_members()?;
+        self.check_clients(&self.partition_ends()?)?;
+        self.check_expired_removed()
     }
 
     /// Whether there is a controller, every broker is registered, serves clients, and has applied all metadata, and no
@@ -293,28 +298,36 @@ impl World {
 
     /// The end of each partition that has a leader. All its replicas must be in sync and have the same end and high
     /// watermark.
-    fn partition_ends(&self) -> Result<BTreeMap<TopicIdPartition, i64>, String> {
+    fn partition_ends(&self) -> Result<BTreeMap<TopicIdPartition, i64>, Violation> {
         let mut ends = BTreeMap::new();
         for topic in self.newest_image.topics() {
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let key = TopicIdPartition { topic: topic.id, partition: index as i32 };
-                let fail = |reason: &str| Err(format!("{} {index} {reason}: {partition:?}", topic.name));
+                let fail = |kind, reason: &str| {
+                    Err(Violation::new(kind, format!("{} {index} {reason}: {partition:?}", topic.name)))
+                };
                 let Some(leader) = partition.leader else {
                     if self.may_stay_leaderless.contains(&key) || self.has_lost_leader_beyond_budget(partition) {
                         continue;
                     }
-                    return fail("has no leader");
+                    return fail(ViolationKind::PartitionLeaderless, "has no leader");
                 };
                 let ends_of = |id: BrokerId| self.machines[id.0 as usize].process.as_ref()?.ends(key);
                 if partition.isr.len() < partition.replicas.len() || partition.is_reassigning() {
                     let ends: Vec<_> = partition.replicas.iter().map(|id| ends_of(*id)).collect();
-                    return fail(&format!(
-                        "has replicas that are not in sync, with log ends and high watermarks {ends:?}"
-                    ));
+                    return fail(
+                        ViolationKind::ReplicaNotInSync,
+                        &format!("has replicas that are not in sync, with log ends and high watermarks {ends:?}"),
+                    );
                 }
-                let Some((end, _)) = ends_of(leader) else { return fail("is not open at its leader") };
+                let Some((end, _)) = ends_of(leader) else {
+                    return fail(ViolationKind::PartitionLeaderless, "is not open at its leader");
+                };
                 if partition.replicas.iter().any(|id| ends_of(*id) != Some((end, end))) {
-                    return fail(&format!("is not replicated and committed up to {end}"));
+                    return fail(
+                        ViolationKind::ReplicaNotInSync,
+                        &format!("is not replicated and committed up to {end}"),
+                    );
                 }
                 ends.insert(key, end);
             }
@@ -323,7 +336,7 @@ impl World {
     }
 
     /// Whether no client waits for a partition, and consumers have read everything.
-    fn check_clients(&self, ends: &BTreeMap<TopicIdPartition, i64>) -> Result<(), String> {
+    fn check_clients(&self, ends: &BTreeMap<TopicIdPartition, i64>) -> Result<(), Violation> {
         let may_be_open = self.may_have_open_transactions();
         for (id, client) in self.clients.iter().enumerate() {
             let waits_for = match client {
@@ -351,7 +364,16 @@ impl World {
                     Client::OffsetReader(_) => "an offset".to_owned(),
                     _ => "a commit".to_owned(),
                 };
-                return Err(format!("client {id} waits for {what} of {key:?}, which ends at {:?}", ends.get(&key)));
+                let kind = match client {
+                    Client::Consumer(consumer) if consumer.isolation() == Isolation::ReadCommitted => {
+                        ViolationKind::HangingTransaction
+                    }
+                    Client::OffsetReader(_) => ViolationKind::HangingTransaction,
+                    Client::Transactional(_) => ViolationKind::TransactionStuck,
+                    _ => ViolationKind::ClientStuck,
+                };
+                let reason = format!("client {id} waits for {what} of {key:?}, which ends at {:?}", ends.get(&key));
+                return Err(Violation::new(kind, reason));
             }
         }
         Ok(())
@@ -377,7 +399,10 @@ impl World {
         for key in self.oracle.records.keys().collect::<Vec<_>>() {
             let Some((topic, partition)) = image.topic_by_id(key.topic).zip(image.partition(key)) else {
                 if !self.oracle.records.may_be_deleted(key.topic) {
-                    self.sim.violate(format!("{key:?} is gone, and no client deleted it"));
+                    self.sim.violate(
+                        ViolationKind::CommittedRecordLost,
+                        format!("{key:?} is gone, and no client deleted it"),
+                    );
                 }
                 continue;
             };
@@ -403,7 +428,10 @@ impl World {
                 let readable =
                     entries(&read.unwrap_or_default()).into_iter().filter(|entry| Some(entry.offset) >= start);
                 if !readable.eq(log.iter().copied()) {
-                    self.sim.violate(format!("{key:?}: clients cannot read what is on the disk of broker {id}"));
+                    self.sim.violate(
+                        ViolationKind::ReplicasDiffer,
+                        format!("{key:?}: clients cannot read what is on the disk of broker {id}"),
+                    );
                 }
                 for entry in &log {
                     self.sim.add_to_hash(entry.value ^ (entry.offset as u64) << 40);
@@ -416,7 +444,7 @@ impl World {
                 let is_compacted = self.oracle.records.is_compacted(key);
                 if !if is_compacted { agree(other_log, &log) } else { is_same(other_log, &log, from) } {
                     let place = other_log.iter().zip(&log).position(|(a, b)| a != b);
-                    self.sim.violate(format!(
+                    self.sim.violate(ViolationKind::ReplicasDiffer, format!(
                         "{key:?}: the logs of brokers {other} and {id}, which start at {other_start:?} and {start:?}, differ at {place:?}"
                     ));
                 }

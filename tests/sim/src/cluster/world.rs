@@ -38,10 +38,10 @@ use super::oracle::Oracle;
 use super::process::{Exit, Identity, Input, Output, Process, ProcessObservation};
 use super::profile::{Profile, RETENTION};
 use super::workload::{AdminCommand, Administrator, Client, ClientOutput, Observation};
-use crate::Happening;
 use crate::groups::Topics;
 use crate::network::{Endpoint, Network};
 use crate::simulation::{Event as SimulationEvent, ProcessId, Simulation};
+use crate::{Happening, ViolationKind};
 
 /// A machine: a disk, and perhaps a process.
 #[derive(Debug)]
@@ -237,7 +237,7 @@ impl World {
         self.kill(id, Outage::ProcessDeath);
         self.restart_later(id);
         if !is_expected {
-            self.sim.violate(format!("broker {id} ended: {reason}"));
+            self.sim.violate(ViolationKind::UnexpectedFailure, format!("broker {id} ended: {reason}"));
         }
     }
 

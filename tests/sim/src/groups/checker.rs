@@ -26,12 +26,13 @@ use super::application::Application;
 use super::member::{MemberEvent, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS, is_retriable, is_subset};
 use super::subscription::Subscription;
 use super::topics::Topics;
-use crate::{Happening, Tally, Violation};
+use crate::{Happening, Tally, Violation, ViolationKind};
 
+/// Returns a violation of that kind unless the condition holds.
 macro_rules! ensure {
-    ($condition:expr, $($reason:tt)*) => {
+    ($kind:ident, $condition:expr, $($reason:tt)*) => {
         if $condition {} else {
-            return Err(format!($($reason)*));
+            return Err(Violation::new(crate::ViolationKind::$kind, format!($($reason)*)));
         }
     };
 }
@@ -117,7 +118,7 @@ impl Checker {
             MemberEvent::Fault(fault) => self.tally.note(*fault),
         }
         self.members.insert(index, member);
-        outcome.map_err(|reason| Violation(format!("member {index} {reason}")))
+        outcome.map_err(|Violation { kind, reason }| Violation::new(kind, format!("member {index} {reason}")))
     }
 
     /// The group has another coordinator than the one that the member has asked, so the response renews no session.
@@ -132,15 +133,20 @@ impl Checker {
         live.find(|(_, member)| member.owned.contains(partition)).map(|(index, _)| *index)
     }
 
-    fn check_owned(&self, now: u64, member: &MemberView, topics: &Topics) -> Result<(), String> {
+    fn check_owned(&self, now: u64, member: &MemberView, topics: &Topics) -> Result<(), Violation> {
         for partition in member.owned.iter() {
             let Some((topic, subscription)) = topics.topic_name(partition.topic).zip(member.subscription.as_ref())
             else {
                 continue;
             };
-            ensure!(subscription.principal.may_describe(topic), "owns {topic}, which it may not describe");
+            ensure!(
+                ForbiddenTopicAssigned,
+                subscription.principal.may_describe(topic),
+                "owns {topic}, which it may not describe"
+            );
             if let Some(other) = self.live_owner(now, partition).filter(|_| member.membership.is_live(now)) {
-                return Err(format!("and member {other} both own partition {} of {topic}", partition.partition));
+                let reason = format!("and member {other} both own partition {} of {topic}", partition.partition);
+                return Err(Violation::new(ViolationKind::TwoOwners, reason));
             }
         }
         Ok(())
@@ -175,12 +181,17 @@ impl Checker {
         now: u64,
         member: &mut MemberView,
         response: Option<&GroupResponse>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let sent = member.sent.take().expect("a response follows a request");
         let error = response.map_or(Some(GroupError::CoordinatorNotAvailable), error_of);
         if sent.must_fail {
             self.tally.note(Happening::FormerOwnerRefused);
-            ensure!(error.is_some(), "no longer has the partitions of an accepted request: {:?}", sent.request);
+            ensure!(
+                FormerOwnerAccepted,
+                error.is_some(),
+                "no longer has the partitions of an accepted request: {:?}",
+                sent.request
+            );
             return Ok(());
         }
         let membership = &mut member.membership;
@@ -193,7 +204,11 @@ impl Checker {
                 }
             }
             (GroupRequest::Commit(_), _, Some(error)) => {
-                ensure!(is_retriable(error) || !membership.is_live(now), "cannot commit its partitions: {error}");
+                ensure!(
+                    LiveMemberRejected,
+                    is_retriable(error) || !membership.is_live(now),
+                    "cannot commit its partitions: {error}"
+                );
             }
             (_, Some(GroupResponse::Fetch(fetched)), _) => self.check_fetched(&sent, fetched)?,
             (
@@ -222,13 +237,17 @@ impl Checker {
             }
             (GroupRequest::Sync(request), _, None) => {
                 let (old, new) = (membership.epoch, request.generation_id);
-                ensure!(new >= old || !membership.is_live(now), "got generation {new} after {old}");
+                ensure!(MemberEpochFell, new >= old || !membership.is_live(now), "got generation {new} after {old}");
                 membership.epoch = new;
             }
             (.., None | Some(GroupError::RebalanceInProgress | GroupError::MemberIdRequired)) => {}
             (.., Some(error)) if is_retriable(error) => membership.failures += 1,
             (request, _, Some(error)) => {
-                ensure!(membership.may_be_refused(now, request, error), "is refused without a cause: {response:?}");
+                ensure!(
+                    LiveMemberRejected,
+                    membership.may_be_refused(now, request, error),
+                    "is refused without a cause: {response:?}"
+                );
                 self.tally.note(Happening::MemberFenced);
                 *membership = Membership::default();
             }
@@ -236,7 +255,7 @@ impl Checker {
         Ok(())
     }
 
-    fn check_fetched(&mut self, sent: &Sent, response: &OffsetFetchResponse) -> Result<(), String> {
+    fn check_fetched(&mut self, sent: &Sent, response: &OffsetFetchResponse) -> Result<(), Violation> {
         for topic in &response.topics {
             for fetched in topic.partitions.iter().filter(|fetched| fetched.error.is_none()) {
                 let (partition, offset) =
@@ -244,7 +263,11 @@ impl Checker {
                 let Some(committed) = sent.committed.get(&partition) else { continue };
                 self.tally.note(Happening::MemberResumedAtOffset);
                 let is_valid = offset >= *committed || self.unordered.contains(&(partition, offset));
-                ensure!(is_valid, "fetched offset {offset} of {partition:?} after {committed} was committed");
+                ensure!(
+                    CommittedOffsetLost,
+                    is_valid,
+                    "fetched offset {offset} of {partition:?} after {committed} was committed"
+                );
             }
         }
         Ok(())
@@ -255,16 +278,24 @@ impl Checker {
     }
 
     /// The error says what the group still lacks.
-    pub(crate) fn check_converged(&self, now: u64, topics: &Topics) -> Result<(), String> {
+    pub(crate) fn check_converged(&self, now: u64, topics: &Topics) -> Result<(), Violation> {
         for (index, member) in &self.members {
-            ensure!(member.membership.is_live(now) && !member.is_revoking, "member {index} is not stable");
+            ensure!(
+                GroupNotConverged,
+                member.membership.is_live(now) && !member.is_revoking,
+                "member {index} is not stable"
+            );
         }
         if let Some(application) = self.application {
             return self.check_tasks_converged(application, topics);
         }
         for (index, member) in &self.members {
             let is_wanted = |one: TopicIdPartition| topics.topic_name(one.topic).is_some_and(|name| member.wants(name));
-            ensure!(member.owned.iter().all(is_wanted), "member {index} owns a topic that it is not subscribed to");
+            ensure!(
+                GroupNotConverged,
+                member.owned.iter().all(is_wanted),
+                "member {index} owns a topic that it is not subscribed to"
+            );
         }
         // Members name no other assignor than `range`. Like the leader of a classic group, it balances each topic by itself.
         let is_by_topic = self.has_only_classic_members()
@@ -276,9 +307,15 @@ impl Checker {
             let Some(lowest) = self.members.values().filter(|member| member.wants(topic)).map(load).min() else {
                 continue;
             };
-            let owner = self.live_owner(now, partition);
-            let owner = owner.ok_or_else(|| format!("partition {} of {topic} has no owner", partition.partition))?;
-            ensure!(load(&self.members[&owner]) <= lowest + 1, "member {owner} has too many partitions of {topic}");
+            let Some(owner) = self.live_owner(now, partition) else {
+                let reason = format!("partition {} of {topic} has no owner", partition.partition);
+                return Err(Violation::new(ViolationKind::GroupNotConverged, reason));
+            };
+            ensure!(
+                GroupNotConverged,
+                load(&self.members[&owner]) <= lowest + 1,
+                "member {owner} has too many partitions of {topic}"
+            );
         }
         Ok(())
     }
@@ -310,12 +347,20 @@ impl Membership {
         request: &ConsumerHeartbeat,
         response: &ConsumerHeartbeatResponse,
         owned: &Partitions,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let assignment = response.assignment.as_ref().unwrap_or(&self.assignment).clone();
         if request.rebalance_timeout_ms.is_some() {
-            ensure!(response.assignment.is_some(), "got no assignment for a heartbeat with all fields");
+            ensure!(
+                AssignmentOmitted,
+                response.assignment.is_some(),
+                "got no assignment for a heartbeat with all fields"
+            );
         } else {
-            ensure!(response.assignment.as_ref() != Some(&self.assignment), "got its unchanged assignment");
+            ensure!(
+                AssignmentRepeated,
+                response.assignment.as_ref() != Some(&self.assignment),
+                "got its unchanged assignment"
+            );
         }
         self.check_epoch(response.member_epoch, is_subset(owned, &assignment))?;
         self.is_unrevoked = match &request.owned {
@@ -326,11 +371,15 @@ impl Membership {
         Ok(())
     }
 
-    fn check_epoch(&mut self, new: i32, has_revoked: bool) -> Result<(), String> {
+    fn check_epoch(&mut self, new: i32, has_revoked: bool) -> Result<(), Violation> {
         let old = self.epoch;
-        ensure!(new >= old.max(1), "got epoch {new} after {old}");
+        ensure!(MemberEpochFell, new >= old.max(1), "got epoch {new} after {old}");
         // The epoch may be from a lost response.
-        ensure!(new == old || has_revoked || self.failures > 0, "got epoch {new} before its revocation");
+        ensure!(
+            EpochBeforeRevocation,
+            new == old || has_revoked || self.failures > 0,
+            "got epoch {new} before its revocation"
+        );
         (self.epoch, self.failures) = (new, 0);
         Ok(())
     }

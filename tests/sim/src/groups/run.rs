@@ -30,7 +30,7 @@ use super::topics::Topics;
 use crate::journal::Journal;
 use crate::network::Network;
 use crate::simulation::{Event as SimulationEvent, Simulation};
-use crate::{Happening, Outcome, Random};
+use crate::{Happening, Outcome, Random, Violation, ViolationKind};
 
 const FAULTS_MS: u64 = 60_000;
 /// The last request fails, a rebalance waits for a crashed member, and its session expires.
@@ -262,7 +262,10 @@ impl World {
             match effect {
                 Effect::Reply { token, response } => {
                     if !self.unanswered.remove(&token) {
-                        self.sim.violate(format!("a request got a second response: {response:?}"));
+                        self.sim.violate(
+                            ViolationKind::NotAnsweredOnce,
+                            format!("a request got a second response: {response:?}"),
+                        );
                     }
                     if let GroupResponse::StreamsHeartbeat(Ok(response)) = &response {
                         for topic in response.missing_topics.iter() {
@@ -387,7 +390,10 @@ impl World {
         self.sim.tally.add(happening, loaded.is_some().into());
         // A new group is described before its first batch is committed.
         if running != loaded && (loaded.is_some() || self.appends.is_empty()) {
-            self.sim.violate(format!("the journal has {loaded:?}, and the coordinator {running:?}"));
+            self.sim.violate(
+                ViolationKind::LoadedGroupDiffers,
+                format!("the journal has {loaded:?}, and the coordinator {running:?}"),
+            );
         }
     }
 
@@ -395,7 +401,8 @@ impl World {
     fn unload(&mut self) {
         self.call(|coordinator, _, _| coordinator.unload());
         if !self.unanswered.is_empty() {
-            self.sim.violate(format!("requests got no response: {:?}", self.unanswered));
+            self.sim
+                .violate(ViolationKind::NotAnsweredOnce, format!("requests got no response: {:?}", self.unanswered));
         }
         let replicated = self.sim.random.between(0, self.appends.len() as u64) as usize;
         self.sim.trace(|| format!("unloaded; {replicated} more appends are committed"));
@@ -421,11 +428,14 @@ impl World {
             GroupState::Consumer(ModernState::Stable)
         };
         let group = self.coordinator.groups().next();
-        if let Err(missing) = self.checker.check_converged(self.sim.now, &self.topics) {
-            self.sim.violate(format!("after {duration_ms} ms without faults, {missing}: {group:?}"));
+        if let Err(Violation { kind, reason: missing }) = self.checker.check_converged(self.sim.now, &self.topics) {
+            self.sim.violate(kind, format!("after {duration_ms} ms without faults, {missing}: {group:?}"));
         } else if group.as_ref().is_none_or(|group| group.state != stable || group.members.len() != self.members.len())
         {
-            self.sim.violate(format!("after {duration_ms} ms without faults, the group is {group:?}"));
+            self.sim.violate(
+                ViolationKind::GroupNotConverged,
+                format!("after {duration_ms} ms without faults, the group is {group:?}"),
+            );
         }
     }
 }

@@ -5,6 +5,7 @@ mod lost_lease;
 
 use super::state::{Broker, Lease, Log, Needs, Record, Request, Role, State, Voters, commit_quorum, promise_quorum};
 use super::{Bounds, MAX_BROKERS, PlantedBug};
+use crate::{Violation, ViolationKind};
 
 struct Steps<'a> {
     state: &'a State,
@@ -19,7 +20,7 @@ pub(super) fn all(
     bounds: &Bounds,
     bug: Option<PlantedBug>,
     next: &mut Vec<State>,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let mut steps = Steps { state, bounds, bug, next };
     for broker in (0..bounds.brokers).filter(|broker| bounds.dead & (1 << broker) == 0) {
         steps.restart(broker);
@@ -153,7 +154,7 @@ impl Steps<'_> {
 
     /// A candidate with the promises and the most advanced log of their voters appends its epoch record. After a
     /// recovery of the Lease it writes that just before (coordination.md, "Starting an epoch").
-    fn start_epoch(&mut self, broker: usize) -> Result<(), String> {
+    fn start_epoch(&mut self, broker: usize) -> Result<(), Violation> {
         let me = self.state.brokers[broker];
         let Role::Candidate { epoch, voters, needs, promised, best } = me.role else { return Ok(()) };
         let quorum = promise_quorum(voters);
@@ -170,7 +171,8 @@ impl Steps<'_> {
         // Logs can be matched by epochs alone only because of this property.
         let mut records = self.state.brokers.iter().flat_map(|broker| broker.log.records());
         if let Some(other) = records.find(|record| record.epoch() == epoch && record.writer() != broker) {
-            return Err(format!("brokers {broker} and {} both lead epoch {epoch}: {:?}", other.writer(), self.state));
+            let reason = format!("brokers {broker} and {} both lead epoch {epoch}: {:?}", other.writer(), self.state);
+            return Err(Violation::new(ViolationKind::TwoControllersInEpoch, reason));
         }
         let mut next = self.state.clone();
         if let Needs::All(_) = needs {
@@ -259,7 +261,7 @@ impl Steps<'_> {
     }
 
     /// While a change of voters is pending, both sets need a quorum (coordination.md, "Changing voters").
-    fn commit(&mut self, broker: usize, epoch: u8, commit_end: usize) -> Result<(), String> {
+    fn commit(&mut self, broker: usize, epoch: u8, commit_end: usize) -> Result<(), Violation> {
         let me = self.state.brokers[broker];
         let voters = me.seen.map_or(0, |seen| seen.voters);
         let mut end = self.quorum_end(broker, epoch, voters);
@@ -275,7 +277,8 @@ impl Steps<'_> {
         let committed = self.state.committed.records();
         let common = records.len().min(committed.len());
         if records[..common] != committed[..common] {
-            return Err(format!("broker {broker} commits {records:?}, {committed:?} was committed: {:?}", self.state));
+            let reason = format!("broker {broker} commits {records:?}, {committed:?} was committed: {:?}", self.state);
+            return Err(Violation::new(ViolationKind::CommittedMetadataDiffers, reason));
         }
         self.step(|next| {
             next.brokers[broker].role = Role::Controller { epoch, commit_end: end as u8 };

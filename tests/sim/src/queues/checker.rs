@@ -23,7 +23,7 @@ use odradek_share_state::{ShareKey, StateEpoch, Writer};
 pub(super) use self::epochs::Epochs;
 use super::log::{Job, JobId, Log, RecordKind};
 use super::profile::{LOCK_MS, MAX_BACKOFF_MS, Profile};
-use crate::Violation;
+use crate::{Violation, ViolationKind};
 
 /// Unique for each start of a worker.
 pub(super) type MemberId = u64;
@@ -133,26 +133,26 @@ impl Checker {
         let until = lock.and_then(|lock| lock.until);
         // An earlier leader may have stored its lock, and ended before it stored the refund.
         let unrefunded = history.unsent.iter().filter(|writer| **writer != at.writer).count() as i16;
-        let problem = if !is_visible || job.id < start {
-            "is not for the group"
+        let (kind, problem) = if !is_visible || job.id < start {
+            (ViolationKind::ForeignJobDelivered, "is not for the group")
         } else if history.finished.as_ref().is_some_and(is_known) {
-            "comes back after its acknowledgement was confirmed"
+            (ViolationKind::FinishedJobRedelivered, "comes back after its acknowledgement was confirmed")
         } else if until.is_some_and(|until| at.now < until) {
-            "has two owners"
+            (ViolationKind::JobHasTwoOwners, "has two owners")
         } else if has_delays && job.timestamp > at.latest_wall_ms {
-            "comes before its timestamp"
+            (ViolationKind::JobDeliveredEarly, "comes before its timestamp")
         } else if released.is_some_and(|(wall_ms, count)| at.latest_wall_ms < wall_ms + backoff_after(count)) {
-            "comes during its back-off"
+            (ViolationKind::JobDeliveredEarly, "comes during its back-off")
         } else if !sets_clocks_back
             && lock.zip(until).is_some_and(|(lock, until)| at.now < until + backoff_after(lock.delivery_count) as u64)
         {
-            "comes during the back-off of its expired lock"
+            (ViolationKind::JobDeliveredEarly, "comes during the back-off of its expired lock")
         } else if !(1..=delivery_limit.min(history.deliveries + unrefunded + 1)).contains(&count) {
-            "has too high a delivery count"
+            (ViolationKind::WrongDeliveryCount, "has too high a delivery count")
         } else if released.is_some_and(|(_, earlier)| count <= earlier)
             || lock.is_some_and(|lock| until.is_some() && count <= lock.delivery_count)
         {
-            "has too low a delivery count"
+            (ViolationKind::WrongDeliveryCount, "has too low a delivery count")
         } else {
             history.deliveries += 1;
             history.may_be_dead |= count == delivery_limit;
@@ -160,7 +160,7 @@ impl Checker {
             history.locks.insert(at.writer.leader_epoch, lock);
             return Ok(());
         };
-        Err(Violation(format!("a job {problem}\n{key:?}, {job:?}, delivery {count}, {at:?}, {history:?}")))
+        Err(Violation::new(kind, format!("a job {problem}\n{key:?}, {job:?}, delivery {count}, {at:?}, {history:?}")))
     }
 
     pub(super) fn given_back(&mut self, key: &ShareKey, job: Job, at: Context) {
@@ -211,7 +211,10 @@ impl Checker {
         let is_final = matches!(verdict, Verdict::Accept | Verdict::Reject);
         if delivery_count.is_none() || (is_final && later.any(|lock| !is_same(lock) || lock.to.writer != at.writer)) {
             let problem = "an acknowledgement is confirmed although the job has another owner";
-            return Err(Violation(format!("{problem}\n{key:?}, {received:?}, {history:?}")));
+            return Err(Violation::new(
+                ViolationKind::JobHasTwoOwners,
+                format!("{problem}\n{key:?}, {received:?}, {history:?}"),
+            ));
         }
         match verdict {
             Verdict::Accept | Verdict::Reject => history.finished = Some(received),
@@ -235,13 +238,19 @@ impl Checker {
             return Ok(());
         }
         let histories: Vec<_> = queue.histories(job.id).collect();
-        Err(Violation(format!("a job that has not failed is a dead letter\n{key:?}, {job:?}, {histories:?}")))
+        Err(Violation::new(
+            ViolationKind::DeadLetterWithoutFailure,
+            format!("a job that has not failed is a dead letter\n{key:?}, {job:?}, {histories:?}"),
+        ))
     }
 
     /// Fails while a job of the log is neither accepted nor dead, or lacks its dead letter.
     pub(super) fn check_finished(&self, key: &ShareKey, log: &Log) -> Result<(), Violation> {
         let Some((queue, epoch)) = self.queues.get(key).and_then(|queue| Some((queue, queue.epochs.current()?))) else {
-            return Err(Violation(format!("a partition is not initialised\n{key:?}")));
+            return Err(Violation::new(
+                ViolationKind::WrongShareStart,
+                format!("a partition is not initialised\n{key:?}"),
+            ));
         };
         for job in log.retained().iter().filter(|job| self.is_visible(job)) {
             let has_letter = queue.dead_letters.contains(&job.id);
@@ -255,15 +264,18 @@ impl Checker {
             let is_rejected = queue.histories(job.id).any(|(epoch, history)| {
                 !queue.epochs.was_deleted(epoch) && history.finished.is_some_and(|one| one.verdict == Verdict::Reject)
             });
-            let problem = if is_rejected && lacks_letter {
-                "a rejected job has no dead letter"
+            let (kind, problem) = if is_rejected && lacks_letter {
+                (ViolationKind::DeadLetterMissing, "a rejected job has no dead letter")
             } else if !is_finished && job.id >= *queue.epochs.start(epoch).end() {
-                "a job is neither accepted nor dead"
+                (ViolationKind::JobLost, "a job is neither accepted nor dead")
             } else {
                 continue;
             };
             let histories: Vec<_> = queue.histories(job.id).collect();
-            return Err(Violation(format!("{problem}\n{key:?} in state epoch {epoch}, {job:?}, {histories:?}")));
+            return Err(Violation::new(
+                kind,
+                format!("{problem}\n{key:?} in state epoch {epoch}, {job:?}, {histories:?}"),
+            ));
         }
         Ok(())
     }

@@ -30,7 +30,7 @@ use super::profile::{Planted, Profile};
 use crate::groups::Topics;
 use crate::network::Network;
 use crate::simulation::{Event as SimulationEvent, Simulation};
-use crate::{Happening, Outcome, Violation};
+use crate::{Happening, Outcome, Violation, ViolationKind};
 
 const BROKERS: usize = 3;
 const TOPIC: &str = "jobs";
@@ -259,7 +259,7 @@ impl World {
                 Some(_) if !state.ranges.is_empty() => "finished jobs are stored as unfinished",
                 Some(_) => continue,
             };
-            return Err(Violation(format!("{problem}\n{key:?}, {state:?}")));
+            return Err(Violation::new(ViolationKind::ShareStateLeaked, format!("{problem}\n{key:?}, {state:?}")));
         }
         Ok(())
     }
@@ -270,6 +270,11 @@ impl World {
             .iter()
             .map(|broker| (broker.budget.sessions(), broker.budget.ranges(), broker.exchanges.len()));
         let held = held.find(|held| *held != (0, 0, 0));
-        held.map_or(Ok(()), |held| Err(Violation(format!("an idle broker has sessions, ranges or requests: {held:?}"))))
+        held.map_or(Ok(()), |held| {
+            Err(Violation::new(
+                ViolationKind::ShareStateLeaked,
+                format!("an idle broker has sessions, ranges or requests: {held:?}"),
+            ))
+        })
     }
 }

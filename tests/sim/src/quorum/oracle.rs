@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use odradek_model::{BrokerIncarnation, ControllerEpoch, Offset};
 
-use crate::Violation;
+use crate::{Violation, ViolationKind};
 
 /// The committed records and the controllers, as members report them.
 #[derive(Debug, Default)]
@@ -27,11 +27,16 @@ impl Oracle {
             match self.committed.get(offset) {
                 Some(other) if other != record => {
                     let reason = format!("{broker} committed {record:x} at {offset}, where {other:x} was committed");
-                    return Err(Violation(reason));
+                    return Err(Violation::new(ViolationKind::CommittedMetadataDiffers, reason));
                 }
                 Some(_) => {}
                 None if offset == self.committed.len() => self.committed.push(*record),
-                None => return Err(Violation(format!("{broker} left a gap before {offset}"))),
+                None => {
+                    return Err(Violation::new(
+                        ViolationKind::CommittedMetadataDiffers,
+                        format!("{broker} left a gap before {offset}"),
+                    ));
+                }
             }
         }
         Ok(())
@@ -40,7 +45,10 @@ impl Oracle {
     /// A broker became active controller. It may learn so late that it lacks records that were committed since.
     pub(super) fn lead(&mut self, broker: &BrokerIncarnation, epoch: ControllerEpoch) -> Result<(), Violation> {
         match self.controllers.insert(epoch, broker.clone()) {
-            Some(other) => Err(Violation(format!("{other} and {broker} both lead epoch {epoch}"))),
+            Some(other) => Err(Violation::new(
+                ViolationKind::TwoControllersInEpoch,
+                format!("{other} and {broker} both lead epoch {epoch}"),
+            )),
             None => Ok(()),
         }
     }

@@ -9,6 +9,7 @@ use odradek_quorum::quorum::{QuorumInput, QuorumStorage};
 use super::Profile;
 use super::slow_links::{BYTES_PER_SECOND, LARGE_BATCH};
 use super::world::World;
+use crate::ViolationKind;
 use crate::simulation::{Event as SimulationEvent, Outcome};
 
 /// Time for the quorum to recover: a broker's session, a Lease's duration, a back-off, and the replacement of dead
@@ -279,6 +280,9 @@ impl World {
         }
         let states: Vec<_> = (0..self.profile.brokers).map(|id| self.status(id)).collect();
         let lease = self.sim.lease.object().cloned();
-        self.sim.violate(format!("no recovery within {RECOVERY_MS} ms: {states:#?}, {lease:?}"));
+        self.sim.violate(
+            ViolationKind::ClusterUnavailable,
+            format!("no recovery within {RECOVERY_MS} ms: {states:#?}, {lease:?}"),
+        );
     }
 }

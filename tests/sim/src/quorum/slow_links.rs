@@ -5,7 +5,7 @@
 //! controller and the voters must stay the same.
 
 use super::world::World;
-use crate::Happening;
+use crate::{Happening, ViolationKind};
 
 /// The bandwidth of a slow link. The smallest response takes half a second.
 pub(super) const BYTES_PER_SECOND: u64 = 250;
@@ -24,7 +24,7 @@ impl World {
         let Some((controller, before)) =
             (0..brokers).find_map(|id| Some((id, self.status(id).filter(|status| status.is_active)?)))
         else {
-            return self.sim.violate(format!("no controller within {SETTLE_MS} ms"));
+            return self.sim.violate(ViolationKind::ClusterUnavailable, format!("no controller within {SETTLE_MS} ms"));
         };
         let needs_snapshot = brokers > 2 && self.sim.random.per_mille(400);
         if needs_snapshot {
@@ -38,7 +38,7 @@ impl World {
         self.sim.slow_down_all(BYTES_PER_SECOND, u64::MAX);
         let count = if needs_snapshot { 1 } else { LARGE_BATCH };
         let Some(end) = self.append(controller, count) else {
-            return self.sim.violate("the controller cannot append".to_owned());
+            return self.sim.violate(ViolationKind::ClusterUnavailable, "the controller cannot append".to_owned());
         };
         let bytes = self.bytes_to_fetch(controller, before.position.end);
         let deadline = self.sim.now + bytes * 1_500 / BYTES_PER_SECOND + MARGIN_MS;
@@ -48,9 +48,15 @@ impl World {
             self.run_until(self.sim.now + 100);
             let now = self.status(controller).map(|status| (status.controller, status.voters));
             if now != Some((before.controller.clone(), before.voters.clone())) {
-                self.sim.violate(format!("the controller or the voters changed, though links are only slow: {now:?}"));
+                self.sim.violate(
+                    ViolationKind::SlowLinksDisruptQuorum,
+                    format!("the controller or the voters changed, though links are only slow: {now:?}"),
+                );
             } else if self.sim.now > deadline {
-                self.sim.violate(format!("broker {behind} has not got {bytes} bytes in time over a slow link"));
+                self.sim.violate(
+                    ViolationKind::SlowLinksDisruptQuorum,
+                    format!("broker {behind} has not got {bytes} bytes in time over a slow link"),
+                );
             }
         }
         self.sim.tally.note(if needs_snapshot {

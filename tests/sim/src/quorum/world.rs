@@ -8,14 +8,15 @@ use odradek_quorum::quorum::{
     AppendError, FlowControl, KnownBroker, MemberRole, MemberStatus, Message, MessageBody, QuorumEffect, QuorumInput,
     QuorumMember, QuorumSettings, QuorumStorage, VoterSets,
 };
+use odradek_quorum::{LeaseChange, LeaseView};
 
 use super::oracle::Oracle;
 use super::run::{Event, Fault};
 use super::store::{Storage, Store};
 use super::{Planted, Profile};
-use crate::Happening;
 use crate::network::Network;
 use crate::simulation::Simulation;
+use crate::{Happening, ViolationKind};
 
 #[derive(Debug)]
 struct Process {
@@ -263,7 +264,7 @@ impl World {
             Err(AppendError::Storage(error)) => {
                 let effects = process.member.take_effects();
                 if !self.brokers[id].store.is_crashed() {
-                    self.sim.violate(format!("an append failed: {error}"));
+                    self.sim.violate(ViolationKind::UnexpectedFailure, format!("an append failed: {error}"));
                 }
                 self.apply_effects(id, effects);
                 None
@@ -306,6 +307,17 @@ impl World {
         }
     }
 
+    /// Only a voter may acquire the Lease (coordination.md, "Acquiring the Lease"). The promises would keep another broker from
+    /// losing records, but it could depose each controller again and again.
+    fn check_acquisition(&mut self, id: usize, base: Option<&LeaseView>, change: &LeaseChange) {
+        let is_acquisition = base.is_some_and(|base| change.holder.is_some() && change.holder != base.holder);
+        let is_voter = change.voters.iter().any(|voter| voter.broker_id.0 as usize == id);
+        if is_acquisition && !is_voter && !change.voters.is_empty() {
+            let reason = format!("broker {id} writes {change:?} over {base:?}");
+            self.sim.violate(ViolationKind::LeaseAcquiredByNonVoter, reason);
+        }
+    }
+
     fn apply_effect(&mut self, id: usize, effect: QuorumEffect) {
         match effect {
             QuorumEffect::Send(to, message) => self.send(id, to, message),
@@ -315,11 +327,15 @@ impl World {
             }
             QuorumEffect::Silent(broker) => {
                 if !self.sim.network.has_witness(id, broker.0 as usize, self.sim.now) {
-                    self.sim.violate(format!("only {id} got no response from {broker}, and calls it silent"));
+                    self.sim.violate(
+                        ViolationKind::SilentWithoutWitness,
+                        format!("only {id} got no response from {broker}, and calls it silent"),
+                    );
                 }
             }
             QuorumEffect::ReadLease(call) => self.sim.request_lease(id, call, None, false),
             QuorumEffect::WriteLease { call, base, change } => {
+                self.check_acquisition(id, base.as_ref(), &change);
                 let changes_voters =
                     base.as_ref().is_some_and(|base| base.voters != change.voters && !base.voters.is_empty());
                 let is_hit = changes_voters && self.is_targeted();
@@ -342,7 +358,9 @@ impl World {
             }
             QuorumEffect::ReloadImage => self.sim.tally.note(Happening::SnapshotInstalled),
             QuorumEffect::Resigned => self.sim.tally.note(Happening::Resigned),
-            QuorumEffect::Stop(reason) => self.sim.violate(format!("broker {id} stopped: {reason}")),
+            QuorumEffect::Stop(reason) => {
+                self.sim.violate(ViolationKind::UnexpectedFailure, format!("broker {id} stopped: {reason}"));
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use odradek_registry::{Deleted, Record, Store, Subject, Version};
 use serde_json::Value;
 
 use super::clients::{IMPORTED, is_compatible};
-use crate::Violation;
+use crate::{Violation, ViolationKind};
 
 /// A subject and the number of a version.
 type Name = (String, i64);
@@ -55,7 +55,10 @@ impl Checker {
             (Some("SCHEMA"), None) => {
                 let removed = self.versions.remove(&name_in(&key));
                 if removed.is_some_and(|old| !old.is_deleted) {
-                    return Err(Violation(format!("{key} is lost without a soft delete")));
+                    return Err(Violation::new(
+                        ViolationKind::VersionOverwritten,
+                        format!("{key} is lost without a soft delete"),
+                    ));
                 }
             }
             (Some("DELETE_SUBJECT"), Some(value)) => {
@@ -68,7 +71,10 @@ impl Checker {
             if let Some(target) = &entry.reference
                 && self.versions.get(target).is_none_or(|target| target.is_deleted && !entry.is_deleted)
             {
-                return Err(Violation(format!("{name:?} refers to the deleted {target:?}")));
+                return Err(Violation::new(
+                    ViolationKind::InvalidSchemaStored,
+                    format!("{name:?} refers to the deleted {target:?}"),
+                ));
             }
         }
         Ok(())
@@ -81,14 +87,23 @@ impl Checker {
             && (&old.text, &old.reference) != (&new.text, &new.reference)
             && (is_in_use || !is_import)
         {
-            return Err(Violation(format!("one id has two schemas: {old:?} and {new:?}")));
+            return Err(Violation::new(
+                ViolationKind::IdHasTwoSchemas,
+                format!("one id has two schemas: {old:?} and {new:?}"),
+            ));
         }
         if let Some(old) = self.versions.get(name).filter(|old| old.id != new.id) {
-            return Err(Violation(format!("{name:?} was {old:?} and is overwritten by {new:?}")));
+            return Err(Violation::new(
+                ViolationKind::VersionOverwritten,
+                format!("{name:?} was {old:?} and is overwritten by {new:?}"),
+            ));
         }
         let previous = self.versions.range((name.0.clone(), 0)..name.clone()).rfind(|(_, entry)| !entry.is_deleted);
         if !is_import && !new.is_deleted && previous.is_some_and(|(_, old)| !is_compatible(&new.text, &old.text)) {
-            return Err(Violation(format!("{new:?} is incompatible with {previous:?}")));
+            return Err(Violation::new(
+                ViolationKind::InvalidSchemaStored,
+                format!("{new:?} is incompatible with {previous:?}"),
+            ));
         }
         Ok(())
     }
@@ -96,10 +111,16 @@ impl Checker {
     pub(super) fn check_acknowledged(&self, version: &Version, store: &Store) -> Result<(), Violation> {
         let (name, entry) = entry_of(version);
         if !self.written.contains(&(version.offset, name, entry)) {
-            return Err(Violation(format!("an acknowledged version is not in the log: {version:?}")));
+            return Err(Violation::new(
+                ViolationKind::AcknowledgedVersionLost,
+                format!("an acknowledged version is not in the log: {version:?}"),
+            ));
         }
         if store.next_offset() <= version.offset {
-            return Err(Violation(format!("the leader cannot read an acknowledged version: {version:?}")));
+            return Err(Violation::new(
+                ViolationKind::AcknowledgedVersionUnreadable,
+                format!("the leader cannot read an acknowledged version: {version:?}"),
+            ));
         }
         Ok(())
     }
@@ -108,17 +129,26 @@ impl Checker {
         let versions = store.schemas(":*:", Deleted::Include, false);
         let found: BTreeMap<Name, Entry> = versions.iter().copied().map(entry_of).collect();
         if found != self.versions {
-            return Err(Violation(format!("an instance has {found:?} instead of {:?}", self.versions)));
+            return Err(Violation::new(
+                ViolationKind::StoreDiffersFromLog,
+                format!("an instance has {found:?} instead of {:?}", self.versions),
+            ));
         }
         for version in versions {
             if !store.by_id(version.id, &version.subject).is_ok_and(|found| found.contains(&version)) {
-                return Err(Violation(format!("not found by its id: {version:?}")));
+                return Err(Violation::new(
+                    ViolationKind::StoreDiffersFromLog,
+                    format!("not found by its id: {version:?}"),
+                ));
             }
         }
         let highest: BTreeMap<&str, i64> = self.ids.keys().map(|(context, id)| (context.as_str(), *id)).collect();
         for (context, id) in highest {
             if i64::from(store.max_id(&Subject::parse(context).expect("a context"))) != id {
-                return Err(Violation(format!("an instance does not know that {context}{id} is the highest id")));
+                return Err(Violation::new(
+                    ViolationKind::HighestIdUnknown,
+                    format!("an instance does not know that {context}{id} is the highest id"),
+                ));
             }
         }
         Ok(())

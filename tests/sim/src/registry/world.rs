@@ -14,7 +14,7 @@ use super::checker::Checker;
 use super::clients;
 use crate::network::Network;
 use crate::simulation::{Event as SimulationEvent, Simulation};
-use crate::{Happening, Outcome, Random};
+use crate::{Happening, Outcome, Random, ViolationKind};
 
 const FAULTS: u64 = 30;
 const REQUEST_TIMEOUT_MS: u64 = 500;
@@ -228,7 +228,10 @@ impl World {
             self.elect(0, 0);
             self.run_for(500);
             if self.sim.now > self.sim.faults_end + RECOVERY_MS {
-                self.sim.violate("no schema can be registered after the faults".to_owned());
+                self.sim.violate(
+                    ViolationKind::RegistryUnavailable,
+                    "no schema can be registered after the faults".to_owned(),
+                );
             }
         }
         self.idle_until = u64::MAX;
@@ -236,7 +239,10 @@ impl World {
         for instance in &self.instances {
             self.sim.check(self.checker.check_store(&instance.store));
             if !instance.tickets.is_empty() {
-                self.sim.violate(format!("commands without a reply: {:?}", instance.tickets));
+                self.sim.violate(
+                    ViolationKind::NotAnsweredOnce,
+                    format!("commands without a reply: {:?}", instance.tickets),
+                );
             }
         }
         self.compact();
@@ -311,7 +317,7 @@ impl World {
             }
         }
         if self.instances[index].leader.wake_at_ms().is_some_and(|wake_at| wake_at <= self.sim.now) {
-            self.sim.violate(format!("instance {index} would poll without a pause"));
+            self.sim.violate(ViolationKind::Livelock, format!("instance {index} would poll without a pause"));
         }
     }
 
@@ -319,7 +325,7 @@ impl World {
         self.sim.trace(|| format!("instance {index} replies {result:?}"));
         let instance = &mut self.instances[index];
         if !instance.tickets.remove(&ticket) {
-            self.sim.violate(format!("command {ticket} has two replies"));
+            self.sim.violate(ViolationKind::NotAnsweredOnce, format!("command {ticket} has two replies"));
         }
         match result {
             Ok(Reply::Registered(version)) => {
@@ -379,7 +385,10 @@ impl World {
                 // The leader's own invariant. A planted bug has to break a property that clients can see.
                 if outcome == Ok(end) && sequence > 0 && self.profile.planted.is_none() {
                     if decided_at < self.changes_end {
-                        self.sim.violate(format!("a batch for offset {decided_at} is at {end}"));
+                        self.sim.violate(
+                            ViolationKind::StaleDecisionWritten,
+                            format!("a batch for offset {decided_at} is at {end}"),
+                        );
                     }
                     self.changes_end = self.brokers.end;
                 }

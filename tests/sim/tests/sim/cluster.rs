@@ -13,9 +13,21 @@ use odradek_partition::PlantedBug as PartitionBug;
 use odradek_quorum::quorum::PlantedBug as QuorumBug;
 use odradek_replication::PlantedBug as ReplicationBug;
 use odradek_sim::Happening;
+use odradek_sim::ViolationKind::{
+    BatchOvertaken, CandidateDropped, CaughtUpFollowerRemoved, CommittedOffsetLost, CompactedAboveRecoveryPoint,
+    ConflictingIsrProposals, DamageMissed, DamageWithoutFault, DeletedRecordsReturned, EndOffsetFell,
+    ExpiredTombstoneKept, FetchSessionDiffers, HangingTransaction, IncompleteReplicaEligible, InvalidIsr,
+    LostLogElected, MarkerMissing, NeedlessUncleanElection, NewestRecordRemoved, PartitionLeaderless,
+    ReplacedCoordinatorAnswered, ReplicaNotInSync, ReplicasDiffer, ShorterLogElected, SlowLinksDisruptQuorum,
+    StaleFetchAccepted, TombstoneMissing, TransactionFailedWithoutFault, TransactionIncomplete, TransactionStuck,
+    UncommittedRecordRead, UnfetchedRecordsCommitted, WrongBrokerEpochProposed, WrongBrokersFenced,
+    WrongTransactionalOffset,
+};
 use odradek_sim::cluster::{Emphasis, Planted, Profile, run};
 use odradek_sim::groups::Profile as GroupProfile;
 use odradek_transactions::PlantedBug as TransactionBug;
+
+use crate::histories::Expected;
 
 fn profile_of(seed: u64) -> Profile {
     let profile = match std::env::var("ODRADEK_EMPHASIS") {
@@ -75,147 +87,171 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 /// Looks for each planted bug in histories of the emphasis that shows it soonest.
-fn find_planted_bugs(bugs: impl IntoIterator<Item = (Planted, Emphasis)>) {
+fn find_planted_bugs(bugs: &[(Planted, Emphasis, Expected)]) {
     let profile_of = |seed, (bug, emphasis), is_planted: bool| Profile {
         planted: is_planted.then_some(bug),
         ..Profile::with(seed, emphasis)
     };
+    let bugs = bugs.iter().map(|&(bug, emphasis, expected)| ((bug, emphasis), expected));
     crate::histories::find_planted_bugs(bugs, profile_of, run);
 }
 
 /// As [`find_planted_bugs`], in histories with transactions.
-fn find_planted_bugs_of_transactions(bugs: impl IntoIterator<Item = (Planted, Emphasis)>) {
+fn find_planted_bugs_of_transactions(bugs: &[(Planted, Emphasis, Expected)]) {
     let profile_of = |seed, (bug, emphasis), is_planted: bool| Profile {
         planted: is_planted.then_some(bug),
         transactions: true,
         ..Profile::with(seed, emphasis)
     };
+    let bugs = bugs.iter().map(|&(bug, emphasis, expected)| ((bug, emphasis), expected));
     crate::histories::find_planted_bugs(bugs, profile_of, run);
+}
+
+/// Looks for each planted bug in the histories of one special profile.
+fn find_planted_bugs_in(special: fn(u64) -> Profile, bugs: &[(Planted, Expected)]) {
+    let profile_of = |seed, bug, is_planted: bool| Profile { planted: is_planted.then_some(bug), ..special(seed) };
+    crate::histories::find_planted_bugs(bugs.iter().copied(), profile_of, run);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_of_partitions_is_found() {
-    let all = [
-        (PartitionBug::HighWatermarkFromCommittedIsr, Emphasis::Stale),
-        (PartitionBug::ShrinkBeforeCommit, Emphasis::Stale),
-        (PartitionBug::FetchEpochUnchecked, Emphasis::Stale),
-        (PartitionBug::LateResponsesAccepted, Emphasis::Stale),
-        (PartitionBug::TruncateToHighWatermark, Emphasis::Restarts),
-        (PartitionBug::JoinBelowEpochStart, Emphasis::Stale),
-        (PartitionBug::BrokerEpochUnchecked, Emphasis::Stale),
-        (PartitionBug::HighWatermarkFalls, Emphasis::Stale),
-        (PartitionBug::HighWatermarkMovesUnderMinIsr, Emphasis::Disks),
-        (PartitionBug::ProgressKeptOverEpochs, Emphasis::Stale),
-        (PartitionBug::RepeatedMetadataSettles, Emphasis::Stale),
-        (PartitionBug::UnknownOutcomeReverted, Emphasis::Network),
-    ];
-    find_planted_bugs(all.into_iter().map(|(bug, emphasis)| (Planted::Partition(bug), emphasis)));
+    find_planted_bugs(&[
+        (
+            Planted::Partition(PartitionBug::HighWatermarkFromCommittedIsr),
+            Emphasis::Stale,
+            &[IncompleteReplicaEligible],
+        ),
+        (Planted::Partition(PartitionBug::ShrinkBeforeCommit), Emphasis::Stale, &[IncompleteReplicaEligible]),
+        (Planted::Partition(PartitionBug::FetchEpochUnchecked), Emphasis::Stale, &[StaleFetchAccepted]),
+        (Planted::Partition(PartitionBug::LateResponsesAccepted), Emphasis::Stale, &[ReplicaNotInSync, ReplicasDiffer]),
+        (Planted::Partition(PartitionBug::TruncateToHighWatermark), Emphasis::Restarts, &[IncompleteReplicaEligible]),
+        (Planted::Partition(PartitionBug::JoinBelowEpochStart), Emphasis::Stale, &[IncompleteReplicaEligible]),
+        (Planted::Partition(PartitionBug::BrokerEpochUnchecked), Emphasis::Stale, &[WrongBrokerEpochProposed]),
+        (
+            Planted::Partition(PartitionBug::HighWatermarkFalls),
+            Emphasis::Stale,
+            &[EndOffsetFell, IncompleteReplicaEligible],
+        ),
+        (
+            Planted::Partition(PartitionBug::HighWatermarkMovesUnderMinIsr),
+            Emphasis::Disks,
+            &[IncompleteReplicaEligible],
+        ),
+        (Planted::Partition(PartitionBug::ProgressKeptOverEpochs), Emphasis::Stale, &[UnfetchedRecordsCommitted]),
+        (Planted::Partition(PartitionBug::RepeatedMetadataSettles), Emphasis::Stale, &[ConflictingIsrProposals]),
+        (Planted::Partition(PartitionBug::UnknownOutcomeReverted), Emphasis::Network, &[ConflictingIsrProposals]),
+    ]);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_deleted_records_is_found() {
-    let profile_of = |seed, bug, is_planted: bool| Profile {
-        planted: is_planted.then_some(Planted::Partition(bug)),
-        ..with_power_losses_after_deletions(seed)
-    };
-    crate::histories::find_planted_bugs([PartitionBug::LogStartNotStored], profile_of, run);
+    find_planted_bugs_in(
+        with_power_losses_after_deletions,
+        &[(Planted::Partition(PartitionBug::LogStartNotStored), &[DeletedRecordsReturned])],
+    );
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_refused_batches_is_found() {
-    find_planted_bugs([
-        (Planted::Partition(PartitionBug::FailedWriteForgotten), Emphasis::Disks),
-        (Planted::Partition(PartitionBug::EarlyRefusalForgotten), Emphasis::Network),
-        (Planted::Partition(PartitionBug::OldLeadersRefusalsIgnored), Emphasis::Elections),
+    find_planted_bugs(&[
+        (Planted::Partition(PartitionBug::FailedWriteForgotten), Emphasis::Disks, &[BatchOvertaken]),
+        (Planted::Partition(PartitionBug::EarlyRefusalForgotten), Emphasis::Network, &[BatchOvertaken]),
+        (Planted::Partition(PartitionBug::OldLeadersRefusalsIgnored), Emphasis::Elections, &[BatchOvertaken]),
     ]);
-    find_planted_bugs_of_transactions([(
+    find_planted_bugs_of_transactions(&[(
         Planted::Partition(PartitionBug::RefusedVerificationForgotten),
         Emphasis::Network,
+        &[BatchOvertaken, TransactionIncomplete],
     )]);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_links_is_found() {
-    let quorum = [
-        QuorumBug::LateResponseDropped,
-        QuorumBug::PartsAreNoProgress,
-        QuorumBug::StalledBrokerNotFenced,
-        QuorumBug::AnnouncementRenewsContact,
-    ];
-    let all =
-        quorum.map(Planted::Quorum).into_iter().chain([Planted::Replication(ReplicationBug::SlowFetchesRepeated)]);
-    find_planted_bugs(all.map(|planted| (planted, Emphasis::Links)));
+    find_planted_bugs(&[
+        (Planted::Quorum(QuorumBug::LateResponseDropped), Emphasis::Links, &[SlowLinksDisruptQuorum]),
+        (Planted::Quorum(QuorumBug::PartsAreNoProgress), Emphasis::Links, &[SlowLinksDisruptQuorum]),
+        (Planted::Quorum(QuorumBug::StalledBrokerNotFenced), Emphasis::Links, &[WrongBrokersFenced]),
+        (Planted::Quorum(QuorumBug::AnnouncementRenewsContact), Emphasis::Links, &[WrongBrokersFenced]),
+        (Planted::Replication(ReplicationBug::SlowFetchesRepeated), Emphasis::Links, &[ReplicaNotInSync]),
+    ]);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_fetch_sessions_is_found() {
-    find_planted_bugs([
-        (Planted::Replication(ReplicationBug::SessionEpochUnchecked), Emphasis::Stale),
-        (Planted::Replication(ReplicationBug::OnlyUrgentChangesListed), Emphasis::Calm),
-        (Planted::Replication(ReplicationBug::IdleFetchesNotCounted), Emphasis::Elections),
+    find_planted_bugs(&[
+        (Planted::Replication(ReplicationBug::SessionEpochUnchecked), Emphasis::Stale, &[FetchSessionDiffers]),
+        (Planted::Replication(ReplicationBug::OnlyUrgentChangesListed), Emphasis::Calm, &[ReplicaNotInSync]),
+        (Planted::Replication(ReplicationBug::IdleFetchesNotCounted), Emphasis::Elections, &[CaughtUpFollowerRemoved]),
     ]);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_damaged_logs_is_found() {
-    let all = [ReplicationBug::DamageNotReported, ReplicationBug::DamageForgotten, ReplicationBug::DamageNotRepaired]
-        .map(Planted::Replication);
-    find_planted_bugs(all.map(|planted| (planted, Emphasis::Disks)));
+    find_planted_bugs(&[
+        (Planted::Replication(ReplicationBug::DamageNotReported), Emphasis::Disks, &[IncompleteReplicaEligible]),
+        (Planted::Replication(ReplicationBug::DamageForgotten), Emphasis::Disks, &[DamageMissed]),
+        (Planted::Replication(ReplicationBug::DamageNotRepaired), Emphasis::Disks, &[ReplicaNotInSync]),
+    ]);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_restored_volumes_is_found() {
-    let profile_of = |seed, bug, is_planted: bool| Profile {
-        planted: is_planted.then_some(Planted::Controller(bug)),
-        restores: true,
-        ..Profile::with(seed, Emphasis::Restarts)
-    };
-    crate::histories::find_planted_bugs(ControllerBug::OF_RESTORES, profile_of, run);
+    let with_restores = |seed| Profile { restores: true, ..Profile::with(seed, Emphasis::Restarts) };
+    let bugs =
+        ControllerBug::OF_RESTORES.map(|bug| (Planted::Controller(bug), &[IncompleteReplicaEligible] as Expected));
+    find_planted_bugs_in(with_restores, &bugs);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_repeated_losses_of_power_is_found() {
-    let profile_of =
-        |seed, planted, is_planted: bool| Profile { planted: is_planted.then_some(planted), ..with_slow_flushes(seed) };
-    crate::histories::find_planted_bugs(
-        [ReplicationBug::InterruptedStartForgotten, ReplicationBug::RecoveryPointNotStored].map(Planted::Replication),
-        profile_of,
-        run,
+    find_planted_bugs_in(
+        with_slow_flushes,
+        &[
+            (Planted::Replication(ReplicationBug::InterruptedStartForgotten), &[CandidateDropped]),
+            (Planted::Replication(ReplicationBug::RecoveryPointNotStored), &[CompactedAboveRecoveryPoint]),
+        ],
     );
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_of_compaction_is_found() {
-    find_planted_bugs([
-        (Planted::Partition(PartitionBug::UncommittedRecordsCompacted), Emphasis::Stale),
-        (Planted::Log(LogBug::SegmentEndsDropped), Emphasis::Calm),
-        (Planted::Log(LogBug::TombstonesRemovedAtOnce), Emphasis::Calm),
-        (Planted::Log(LogBug::TombstonesRemovedByTimeAlone), Emphasis::Absences),
-        (Planted::Log(LogBug::MarkersRemovedByTimeAlone), Emphasis::Absences),
-        (Planted::Partition(PartitionBug::MissedRemovalsIgnored), Emphasis::Absences),
-        (Planted::Log(LogBug::NoPassAfterHold), Emphasis::Absences),
-        (Planted::Log(LogBug::ReplacementForgotten), Emphasis::Disks),
+    find_planted_bugs(&[
+        (Planted::Partition(PartitionBug::UncommittedRecordsCompacted), Emphasis::Stale, &[NewestRecordRemoved]),
+        (Planted::Log(LogBug::SegmentEndsDropped), Emphasis::Calm, &[NewestRecordRemoved]),
+        (Planted::Log(LogBug::TombstonesRemovedAtOnce), Emphasis::Calm, &[NewestRecordRemoved]),
+        (Planted::Log(LogBug::TombstonesRemovedByTimeAlone), Emphasis::Absences, &[TombstoneMissing]),
+        (Planted::Log(LogBug::MarkersRemovedByTimeAlone), Emphasis::Absences, &[MarkerMissing]),
+        (
+            Planted::Partition(PartitionBug::MissedRemovalsIgnored),
+            Emphasis::Absences,
+            &[TombstoneMissing, MarkerMissing],
+        ),
+        (Planted::Log(LogBug::NoPassAfterHold), Emphasis::Absences, &[ExpiredTombstoneKept]),
+        (Planted::Log(LogBug::ReplacementForgotten), Emphasis::Disks, &[DamageWithoutFault]),
     ]);
-    let profile_of = |seed, bug, is_planted: bool| Profile {
-        planted: is_planted.then_some(Planted::Partition(bug)),
-        ..with_slow_flushes(seed)
-    };
-    crate::histories::find_planted_bugs([PartitionBug::UnflushedRecordsCompacted], profile_of, run);
+    find_planted_bugs_in(
+        with_slow_flushes,
+        &[(Planted::Partition(PartitionBug::UnflushedRecordsCompacted), &[CompactedAboveRecoveryPoint])],
+    );
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_of_coordinators_is_found() {
-    find_planted_bugs([(Planted::Coordinator(CoordinatorBug::StaysAfterOtherLeader), Emphasis::Stale)]);
+    find_planted_bugs(&[(
+        Planted::Coordinator(CoordinatorBug::StaysAfterOtherLeader),
+        Emphasis::Stale,
+        &[CommittedOffsetLost],
+    )]);
 }
 
 #[test]
@@ -226,42 +262,101 @@ fn every_planted_bug_of_groups_is_found() {
         ..Profile::with(seed, Emphasis::Restarts).with_group(&crate::groups::profile_for(seed, bug))
     };
     // This one needs a load of a compacted journal in which offsets come first, which only `groups` causes often enough.
-    let bugs = crate::groups::planted_bugs().filter(|bug| *bug != GroupBug::OffsetsHideStreamsGroup);
+    let bugs = crate::groups::planted_bugs().filter(|(bug, _)| *bug != GroupBug::OffsetsHideStreamsGroup);
     crate::histories::find_planted_bugs(bugs, profile_of, run);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_transactions_is_found() {
-    find_planted_bugs_of_transactions([
-        (Planted::Partition(PartitionBug::LateTransactionChecksAccepted), Emphasis::Stale),
-        (Planted::Partition(PartitionBug::UncommittedMarkersStable), Emphasis::Stale),
-        (Planted::Transactions(TransactionBug::EndAnsweredBeforeCommit), Emphasis::Stale),
-        (Planted::Transactions(TransactionBug::CompleteWithoutAllMarkers), Emphasis::Restarts),
-        (Planted::Transactions(TransactionBug::PreparedNotResumed), Emphasis::Restarts),
-        (Planted::Transactions(TransactionBug::TimeoutKeepsEpoch), Emphasis::Calm),
-        (Planted::Transactions(TransactionBug::RepeatedEndNotWritten), Emphasis::Coordinators),
-        (Planted::Transactions(TransactionBug::RepeatedAddNotWritten), Emphasis::Coordinators),
-        (Planted::Log(LogBug::OldCoordinatorsAccepted), Emphasis::Coordinators),
-        (Planted::Log(LogBug::RepeatedMarkersRefused), Emphasis::Restarts),
-        (Planted::Log(LogBug::AbortedIndexTruncated), Emphasis::Stale),
-        (Planted::Groups(GroupBug::TransactionalOffsetsVisibleAtOnce), Emphasis::Calm),
-        (Planted::Transactions(TransactionBug::VerifiedWithoutBarrier), Emphasis::Coordinators),
-        (Planted::Transactions(TransactionBug::RefusedWithoutBarrier), Emphasis::Coordinators),
-        (Planted::Transactions(TransactionBug::AbortAfterRefusedAddFails), Emphasis::Faultless),
-        (Planted::Transactions(TransactionBug::ResponseAwaitsStuckPartition), Emphasis::Faultless),
-        (Planted::Partition(PartitionBug::VoidAnswerEndsTransaction), Emphasis::Faultless),
+    find_planted_bugs_of_transactions(&[
+        (Planted::Partition(PartitionBug::LateTransactionChecksAccepted), Emphasis::Stale, &[HangingTransaction]),
+        (Planted::Partition(PartitionBug::UncommittedMarkersStable), Emphasis::Stale, &[EndOffsetFell]),
+        (Planted::Transactions(TransactionBug::EndAnsweredBeforeCommit), Emphasis::Stale, &[TransactionIncomplete]),
+        (Planted::Transactions(TransactionBug::CompleteWithoutAllMarkers), Emphasis::Restarts, &[HangingTransaction]),
+        (
+            Planted::Transactions(TransactionBug::PreparedNotResumed),
+            Emphasis::Restarts,
+            &[TransactionStuck, HangingTransaction],
+        ),
+        (
+            Planted::Transactions(TransactionBug::TimeoutKeepsEpoch),
+            Emphasis::Calm,
+            &[TransactionIncomplete, UncommittedRecordRead],
+        ),
+        (
+            Planted::Transactions(TransactionBug::RepeatedEndNotWritten),
+            Emphasis::Coordinators,
+            &[ReplacedCoordinatorAnswered],
+        ),
+        (
+            Planted::Transactions(TransactionBug::RepeatedAddNotWritten),
+            Emphasis::Coordinators,
+            &[ReplacedCoordinatorAnswered],
+        ),
+        (
+            Planted::Log(LogBug::OldCoordinatorsAccepted),
+            Emphasis::Coordinators,
+            &[UncommittedRecordRead, TransactionIncomplete],
+        ),
+        (Planted::Log(LogBug::RepeatedMarkersRefused), Emphasis::Restarts, &[TransactionStuck]),
+        (Planted::Log(LogBug::AbortedIndexTruncated), Emphasis::Stale, &[UncommittedRecordRead]),
+        (Planted::Groups(GroupBug::TransactionalOffsetsVisibleAtOnce), Emphasis::Calm, &[WrongTransactionalOffset]),
+        (
+            Planted::Transactions(TransactionBug::VerifiedWithoutBarrier),
+            Emphasis::Coordinators,
+            &[ReplacedCoordinatorAnswered],
+        ),
+        (
+            Planted::Transactions(TransactionBug::RefusedWithoutBarrier),
+            Emphasis::Coordinators,
+            &[ReplacedCoordinatorAnswered],
+        ),
+        (
+            Planted::Transactions(TransactionBug::AbortAfterRefusedAddFails),
+            Emphasis::Faultless,
+            &[TransactionFailedWithoutFault],
+        ),
+        (Planted::Transactions(TransactionBug::ResponseAwaitsStuckPartition), Emphasis::Faultless, &[TransactionStuck]),
+        (
+            Planted::Partition(PartitionBug::VoidAnswerEndsTransaction),
+            Emphasis::Faultless,
+            &[TransactionFailedWithoutFault],
+        ),
     ]);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_of_the_controller_is_found() {
-    let emphasis = |bug| match bug {
-        ControllerBug::IneligibleReplicasAccepted | ControllerBug::PartitionEpochNotChecked => Emphasis::Stale,
-        ControllerBug::LeaderEpochNotRaised => Emphasis::Restarts,
-        ControllerBug::ReassignmentCompletedEarly => Emphasis::Churn,
-        _ => Emphasis::Disks,
-    };
-    find_planted_bugs(ControllerBug::ALL.map(|bug| (Planted::Controller(bug), emphasis(bug))));
+    let bugs: &[(Planted, Emphasis, Expected)] = &[
+        (Planted::Controller(ControllerBug::ElrKeepsUnprovenReplicas), Emphasis::Disks, &[IncompleteReplicaEligible]),
+        (Planted::Controller(ControllerBug::StopProofNotChecked), Emphasis::Disks, &[IncompleteReplicaEligible]),
+        (Planted::Controller(ControllerBug::ElrKeptAtMinInSync), Emphasis::Disks, &[IncompleteReplicaEligible]),
+        (Planted::Controller(ControllerBug::PartitionEpochNotChecked), Emphasis::Stale, &[IncompleteReplicaEligible]),
+        (Planted::Controller(ControllerBug::IneligibleReplicasAccepted), Emphasis::Stale, &[InvalidIsr]),
+        (
+            Planted::Controller(ControllerBug::UncleanElectionWithoutPermission),
+            Emphasis::Disks,
+            &[NeedlessUncleanElection],
+        ),
+        (Planted::Controller(ControllerBug::LostLogElected), Emphasis::Disks, &[LostLogElected]),
+        (Planted::Controller(ControllerBug::ReassignmentCompletedEarly), Emphasis::Churn, &[PartitionLeaderless]),
+        (Planted::Controller(ControllerBug::LogEndsIgnored), Emphasis::Disks, &[ShorterLogElected]),
+    ];
+    let is_listed = |bug: &ControllerBug| bugs.iter().any(|(listed, ..)| *listed == Planted::Controller(*bug));
+    let unlisted: Vec<_> = ControllerBug::ALL.into_iter().filter(|bug| !is_listed(bug)).collect();
+    assert_eq!(unlisted, [ControllerBug::LeaderEpochNotRaised], "the next test covers only this bug");
+    find_planted_bugs(bugs);
+}
+
+/// No checker can see this bug, because the controller validates each record and stops before the record reaches the
+/// metadata log. This test therefore shows that the product's own guard works.
+#[test]
+#[should_panic(expected = "the leader changes without a new leader epoch")]
+fn the_controller_stops_instead_of_giving_one_leader_epoch_to_two_leaders() {
+    let planted = Some(Planted::Controller(ControllerBug::LeaderEpochNotRaised));
+    for seed in 0..100 {
+        run(seed, &Profile { planted, ..Profile::with(seed, Emphasis::Restarts) }, false);
+    }
 }

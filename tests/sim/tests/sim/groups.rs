@@ -4,37 +4,48 @@
 
 use odradek_groups::PlantedBug;
 use odradek_sim::Happening;
+use odradek_sim::ViolationKind::{
+    AssignmentOmitted, AssignmentRepeated, EpochBeforeRevocation, ForbiddenTopicAssigned, FormerOwnerAccepted,
+    GroupNotConverged, LiveMemberRejected, LoadedGroupDiffers, MemberEpochFell, TaskBeforeReady, TaskTwiceInProcess,
+    TwoOwners, WrongEndpoints, WrongGroupStatus,
+};
 use odradek_sim::groups::{Profile, run};
 
-const CONSUMER_BUGS: [PlantedBug; 9] = [
-    PlantedBug::RevokingNotOwned,
-    PlantedBug::EpochRaisedBeforeRevocation,
-    PlantedBug::PreviousEpochWithForeignPartitions,
-    PlantedBug::UnchangedAssignmentSent,
-    PlantedBug::FullHeartbeatWithoutAssignment,
-    PlantedBug::SessionsNotRestarted,
-    PlantedBug::GenerationFallsOnDowngrade,
-    PlantedBug::RevokedPartitionCommitted,
-    PlantedBug::RegexOfOtherMemberResolved,
+use crate::histories::Expected;
+
+const CONSUMER_BUGS: &[(PlantedBug, Expected)] = &[
+    (PlantedBug::RevokingNotOwned, &[TwoOwners]),
+    (PlantedBug::EpochRaisedBeforeRevocation, &[EpochBeforeRevocation]),
+    (PlantedBug::PreviousEpochWithForeignPartitions, &[FormerOwnerAccepted]),
+    (PlantedBug::UnchangedAssignmentSent, &[AssignmentRepeated]),
+    (PlantedBug::FullHeartbeatWithoutAssignment, &[AssignmentOmitted]),
+    (PlantedBug::SessionsNotRestarted, &[GroupNotConverged]),
+    (PlantedBug::GenerationFallsOnDowngrade, &[LiveMemberRejected, MemberEpochFell]),
+    (PlantedBug::RevokedPartitionCommitted, &[FormerOwnerAccepted]),
+    (PlantedBug::RegexOfOtherMemberResolved, &[ForbiddenTopicAssigned]),
 ];
 
-const STREAMS_BUGS: [PlantedBug; 7] = [
-    PlantedBug::TaskActiveTwice,
-    PlantedBug::TaskTwiceInProcess,
-    PlantedBug::ChangelogOfWrongSize,
-    PlantedBug::TasksWhileNotReady,
-    PlantedBug::OffsetsHideStreamsGroup,
-    PlantedBug::EndpointWithMissingPartitions,
-    PlantedBug::LostTasksNotRepeated,
+const STREAMS_BUGS: &[(PlantedBug, Expected)] = &[
+    (PlantedBug::TaskActiveTwice, &[TwoOwners]),
+    (PlantedBug::TaskTwiceInProcess, &[TaskTwiceInProcess]),
+    (PlantedBug::ChangelogOfWrongSize, &[WrongGroupStatus]),
+    (PlantedBug::TasksWhileNotReady, &[TaskBeforeReady]),
+    (PlantedBug::OffsetsHideStreamsGroup, &[LiveMemberRejected, LoadedGroupDiffers]),
+    (PlantedBug::EndpointWithMissingPartitions, &[WrongEndpoints]),
+    (PlantedBug::LostTasksNotRepeated, &[TwoOwners, GroupNotConverged]),
 ];
 
-pub(crate) fn planted_bugs() -> impl Iterator<Item = PlantedBug> {
-    CONSUMER_BUGS.into_iter().chain(STREAMS_BUGS)
+pub(crate) fn planted_bugs() -> impl Iterator<Item = (PlantedBug, Expected)> {
+    CONSUMER_BUGS.iter().chain(STREAMS_BUGS).copied()
 }
 
 /// A group of the type that the planted bug affects.
 pub(crate) fn profile_for(seed: u64, bug: PlantedBug) -> Profile {
-    if STREAMS_BUGS.contains(&bug) { Profile::of_streams(seed) } else { Profile::of_consumers(seed) }
+    if STREAMS_BUGS.iter().any(|(other, _)| *other == bug) {
+        Profile::of_streams(seed)
+    } else {
+        Profile::of_consumers(seed)
+    }
 }
 
 #[test]

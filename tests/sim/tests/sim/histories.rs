@@ -10,16 +10,23 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use odradek_sim::{Happening, Outcome, Tally};
+use odradek_sim::{Happening, Outcome, Tally, Violation, ViolationKind};
 
 /// A planted bug must be found with one of these seeds.
 const SEEDS_FOR_A_BUG: Range<u64> = 0..10_000;
+
+/// The kinds of violation that count as finding a planted bug.
+pub(crate) type Expected = &'static [ViolationKind];
 
 /// Runs the history of a seed with a profile, and keeps its trace if the last argument says so.
 type Run<P> = fn(u64, &P, bool) -> Outcome;
 
 fn variable(name: &str) -> Option<usize> {
     std::env::var(name).ok()?.parse().ok()
+}
+
+fn summary(violation: &Violation) -> String {
+    violation.to_string().lines().next().unwrap_or_default().chars().take(300).collect()
 }
 
 /// Runs the seeds in their order and hands each outcome to `take`, which says whether to go on. `None` stands for an
@@ -72,8 +79,8 @@ pub(crate) fn check_all<P: Debug>(
             return true;
         };
         if let Some(violation) = &outcome.violation {
-            println!("seed {seed}: {}", violation.0.lines().next().unwrap_or_default());
-            failed.insert(seed, Some(violation.0.clone()));
+            println!("seed {seed}: {}", summary(violation));
+            failed.insert(seed, Some(violation.to_string()));
         }
         events += outcome.events;
         time_ms += outcome.time_ms;
@@ -100,42 +107,82 @@ pub(crate) fn check_all<P: Debug>(
     }
 }
 
-/// Fails unless each planted bug breaks a property in one of the histories, which must be good without it. `profile_of`
-/// gives a seed's profile with and without the planted bug.
-pub(crate) fn find_planted_bugs<M: Copy + Debug + Sync, P>(
-    bugs: impl IntoIterator<Item = M>,
-    profile_of: impl Fn(u64, M, bool) -> P + Sync,
+/// Fails unless each planted bug causes one of its expected violations in a history that passes without the bug. A panic
+/// or another violation does not count: the search prints it and continues. `profile_of` gives a seed's profile with and
+/// without the bug.
+pub(crate) fn find_planted_bugs<B: Copy + Debug + Sync, P>(
+    bugs: impl IntoIterator<Item = (B, Expected)>,
+    profile_of: impl Fn(u64, B, bool) -> P + Sync,
     run: Run<P>,
 ) {
     let selected = std::env::var("ODRADEK_BUG").unwrap_or_default();
     let (mut missed, mut failing) = (Vec::new(), Vec::new());
-    for bug in bugs.into_iter().filter(|bug| format!("{bug:?}").contains(&selected)) {
+    for (bug, expected) in bugs.into_iter().filter(|(bug, _)| format!("{bug:?}").contains(&selected)) {
         let mut is_found = false;
         run_all(
             SEEDS_FOR_A_BUG,
             |seed| profile_of(seed, bug, true),
             run,
             |seed, outcome| {
-                let violation = match outcome {
-                    Some(Outcome { violation: None, .. }) => return true,
-                    Some(Outcome { violation: Some(violation), .. }) => violation.0.chars().take(200).collect(),
-                    None => "an assertion failed".to_owned(),
-                };
-                let without = catch_unwind(AssertUnwindSafe(|| run(seed, &profile_of(seed, bug, false), false)));
-                if without.is_ok_and(|outcome| outcome.violation.is_none()) {
-                    is_found = true;
-                } else {
-                    failing.push(format!("{bug:?}, seed {seed}"));
+                match outcome.map(|outcome| outcome.violation) {
+                    None => println!("{bug:?}: seed {seed}, does not count: a panic"),
+                    Some(None) => {}
+                    Some(Some(other)) if !expected.contains(&other.kind) => {
+                        println!("{bug:?}: seed {seed}, does not count: {}", summary(&other));
+                    }
+                    Some(Some(violation)) => {
+                        let without =
+                            catch_unwind(AssertUnwindSafe(|| run(seed, &profile_of(seed, bug, false), false)));
+                        if without.is_ok_and(|outcome| outcome.violation.is_none()) {
+                            println!("{bug:?}: seed {seed}, found by {}", summary(&violation));
+                            is_found = true;
+                        } else {
+                            println!("{bug:?}: seed {seed}, does not count: the history fails without the bug too");
+                            failing.push(format!("{bug:?}, seed {seed}"));
+                        }
+                    }
                 }
-                println!("{bug:?}: seed {seed}, found {is_found}: {violation}");
                 !is_found
             },
         );
         if !is_found {
             println!("{bug:?}: not found");
-            missed.push(bug);
+            missed.push((bug, expected));
         }
     }
     assert!(failing.is_empty(), "these histories fail without their bug too: {failing:?}");
     assert!(missed.is_empty(), "not found in {SEEDS_FOR_A_BUG:?}: {missed:?}");
+}
+
+/// Searches an imaginary simulation in which every history with the bug ends as `run` says.
+fn find_imaginary_bug(run: Run<bool>) {
+    // The name contains whatever `ODRADEK_BUG` selects.
+    let name = std::env::var("ODRADEK_BUG").unwrap_or_default();
+    find_planted_bugs([(name.as_str(), &[ViolationKind::JobLost] as Expected)], |_, _, is_planted| is_planted, run);
+}
+
+fn ending_with(kind: Option<ViolationKind>) -> Outcome {
+    Outcome { violation: kind.map(|kind| Violation { kind, reason: String::new() }), ..Outcome::default() }
+}
+
+#[test]
+#[should_panic(expected = "not found")]
+fn neither_a_panic_nor_another_violation_finds_a_planted_bug() {
+    find_imaginary_bug(|seed, is_planted, _| {
+        assert!(!*is_planted || seed != 0, "this panic must not count");
+        ending_with((*is_planted && seed == 1).then_some(ViolationKind::Livelock))
+    });
+}
+
+#[test]
+fn the_search_for_a_planted_bug_continues_after_another_violation() {
+    find_imaginary_bug(|seed, is_planted, _| {
+        ending_with(is_planted.then_some(if seed < 5 { ViolationKind::Livelock } else { ViolationKind::JobLost }))
+    });
+}
+
+#[test]
+#[should_panic(expected = "fail without their bug too")]
+fn a_history_that_fails_without_the_planted_bug_does_not_find_it() {
+    find_imaginary_bug(|seed, _, _| ending_with((seed == 0).then_some(ViolationKind::JobLost)));
 }

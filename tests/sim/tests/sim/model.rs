@@ -4,6 +4,7 @@
 
 use std::time::Instant;
 
+use odradek_sim::ViolationKind::{self, CommittedMetadataDiffers, TwoControllersInEpoch};
 use odradek_sim::model::{Bounds, PlantedBug, SearchResult, search};
 
 /// States of each search in `make test`: some seconds. The searches of [`small`] end before.
@@ -157,47 +158,120 @@ fn each_large_search_finds_nothing() {
     }
 }
 
-/// Each planted bug, the section of docs/protocol/coordination.md that it contradicts, and bounds within which it must
-/// be found.
-fn planted_bugs() -> Vec<(PlantedBug, &'static str, Bounds)> {
+/// A planted bug, the section of docs/protocol/coordination.md that it contradicts, the violation that its shortest failing
+/// history must have, and bounds within which that history must be found.
+type Case = (PlantedBug, &'static str, ViolationKind, Bounds);
+
+fn planted_bugs() -> Vec<Case> {
     vec![
-        (PlantedBug::NonVoterAcquiresLease, "Acquiring the Lease", no_changes(Bounds::of(3, 2, 2, 2, 2))),
-        (PlantedBug::PromiseForgotten, "Promises", no_changes(Bounds::of(3, 3, 2, 2, 2))),
-        (PlantedBug::FollowsLowerEpoch, "Promises", no_changes(Bounds::of(3, 3, 2, 2, 2))),
-        (PlantedBug::SoleVoterPromises, "Promises", lost_lease(Bounds::of(2, 2, 2, 2, 3))),
-        (PlantedBug::PromiseQuorumOfOne, "Catching up", no_changes(Bounds::of(3, 3, 2, 2, 2))),
-        (PlantedBug::PromiseQuorumOfOne, "Catching up", no_changes(Bounds::of(4, 4, 2, 2, 2))),
-        (PlantedBug::PromiseQuorumOfOne, "Catching up", no_changes(Bounds::of(5, 5, 2, 2, 2))),
-        (PlantedBug::NoCatchUp, "Catching up", no_changes(Bounds::of(3, 3, 2, 2, 2))),
-        (PlantedBug::NoCatchUp, "Catching up", no_changes(Bounds::of(5, 5, 2, 2, 2))),
-        (PlantedBug::OlderEpochsCounted, "Commit", no_changes(Bounds::of(3, 3, 4, 2, 4))),
-        (PlantedBug::UnmatchedAcknowledged, "Commit", no_changes(Bounds::of(3, 3, 3, 3, 3))),
-        (PlantedBug::AcknowledgedForAnyEpoch, "Commit", no_changes(Bounds::of(3, 3, 3, 3, 3))),
-        (PlantedBug::ChangeWithoutCheck, "Changing voters", Bounds::of(2, 1, 2, 2, 3)),
-        (PlantedBug::CommitWithoutPendingSet, "Changing voters", Bounds::of(2, 1, 2, 3, 3)),
-        (PlantedBug::CommitWithoutOldSet, "Changing voters", Bounds::of(2, 2, 2, 3, 3)),
-        (PlantedBug::SecondChangeWhilePending, "Changing voters", Bounds::of(3, 1, 2, 2, 3)),
-        (PlantedBug::PendingForgottenAfterRead, "Unknown outcomes", Bounds::of(2, 1, 2, 3, 3)),
-        (PlantedBug::LeaseWithoutCompareAndSet, "Stored state", Bounds::of(2, 2, 3, 3, 5)),
-        (PlantedBug::LostFolderKeepsIdentity, "Directory identity", no_changes(lost_folder(Bounds::of(3, 3, 2, 2, 2)))),
-        (PlantedBug::LostLeaseIsBootstrap, "Lease recovery", no_changes(lost_lease(Bounds::of(2, 2, 3, 3, 4)))),
-        (PlantedBug::RecoveryWithoutAll, "Lease recovery", no_changes(lost_lease(Bounds::of(3, 3, 2, 2, 3)))),
-        (PlantedBug::RecoveryWithoutPromises, "Lease recovery", no_changes(lost_lease(Bounds::of(3, 3, 2, 2, 3)))),
-        (PlantedBug::RepairWithPromiseQuorum, "Lease recovery", no_changes(lost_lease(Bounds::of(2, 2, 2, 2, 4)))),
-        (PlantedBug::AcquisitionWithoutEpochCheck, "Lease recovery", no_changes(lost_lease(Bounds::of(2, 2, 2, 2, 4)))),
+        (
+            PlantedBug::NonVoterAcquiresLease,
+            "Acquiring the Lease",
+            CommittedMetadataDiffers,
+            no_changes(Bounds::of(3, 2, 2, 2, 2)),
+        ),
+        (PlantedBug::PromiseForgotten, "Promises", CommittedMetadataDiffers, no_changes(Bounds::of(3, 3, 2, 2, 2))),
+        (PlantedBug::FollowsLowerEpoch, "Promises", CommittedMetadataDiffers, no_changes(Bounds::of(3, 3, 2, 2, 2))),
+        (PlantedBug::SoleVoterPromises, "Promises", CommittedMetadataDiffers, lost_lease(Bounds::of(2, 2, 2, 2, 3))),
+        (
+            PlantedBug::PromiseQuorumOfOne,
+            "Catching up",
+            CommittedMetadataDiffers,
+            no_changes(Bounds::of(3, 3, 2, 2, 2)),
+        ),
+        (
+            PlantedBug::PromiseQuorumOfOne,
+            "Catching up",
+            CommittedMetadataDiffers,
+            no_changes(Bounds::of(4, 4, 2, 2, 2)),
+        ),
+        (
+            PlantedBug::PromiseQuorumOfOne,
+            "Catching up",
+            CommittedMetadataDiffers,
+            no_changes(Bounds::of(5, 5, 2, 2, 2)),
+        ),
+        (PlantedBug::NoCatchUp, "Catching up", CommittedMetadataDiffers, no_changes(Bounds::of(3, 3, 2, 2, 2))),
+        (PlantedBug::NoCatchUp, "Catching up", CommittedMetadataDiffers, no_changes(Bounds::of(5, 5, 2, 2, 2))),
+        (PlantedBug::OlderEpochsCounted, "Commit", CommittedMetadataDiffers, no_changes(Bounds::of(3, 3, 4, 2, 4))),
+        (PlantedBug::UnmatchedAcknowledged, "Commit", CommittedMetadataDiffers, no_changes(Bounds::of(3, 3, 3, 3, 3))),
+        (
+            PlantedBug::AcknowledgedForAnyEpoch,
+            "Commit",
+            CommittedMetadataDiffers,
+            no_changes(Bounds::of(3, 3, 3, 3, 3)),
+        ),
+        (PlantedBug::ChangeWithoutCheck, "Changing voters", CommittedMetadataDiffers, Bounds::of(2, 1, 2, 2, 3)),
+        (PlantedBug::CommitWithoutPendingSet, "Changing voters", CommittedMetadataDiffers, Bounds::of(2, 1, 2, 3, 3)),
+        (PlantedBug::CommitWithoutOldSet, "Changing voters", CommittedMetadataDiffers, Bounds::of(2, 2, 2, 3, 3)),
+        (PlantedBug::SecondChangeWhilePending, "Changing voters", CommittedMetadataDiffers, Bounds::of(3, 1, 2, 2, 3)),
+        (
+            PlantedBug::PendingForgottenAfterRead,
+            "Unknown outcomes",
+            CommittedMetadataDiffers,
+            Bounds::of(2, 1, 2, 3, 3),
+        ),
+        (PlantedBug::LeaseWithoutCompareAndSet, "Stored state", CommittedMetadataDiffers, Bounds::of(2, 2, 3, 3, 5)),
+        (
+            PlantedBug::LostFolderKeepsIdentity,
+            "Directory identity",
+            CommittedMetadataDiffers,
+            no_changes(lost_folder(Bounds::of(3, 3, 2, 2, 2))),
+        ),
+        (
+            PlantedBug::LostLeaseIsBootstrap,
+            "Lease recovery",
+            TwoControllersInEpoch,
+            no_changes(lost_lease(Bounds::of(2, 2, 3, 3, 4))),
+        ),
+        (
+            PlantedBug::RecoveryWithoutAll,
+            "Lease recovery",
+            TwoControllersInEpoch,
+            no_changes(lost_lease(Bounds::of(3, 3, 2, 2, 3))),
+        ),
+        (
+            PlantedBug::RecoveryWithoutPromises,
+            "Lease recovery",
+            TwoControllersInEpoch,
+            no_changes(lost_lease(Bounds::of(3, 3, 2, 2, 3))),
+        ),
+        (
+            PlantedBug::RepairWithPromiseQuorum,
+            "Lease recovery",
+            TwoControllersInEpoch,
+            no_changes(lost_lease(Bounds::of(2, 2, 2, 2, 4))),
+        ),
+        (
+            PlantedBug::AcquisitionWithoutEpochCheck,
+            "Lease recovery",
+            TwoControllersInEpoch,
+            no_changes(lost_lease(Bounds::of(2, 2, 2, 2, 4))),
+        ),
         (
             PlantedBug::AcquisitionOfFourWithoutEpochCheck,
             "Lease recovery",
+            TwoControllersInEpoch,
             no_changes(lost_lease(Bounds::of(4, 4, 1, 1, 2))),
         ),
     ]
 }
 
 /// Planted bugs that take more steps than `make test` has time for.
-fn remote_bugs() -> Vec<(PlantedBug, &'static str, Bounds)> {
+fn remote_bugs() -> Vec<Case> {
     vec![
-        (PlantedBug::RepairBeforeCommit, "Lease recovery", lost_lease(Bounds::of(2, 2, 3, 1, 4))),
-        (PlantedBug::RaisedEpochIsNewer, "Stored state", lost_lease(Bounds::of(2, 2, 3, 1, 4))),
+        (
+            PlantedBug::RepairBeforeCommit,
+            "Lease recovery",
+            CommittedMetadataDiffers,
+            lost_lease(Bounds::of(2, 2, 3, 1, 4)),
+        ),
+        (
+            PlantedBug::RaisedEpochIsNewer,
+            "Stored state",
+            CommittedMetadataDiffers,
+            lost_lease(Bounds::of(2, 2, 3, 1, 4)),
+        ),
     ]
 }
 
@@ -212,19 +286,19 @@ fn every_planted_bug_that_needs_a_long_search_is_found() {
     expect_found(remote_bugs(), STATES);
 }
 
-fn expect_found(bugs: Vec<(PlantedBug, &'static str, Bounds)>, states: usize) {
+fn expect_found(bugs: Vec<Case>, states: usize) {
     let only = std::env::var("ODRADEK_BUG").unwrap_or_default();
     let mut missed = Vec::new();
-    println!("{:<36} {:<20} {:>6} {:>10} {:<5}", "bug", "section", "voters", "states", "found");
-    for (bug, section, bounds) in bugs {
+    println!("{:<36} {:<20} {:>6} {:>10} {:<5}", "bug", "section", "voters", "states", "found by");
+    for (bug, section, expected, bounds) in bugs {
         if !format!("{bug:?}").contains(&only) {
             continue;
         }
         let found = search(&Bounds { states, ..bounds.clone() }, Some(bug));
-        let is_found = found.violation.is_some();
-        println!("{:<36} {section:<20} {:>6} {:>10} {is_found}", format!("{bug:?}"), bounds.voters, found.states);
-        if !is_found {
-            missed.push((bug, bounds));
+        let kind = found.violation.map(|violation| violation.kind);
+        println!("{:<36} {section:<20} {:>6} {:>10} {kind:?}", format!("{bug:?}"), bounds.voters, found.states);
+        if kind != Some(expected) {
+            missed.push((bug, expected, bounds));
         }
     }
     assert_eq!(missed, []);

@@ -4,32 +4,38 @@
 use odradek_share::PlantedBug as Leader;
 use odradek_share_state::PlantedBug as State;
 use odradek_sim::Happening;
+use odradek_sim::ViolationKind::{
+    DeadLetterMissing, DeadLetterWithoutFailure, FinishedJobRedelivered, JobDeliveredEarly, JobHasTwoOwners, JobLost,
+    ShareStateLeaked, StateEpochFell, WrongDeliveryCount,
+};
 use odradek_sim::queues::{Planted, Profile, run};
 
-const BUGS: [Planted; 14] = [
-    Planted::Leader(Leader::AcquiredForgotten),
-    Planted::Leader(Leader::StartPastUnfinished),
-    Planted::Leader(Leader::AnsweredBeforeStored),
-    Planted::Leader(Leader::LockExpiresWhileStoring),
-    Planted::Leader(Leader::OwnerNotChecked),
-    Planted::Leader(Leader::DeadLetterDropped),
-    Planted::State(State::OldLeaderWriteAccepted),
-    Planted::State(State::AnsweredBeforeStored),
-    Planted::State(State::StateNotCut),
-    Planted::State(State::ResetSkipsCut),
-    Planted::State(State::DeletionForgetsEpoch),
-    Planted::State(State::NotBeforeNotStored),
-    Planted::State(State::UpdatesNotCumulative),
-    Planted::State(State::DeletedTopicKept),
+use crate::histories::Expected;
+
+const BUGS: &[(Planted, Expected)] = &[
+    (Planted::Leader(Leader::AcquiredForgotten), &[JobLost]),
+    (Planted::Leader(Leader::StartPastUnfinished), &[JobLost]),
+    (Planted::Leader(Leader::AnsweredBeforeStored), &[FinishedJobRedelivered]),
+    (Planted::Leader(Leader::LockExpiresWhileStoring), &[FinishedJobRedelivered]),
+    (Planted::Leader(Leader::OwnerNotChecked), &[JobHasTwoOwners]),
+    (Planted::Leader(Leader::DeadLetterDropped), &[DeadLetterMissing]),
+    (Planted::State(State::OldLeaderWriteAccepted), &[JobHasTwoOwners]),
+    (Planted::State(State::AnsweredBeforeStored), &[FinishedJobRedelivered]),
+    (Planted::State(State::StateNotCut), &[WrongDeliveryCount, JobLost]),
+    (Planted::State(State::ResetSkipsCut), &[DeadLetterWithoutFailure]),
+    (Planted::State(State::DeletionForgetsEpoch), &[StateEpochFell]),
+    (Planted::State(State::NotBeforeNotStored), &[JobDeliveredEarly]),
+    (Planted::State(State::UpdatesNotCumulative), &[FinishedJobRedelivered]),
+    (Planted::State(State::DeletedTopicKept), &[ShareStateLeaked]),
 ];
 
 /// These show only if delayed ranges are joined.
-const JOIN_BUGS: [Planted; 5] = [
-    Planted::Leader(Leader::JoinAcrossAcquired),
-    Planted::Leader(Leader::JoinTakesLaterTime),
-    Planted::Leader(Leader::JoinIgnoresLargestTimestamp),
-    Planted::Leader(Leader::JoinedFinishedRedelivered),
-    Planted::State(State::LargestTimestampNotStored),
+const JOIN_BUGS: &[(Planted, Expected)] = &[
+    (Planted::Leader(Leader::JoinAcrossAcquired), &[JobLost, JobHasTwoOwners]),
+    (Planted::Leader(Leader::JoinTakesLaterTime), &[JobLost]),
+    (Planted::Leader(Leader::JoinIgnoresLargestTimestamp), &[FinishedJobRedelivered]),
+    (Planted::Leader(Leader::JoinedFinishedRedelivered), &[FinishedJobRedelivered]),
+    (Planted::State(State::LargestTimestampNotStored), &[FinishedJobRedelivered]),
 ];
 
 #[test]
@@ -50,7 +56,7 @@ fn the_same_seed_gives_the_same_history() {
 fn every_planted_bug_is_found() {
     let profile_of = |seed, bug, is_planted: bool| {
         let profile = Profile { planted: is_planted.then_some(bug), ..Profile::of_seed(seed) };
-        if JOIN_BUGS.contains(&bug) {
+        if JOIN_BUGS.iter().any(|(other, _)| *other == bug) {
             Profile { has_delays: true, sets_clocks_back: true, max_waiting_ranges: 4, ..profile }
         } else if bug == Planted::State(State::ResetSkipsCut) {
             Profile {
@@ -67,5 +73,5 @@ fn every_planted_bug_is_found() {
             profile
         }
     };
-    crate::histories::find_planted_bugs(BUGS.into_iter().chain(JOIN_BUGS), profile_of, run);
+    crate::histories::find_planted_bugs(BUGS.iter().chain(JOIN_BUGS).copied(), profile_of, run);
 }

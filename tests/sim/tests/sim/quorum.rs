@@ -3,7 +3,32 @@
 
 use odradek_quorum::quorum::PlantedBug;
 use odradek_sim::Happening;
+use odradek_sim::ViolationKind::{
+    CommittedMetadataDiffers, LeaseAcquiredByNonVoter, SilentWithoutWitness, SlowLinksDisruptQuorum,
+    TwoControllersInEpoch,
+};
 use odradek_sim::quorum::{Planted, Profile, run};
+
+use crate::histories::Expected;
+
+const BUGS: &[(Planted, Expected)] = &[
+    (Planted::Member(PlantedBug::PromiseQuorumOfOne), &[CommittedMetadataDiffers]),
+    (Planted::Member(PlantedBug::NonVoterAcquiresLease), &[LeaseAcquiredByNonVoter]),
+    (Planted::Member(PlantedBug::NoCatchUp), &[CommittedMetadataDiffers]),
+    (Planted::Member(PlantedBug::CommitWithoutPendingSet), &[CommittedMetadataDiffers]),
+    (Planted::Member(PlantedBug::ChangeWithoutCheck), &[CommittedMetadataDiffers]),
+    (Planted::Member(PlantedBug::PendingForgottenAfterRead), &[CommittedMetadataDiffers]),
+    (Planted::Member(PlantedBug::OlderEpochsCounted), &[CommittedMetadataDiffers]),
+    (Planted::Member(PlantedBug::UnmatchedAcknowledged), &[CommittedMetadataDiffers]),
+    (Planted::Member(PlantedBug::CommittedWithoutMatch), &[CommittedMetadataDiffers]),
+    (Planted::Member(PlantedBug::RecoveryWithoutAll), &[CommittedMetadataDiffers, TwoControllersInEpoch]),
+    (Planted::Member(PlantedBug::OneWitnessIsEnough), &[SilentWithoutWitness]),
+    (Planted::Member(PlantedBug::LateResponseDropped), &[SlowLinksDisruptQuorum]),
+    (Planted::Member(PlantedBug::PartsAreNoProgress), &[SlowLinksDisruptQuorum]),
+    (Planted::Member(PlantedBug::RecordedCommitIgnored), &[CommittedMetadataDiffers]),
+    (Planted::LeaseWithoutCompareAndSet, &[CommittedMetadataDiffers, TwoControllersInEpoch]),
+    (Planted::LostFolderKeepsIdentity, &[CommittedMetadataDiffers]),
+];
 
 #[test]
 fn random_histories_keep_committed_records_and_recover() {
@@ -13,26 +38,9 @@ fn random_histories_keep_committed_records_and_recover() {
 #[test]
 #[ignore = "a minute: make sim"]
 fn every_planted_bug_is_found() {
-    let members = [
-        PlantedBug::PromiseQuorumOfOne,
-        PlantedBug::NonVoterAcquiresLease,
-        PlantedBug::NoCatchUp,
-        PlantedBug::CommitWithoutPendingSet,
-        PlantedBug::ChangeWithoutCheck,
-        PlantedBug::PendingForgottenAfterRead,
-        PlantedBug::OlderEpochsCounted,
-        PlantedBug::UnmatchedAcknowledged,
-        PlantedBug::CommittedWithoutMatch,
-        PlantedBug::RecoveryWithoutAll,
-        PlantedBug::OneWitnessIsEnough,
-        PlantedBug::LateResponseDropped,
-        PlantedBug::PartsAreNoProgress,
-        PlantedBug::RecordedCommitIgnored,
-    ];
-    let others = [Planted::LeaseWithoutCompareAndSet, Planted::LostFolderKeepsIdentity];
     let profile_of =
         |seed, bug, is_planted: bool| Profile { planted: is_planted.then_some(bug), ..Profile::of_seed(seed) };
-    crate::histories::find_planted_bugs(members.into_iter().map(Planted::Member).chain(others), profile_of, run);
+    crate::histories::find_planted_bugs(BUGS.iter().copied(), profile_of, run);
 }
 
 #[test]

@@ -3,18 +3,24 @@
 
 use odradek_registry::PlantedBug;
 use odradek_sim::Happening;
+use odradek_sim::ViolationKind::{
+    AcknowledgedVersionLost, AcknowledgedVersionUnreadable, HighestIdUnknown, IdHasTwoSchemas, InvalidSchemaStored,
+    VersionOverwritten,
+};
 use odradek_sim::registry::{Profile, run};
 
-const BUGS: [PlantedBug; 9] = [
-    PlantedBug::NoFencing,
-    PlantedBug::NoNoop,
-    PlantedBug::NoopNotAwaited,
-    PlantedBug::WriteNotAwaited,
-    PlantedBug::UnknownOutcomeIgnored,
-    PlantedBug::NoRenewal,
-    PlantedBug::LastEpochsUsed,
-    PlantedBug::StaleCheckAccepted,
-    PlantedBug::HighestIdForgotten,
+use crate::histories::Expected;
+
+const BUGS: &[(PlantedBug, Expected)] = &[
+    (PlantedBug::NoFencing, &[IdHasTwoSchemas]),
+    (PlantedBug::NoNoop, &[IdHasTwoSchemas]),
+    (PlantedBug::NoopNotAwaited, &[IdHasTwoSchemas]),
+    (PlantedBug::WriteNotAwaited, &[AcknowledgedVersionUnreadable]),
+    (PlantedBug::UnknownOutcomeIgnored, &[AcknowledgedVersionLost, IdHasTwoSchemas]),
+    (PlantedBug::NoRenewal, &[IdHasTwoSchemas]),
+    (PlantedBug::LastEpochsUsed, &[IdHasTwoSchemas]),
+    (PlantedBug::StaleCheckAccepted, &[VersionOverwritten, InvalidSchemaStored]),
+    (PlantedBug::HighestIdForgotten, &[HighestIdUnknown]),
 ];
 
 #[test]
@@ -41,5 +47,5 @@ fn every_planted_bug_is_found() {
             _ => profile,
         }
     };
-    crate::histories::find_planted_bugs(BUGS, profile_of, run);
+    crate::histories::find_planted_bugs(BUGS.iter().copied(), profile_of, run);
 }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, TopicIdPartition};
 use odradek_partition::FollowerFetch;
 
-use super::{Violation, name};
+use super::{Violation, ViolationKind, name};
 use crate::cluster::process::AcceptedFetch;
 
 #[derive(Debug, Default)]
@@ -32,10 +32,11 @@ impl Fetches {
     pub(super) fn check(&mut self, broker: usize, accepted: &AcceptedFetch) -> Result<(), Violation> {
         let AcceptedFetch { key, fetch, leader_epoch, committed, proposed } = accepted;
         let leader = BrokerId(broker as i32);
-        let violation =
-            |what: String| Err(Violation(format!("{}: in epoch {leader_epoch}, leader {broker} {what}", name(*key))));
+        let violation = |kind, what: String| {
+            Err(Violation::new(kind, format!("{}: in epoch {leader_epoch}, leader {broker} {what}", name(*key))))
+        };
         if fetch.leader_epoch != *leader_epoch {
-            return violation(format!("accepts {fetch:?}"));
+            return violation(ViolationKind::StaleFetchAccepted, format!("accepts {fetch:?}"));
         }
         let last = self.last.entry((*key, leader, fetch.replica)).or_insert(*fetch);
         *last = std::cmp::max_by_key(*last, *fetch, |sent| (sent.leader_epoch, sent.broker_epoch, sent.fetch_offset));
@@ -44,14 +45,20 @@ impl Fetches {
         if let Some((high_watermark, in_sync)) = committed {
             let lacks_records = |follower| last_of(follower).is_none_or(|last| last.fetch_offset < *high_watermark);
             if let Some(follower) = in_sync.iter().find(|member| **member != leader && lacks_records(**member)) {
-                return violation(format!("commits up to {high_watermark}, which {follower} has not fetched"));
+                return violation(
+                    ViolationKind::UnfetchedRecordsCommitted,
+                    format!("commits up to {high_watermark}, which {follower} has not fetched"),
+                );
             }
         }
         let members = proposed.iter().flat_map(|change| &change.in_sync);
         for member in members.filter(|member| member.broker != leader) {
             let last = last_of(member.broker);
             if member.broker_epoch != last.map(|last| last.broker_epoch) {
-                return violation(format!("proposes {member:?}, whose last fetch was {last:?}"));
+                return violation(
+                    ViolationKind::WrongBrokerEpochProposed,
+                    format!("proposes {member:?}, whose last fetch was {last:?}"),
+                );
             }
         }
         Ok(())
@@ -78,10 +85,13 @@ impl Fetches {
             // The fetch of a follower's earlier process no longer counts once a later process has fetched.
             let has_restarted = self.last.get(&pair).is_some_and(|last| last.broker_epoch > broker_epoch);
             if leader_epoch == epochs.0 && at <= until && !is_repeated && !has_restarted {
-                return Err(Violation(format!(
-                    "{}: leader {broker} removes {follower} from the ISR at {at}, although it is caught up until {until}",
-                    name(key)
-                )));
+                return Err(Violation::new(
+                    ViolationKind::CaughtUpFollowerRemoved,
+                    format!(
+                        "{}: leader {broker} removes {follower} from the ISR at {at}, although it is caught up until {until}",
+                        name(key)
+                    ),
+                ));
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_model::{Offset, TopicIdPartition};
 
-use super::{Violation, name};
+use super::{Violation, ViolationKind, name};
 
 #[derive(Default, Debug)]
 struct Group {
@@ -60,7 +60,7 @@ impl Groups {
         if (offset.max(0) < committed && !is_late) || offset > sent {
             let journal = name(journal);
             let reason = format!("{journal}: client {client} fetched {offset} after {committed}, and had sent {sent}");
-            return Err(Violation(reason));
+            return Err(Violation::new(ViolationKind::CommittedOffsetLost, reason));
         }
         group.committed = committed.max(offset);
         Ok(())

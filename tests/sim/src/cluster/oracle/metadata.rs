@@ -8,7 +8,7 @@ use std::sync::Arc;
 use odradek_metadata::{Image, PartitionImage};
 use odradek_model::{BrokerId, ControllerEpoch, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition};
 
-use super::{Violation, name};
+use super::{Violation, ViolationKind, name};
 
 /// A summary of an image. Different images have different summaries, with few exceptions.
 type Summary = (ControllerEpoch, usize, usize, i64, Option<BrokerId>);
@@ -33,13 +33,19 @@ impl Metadata {
         self.last.retain(|(other, process), _| *other != broker || *process == incarnation);
         let end = image.end_offset();
         if end < before.end_offset() || image.epoch() < before.epoch() {
-            return Err(Violation(format!("broker {broker} went back from {} to {end}", before.end_offset())));
+            return Err(Violation::new(
+                ViolationKind::MetadataWentBack,
+                format!("broker {broker} went back from {} to {end}", before.end_offset()),
+            ));
         }
         if let Some(controller) = image.controller() {
             let present = (controller.broker_id, controller.incarnation.clone());
             let known = self.controllers.entry(controller.epoch).or_insert_with(|| present.clone());
             if *known != present {
-                return Err(Violation(format!("{known:?} and {present:?} both lead epoch {}", controller.epoch)));
+                return Err(Violation::new(
+                    ViolationKind::TwoControllersInEpoch,
+                    format!("{known:?} and {present:?} both lead epoch {}", controller.epoch),
+                ));
             }
         }
         let controller = image.controller().map(|controller| controller.broker_id);
@@ -48,7 +54,10 @@ impl Metadata {
         let is_new = !self.images.contains_key(&end);
         let known = *self.images.entry(end).or_insert(summary);
         if known != summary {
-            return Err(Violation(format!("broker {broker} has {summary:?} at {end}, another had {known:?}")));
+            return Err(Violation::new(
+                ViolationKind::CommittedMetadataDiffers,
+                format!("broker {broker} has {summary:?} at {end}, another had {known:?}"),
+            ));
         }
         if is_new {
             check_isrs(image)?;
@@ -78,22 +87,25 @@ impl Metadata {
         if let Some(before) = before.filter(|b| b.leader_epoch > epochs.0 || b.partition_epoch > epochs.1) {
             let earlier = (before.leader_epoch, before.partition_epoch);
             let reason = format!("{}: broker {broker} had epochs {earlier:?}, then {epochs:?}", name(key));
-            return Err(Violation(reason));
+            return Err(Violation::new(ViolationKind::MetadataWentBack, reason));
         }
         let summary = (now.leader, now.leader_epoch, now.isr.clone(), now.elr.clone(), now.replicas.clone());
         let known = self.partitions.entry((key, now.partition_epoch)).or_insert_with(|| summary.clone());
         if *known != summary {
             let reason = format!("{}: partition epoch {} is {known:?} and {summary:?}", name(key), now.partition_epoch);
-            return Err(Violation(reason));
+            return Err(Violation::new(ViolationKind::TwoLeadersInEpoch, reason));
         }
         let leader = *self.leaders.entry((key, now.leader_epoch)).or_insert(now.leader);
         if leader != now.leader {
             let (epoch, other) = (now.leader_epoch, now.leader);
             let reason = format!("{}: leader epoch {epoch} has leaders {leader:?} and {other:?}", name(key));
-            return Err(Violation(reason));
+            return Err(Violation::new(ViolationKind::TwoLeadersInEpoch, reason));
         }
         if now.leader.is_some_and(|leader| !now.isr.contains(&leader)) {
-            return Err(Violation(format!("{}: the leader is not in the ISR: {now:?}", name(key))));
+            return Err(Violation::new(
+                ViolationKind::InvalidIsr,
+                format!("{}: the leader is not in the ISR: {now:?}", name(key)),
+            ));
         }
         Ok(())
     }
@@ -107,10 +119,10 @@ fn check_isrs(image: &Image) -> Result<(), Violation> {
             let is_active = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.is_active());
             if let Some(id) = partition.isr.iter().find(|id| !is_active(id)) {
                 let key = TopicIdPartition { topic: topic.id, partition: index as i32 };
-                return Err(Violation(format!(
-                    "{}: broker {id} is in the ISR but not active: {partition:?}",
-                    name(key)
-                )));
+                return Err(Violation::new(
+                    ViolationKind::InvalidIsr,
+                    format!("{}: broker {id} is in the ISR but not active: {partition:?}", name(key)),
+                ));
             }
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use odradek_model::TopicIdPartition;
 
-use super::Violation;
+use super::{Violation, ViolationKind};
 use crate::cluster::workload::{TRANSACTION_TIMEOUT_MS, TransactionEvent};
 
 /// Maximum duration of a transaction on healthy partitions. Its batches take up to a second, and a stall of another
@@ -55,7 +55,7 @@ impl Progress {
             if now > since + MAX_TRANSACTION_MS {
                 let reason =
                     format!("the transaction of client {client} stands still since {since} on healthy partitions");
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::TransactionStuck, reason));
             }
         }
         Ok(())
@@ -75,9 +75,10 @@ impl Progress {
                 producer.open = None;
                 let has_timed_out = *may_be_timeout && now - producer.settled_at > TRANSACTION_TIMEOUT_MS as u64;
                 if !has_timed_out && producer.gave_up_at.is_none_or(|at| now > at + LATE_REQUEST_MS) {
-                    return Err(Violation(format!(
-                        "the transaction of client {client} fails without a fault: {error}"
-                    )));
+                    return Err(Violation::new(
+                        ViolationKind::TransactionFailedWithoutFault,
+                        format!("the transaction of client {client} fails without a fault: {error}"),
+                    ));
                 }
             }
         }

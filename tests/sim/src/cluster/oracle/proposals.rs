@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use odradek_model::TopicIdPartition;
 use odradek_partition::IsrChange;
 
-use super::{Violation, name};
+use super::{Violation, ViolationKind, name};
 
 #[derive(Debug, Default)]
 pub(super) struct Proposals {
@@ -30,11 +30,11 @@ impl Proposals {
             Some(before) if members(&before) != members(change) => {
                 let reason =
                     format!("{}: broker {broker} proposes {change:?} while {before:?} is in flight", name(key));
-                Err(Violation(reason))
+                Err(Violation::new(ViolationKind::ConflictingIsrProposals, reason))
             }
             Some(before) if before.attempt >= change.attempt => {
                 let reason = format!("{}: broker {broker} proposes {change:?} after {before:?}", name(key));
-                Err(Violation(reason))
+                Err(Violation::new(ViolationKind::ConflictingIsrProposals, reason))
             }
             _ => Ok(()),
         }

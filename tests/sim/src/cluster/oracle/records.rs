@@ -13,7 +13,7 @@ use odradek_model::{BrokerId, LeaderEpoch, Offset, ProducerIdAndEpoch, TopicId, 
 use odradek_records::{Batches, ControlRecord};
 
 use self::compaction::Passes;
-use super::{Violation, name};
+use super::{Violation, ViolationKind, name};
 use crate::cluster::record;
 use crate::cluster::workload::Observation;
 
@@ -137,7 +137,7 @@ impl Records {
             };
             if let Some(kept) = kept {
                 let reason = format!("{}: {leader} was elected without {kept:?}, which {candidate} has", name(key));
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::ShorterLogElected, reason));
             }
         }
         history.passes.truncate(log.last().map_or(0, |entry| entry.offset + 1));
@@ -178,10 +178,13 @@ impl Records {
     ) -> Result<(), Violation> {
         let last = self.partitions.get(&key).and_then(|history| history.committed.keys().next_back());
         match last {
-            Some(last) if *last >= log_end => Err(Violation(format!(
-                "{}: broker {broker} may be elected, but its log ends at {log_end}, and {last} was committed: {partition:?}",
-                name(key)
-            ))),
+            Some(last) if *last >= log_end => Err(Violation::new(
+                ViolationKind::IncompleteReplicaEligible,
+                format!(
+                    "{}: broker {broker} may be elected, but its log ends at {log_end}, and {last} was committed: {partition:?}",
+                    name(key)
+                ),
+            )),
             _ => Ok(()),
         }
     }
@@ -235,14 +238,15 @@ impl Records {
             Observation::OutOfRange { key, .. } if self.may_have_lost(*key) => Ok(()),
             // Retention may have deleted the next records, but none that were not committed.
             Observation::OutOfRange { offset, start, end, .. } if offset < start && start <= end => Ok(()),
-            Observation::OutOfRange { key, offset, .. } => {
-                Err(Violation(format!("{}: client {client} had read up to {offset}, now out of range", name(*key))))
-            }
+            Observation::OutOfRange { key, offset, .. } => Err(Violation::new(
+                ViolationKind::CommittedRecordLost,
+                format!("{}: client {client} had read up to {offset}, now out of range", name(*key)),
+            )),
             Observation::EndOffset { key, offset } => {
                 let before = self.end_offsets.insert((client, *key), *offset).unwrap_or(0);
                 if *offset < before && !self.may_have_lost(*key) {
                     let reason = format!("{}: client {client} listed end {before}, then {offset}", name(*key));
-                    return Err(Violation(reason));
+                    return Err(Violation::new(ViolationKind::EndOffsetFell, reason));
                 }
                 Ok(())
             }
@@ -287,11 +291,14 @@ impl Records {
         if may_lack || may_be_deleted {
             return Ok(());
         }
-        Err(Violation(format!(
-            "{}: the leader of epoch {leader_epoch} refuses the oldest batch of client {client}: it lacks acknowledged batches, \
+        Err(Violation::new(
+            ViolationKind::BatchOvertaken,
+            format!(
+                "{}: the leader of epoch {leader_epoch} refuses the oldest batch of client {client}: it lacks acknowledged batches, \
              or has appended a later one",
-            name(key)
-        )))
+                name(key)
+            ),
+        ))
     }
 
     /// Whether neither compaction nor a raised log start has deleted records.
@@ -312,7 +319,7 @@ impl Records {
             let partition = name(key);
             let reason =
                 format!("{partition}: broker {from} had leader epoch and high watermark {before:?}, then {now:?}");
-            return Err(Violation(reason));
+            return Err(Violation::new(ViolationKind::EndOffsetFell, reason));
         }
         Ok(())
     }
@@ -321,12 +328,15 @@ impl Records {
         let history = self.partitions.entry(key).or_default();
         let Entry { offset, value, .. } = entry;
         if !history.sent.contains(&value) && !record::is_marker(value) {
-            return Err(Violation(format!("{}: {value:x} was {how} at {offset}, but never sent", name(key))));
+            return Err(Violation::new(
+                ViolationKind::UnsentRecordStored,
+                format!("{}: {value:x} was {how} at {offset}, but never sent", name(key)),
+            ));
         }
         match history.committed.insert(offset, value) {
             Some(other) if other != value => {
                 let reason = format!("{}: {value:x} was {how} at {offset}, where {other:x} was committed", name(key));
-                Err(Violation(reason))
+                Err(Violation::new(ViolationKind::CommittedRecordLost, reason))
             }
             _ => Ok(()),
         }
@@ -342,7 +352,10 @@ impl Records {
         if below && above && same {
             Ok(())
         } else {
-            Err(Violation(format!("{}: leader epoch {leader_epoch} at {offset} is out of order", name(key))))
+            Err(Violation::new(
+                ViolationKind::RecordsOutOfOrder,
+                format!("{}: leader epoch {leader_epoch} at {offset} is out of order", name(key)),
+            ))
         }
     }
 
@@ -358,10 +371,13 @@ impl Records {
         let history = self.partitions.entry(key).or_default();
         history.start = history.start.max(start);
         match left {
-            Some(left) if kept.is_none_or(|kept| left < kept) => Err(Violation(format!(
-                "{}: retention deleted records below {start}, and {left} bytes are left of {kept:?}",
-                name(key)
-            ))),
+            Some(left) if kept.is_none_or(|kept| left < kept) => Err(Violation::new(
+                ViolationKind::RetentionDeletedTooMuch,
+                format!(
+                    "{}: retention deleted records below {start}, and {left} bytes are left of {kept:?}",
+                    name(key)
+                ),
+            )),
             _ => Ok(()),
         }
     }
@@ -394,7 +410,7 @@ impl Records {
                     log.first().zip(log.last()).map(|(first, last)| first.offset..last.offset + 1),
                     history.start
                 );
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::CommittedRecordLost, reason));
             }
         }
         if self.has_all_records(key) && !self.may_have_lost(key) {
@@ -402,7 +418,7 @@ impl Records {
             let is_missing = |(value, below): &(&u64, &Offset)| offsets.get(value).is_none_or(|offset| offset >= below);
             if let Some((value, below)) = history.preceding.iter().find(is_missing) {
                 let reason = format!("{}: broker {broker} lacks {value:x}, whose successor is at {below}", name(key));
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::BatchOvertaken, reason));
             }
         }
         let mut last: BTreeMap<u64, u64> = BTreeMap::new();
@@ -413,11 +429,14 @@ impl Records {
                 None => true,
             };
             if !is_next {
-                return Err(Violation(format!("{}: broker {broker} has a gap before {}", name(key), entry.offset)));
+                return Err(Violation::new(
+                    ViolationKind::RecordsOutOfOrder,
+                    format!("{}: broker {broker} has a gap before {}", name(key), entry.offset),
+                ));
             }
             if !history.sent.contains(&entry.value) && !record::is_marker(entry.value) {
                 let reason = format!("{}: broker {broker} has {:x}, which was never sent", name(key), entry.value);
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::UnsentRecordStored, reason));
             }
             let producer = record::producer_of(entry.value);
             if is_idempotent(producer)
@@ -425,7 +444,7 @@ impl Records {
                 && before >= entry.value
             {
                 let reason = format!("{}: broker {broker} has {:x} after {before:x}", name(key), entry.value);
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::RecordsOutOfOrder, reason));
             }
         }
         Ok(())

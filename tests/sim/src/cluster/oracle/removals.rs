@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use odradek_model::{Offset, ProducerId, Timestamp, TopicIdPartition};
 use odradek_records::{Batches, ControlRecord};
 
-use super::{Violation, name};
+use super::{Violation, ViolationKind, name};
 use crate::cluster::record;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,11 +151,14 @@ impl History {
     }
 
     /// What the log lacks.
-    fn check(&self, log: &CommittedLog) -> Result<(), String> {
+    fn check(&self, log: &CommittedLog) -> Result<(), (ViolationKind, String)> {
         let lacks = |offset: Offset| offset < log.high_watermark && !log.items.contains_key(&offset);
         let newest = self.newest();
         if let Some((offset, _)) = newest.values().find(|(offset, item)| item.kind == Kind::Value && lacks(*offset)) {
-            return Err(format!("lacks the record at {offset}, the newest value of its key"));
+            return Err((
+                ViolationKind::NewestRecordRemoved,
+                format!("lacks the record at {offset}, the newest value of its key"),
+            ));
         }
         for (offset, item) in log.items.range(self.start..) {
             if matches!(item.kind, Kind::Marker { .. }) {
@@ -164,16 +167,17 @@ impl History {
             let marker = item.producer.and_then(|producer| self.marker_after(producer, *offset));
             if let Some((marker, is_commit)) = marker.filter(|(marker, _)| lacks(*marker)) {
                 let outcome = if is_commit { "a committed" } else { "an aborted" };
-                return Err(format!(
-                    "has a batch of {outcome} transaction at {offset}, but not its marker at {marker}"
-                ));
+                let reason =
+                    format!("has a batch of {outcome} transaction at {offset}, but not its marker at {marker}");
+                return Err((ViolationKind::MarkerMissing, reason));
             }
             if let Some((tombstone, _)) = newest.get(&item.key[..])
                 && item.kind == Kind::Value
                 && offset < tombstone
                 && lacks(*tombstone)
             {
-                return Err(format!("has a deleted key at {offset}, but not its tombstone at {tombstone}"));
+                let reason = format!("has a deleted key at {offset}, but not its tombstone at {tombstone}");
+                return Err((ViolationKind::TombstoneMissing, reason));
             }
         }
         Ok(())
@@ -203,7 +207,9 @@ impl Removals {
     pub(in crate::cluster) fn check_log(&mut self, key: TopicIdPartition, log: &CommittedLog) -> Result<(), Violation> {
         let history = self.partitions.entry(key).or_default();
         history.add(log);
-        history.check(log).map_err(|reason| Violation(format!("{}: broker {} {reason}", name(key), log.broker)))
+        history
+            .check(log)
+            .map_err(|(kind, reason)| Violation::new(kind, format!("{}: broker {} {reason}", name(key), log.broker)))
     }
 
     /// A replica starts a pass at this time of its broker's clock.
@@ -261,8 +267,15 @@ impl Removals {
         let expected: BTreeSet<_> = values.filter_map(|(offset, item)| Some((offset, item.number?))).collect();
         match found.symmetric_difference(&expected).next() {
             Some(other @ (offset, number)) => {
-                let how = if found.contains(other) { "end with" } else { "do not get" };
-                Err(Violation(format!("{}: consumers of broker {broker} {how} {number:x} at {offset}", name(key))))
+                let (kind, how) = if found.contains(other) {
+                    (ViolationKind::TombstoneMissing, "end with")
+                } else {
+                    (ViolationKind::NewestRecordRemoved, "do not get")
+                };
+                Err(Violation::new(
+                    kind,
+                    format!("{}: consumers of broker {broker} {how} {number:x} at {offset}", name(key)),
+                ))
             }
             None => Ok(()),
         }

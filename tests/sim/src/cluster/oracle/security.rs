@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use odradek_metadata::Image;
 
-use super::Violation;
+use super::{Violation, ViolationKind};
 use crate::cluster::workload::security::{SecurityChange, credential_number, has_acl, quota_number};
 
 #[derive(Debug, Default)]
@@ -30,14 +30,20 @@ impl SecurityChanges {
         let acknowledged =
             |change| self.acknowledged.iter().filter(move |number| SecurityChange::of_number(**number) == change);
         if let Some(number) = acknowledged(SecurityChange::NewAcl).find(|number| !has_acl(image, **number)) {
-            return Err(Violation(format!("the ACL of change {number} is missing")));
+            return Err(Violation::new(
+                ViolationKind::SecurityChangeLost,
+                format!("the ACL of change {number} is missing"),
+            ));
         }
         for (change, found) in
             [(SecurityChange::Credential, credential_number(image)), (SecurityChange::Quota, quota_number(image))]
         {
             let last = acknowledged(change).next_back().copied();
             if found != last && !found.is_some_and(|found| self.unknown.contains(&found)) {
-                return Err(Violation(format!("{change:?} is that of change {found:?}, not {last:?}")));
+                return Err(Violation::new(
+                    ViolationKind::SecurityChangeLost,
+                    format!("{change:?} is that of change {found:?}, not {last:?}"),
+                ));
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use odradek_model::{LeaderEpoch, TopicIdPartition, TransactionVersion};
 use odradek_transactions::{TransactionRequest, TransactionResponse};
 
-use super::Violation;
+use super::{Violation, ViolationKind};
 use crate::cluster::message::{CallId, Response};
 
 /// A leader epoch of a journal, and the broker that leads in it.
@@ -72,9 +72,12 @@ impl Successors {
                 _ => continue,
             };
             if let Some(successor) = successor {
-                return Err(Violation(format!(
-                    "coordinator {term:?} of {transactional_id} responds {response:?} after its successor {successor:?}"
-                )));
+                return Err(Violation::new(
+                    ViolationKind::ReplacedCoordinatorAnswered,
+                    format!(
+                        "coordinator {term:?} of {transactional_id} responds {response:?} after its successor {successor:?}"
+                    ),
+                ));
             }
             if is_change {
                 let latest = self.latest.entry(journal).or_insert(term);

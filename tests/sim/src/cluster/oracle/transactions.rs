@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use odradek_model::{Offset, TopicIdPartition};
 
-use super::{Violation, name};
+use super::{Violation, ViolationKind, name};
 use crate::cluster::workload::Observation;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -112,14 +112,15 @@ impl Transactions {
             }
             Some((group, true)) if commit == Commit::Refused => {
                 let reason = format!("{group} has the offset of transaction {number:x}, which is not committed");
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::WrongTransactionalOffset, reason));
             }
             _ => {}
         }
         match transaction.records.iter().find(|(_, is_seen)| **is_seen) {
-            Some((value, _)) if commit == Commit::Refused => {
-                Err(Violation(format!("{value:x} was read, but transaction {number:x} is not committed")))
-            }
+            Some((value, _)) if commit == Commit::Refused => Err(Violation::new(
+                ViolationKind::UncommittedRecordRead,
+                format!("{value:x} was read, but transaction {number:x} is not committed"),
+            )),
             _ => Ok(()),
         }
     }
@@ -134,7 +135,7 @@ impl Transactions {
             let reason = format!(
                 "{id} has the offset of transaction {offset:x}, {commit:?} as number {order}, after number {expected}"
             );
-            return Err(Violation(reason));
+            return Err(Violation::new(ViolationKind::WrongTransactionalOffset, reason));
         }
         if let Some((_, is_seen)) = transaction.and_then(|transaction| transaction.offset.as_mut()) {
             *is_seen = true;
@@ -157,7 +158,7 @@ impl Transactions {
         {
             let before: Vec<_> = seen.records.range(again).collect();
             let reason = format!("{}: {before:x?} were read from {from} to {to}, then {records:x?}", name(key));
-            return Err(Violation(reason));
+            return Err(Violation::new(ViolationKind::CommittedReadChanged, reason));
         }
         seen.records.extend(records.iter().copied());
         if from <= seen.end {
@@ -169,7 +170,7 @@ impl Transactions {
             if matches!(transaction.commit, Commit::NotSent | Commit::Refused) {
                 let (partition, commit) = (name(key), transaction.commit);
                 let reason = format!("{partition}: {value:x} was read at {offset}, but {number:x} is {commit:?}");
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::UncommittedRecordRead, reason));
             }
             transaction.records.insert(*value, true);
         }
@@ -185,7 +186,7 @@ impl Transactions {
                 && (*commit == Commit::Acknowledged || is_any_seen)
             {
                 let reason = format!("{value:x} of transaction {number:x} is missing, whose commit is {commit:?}");
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::TransactionIncomplete, reason));
             }
         }
         Ok(())

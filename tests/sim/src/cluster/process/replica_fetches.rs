@@ -276,7 +276,9 @@ impl Process {
                 asked.key == key_of(requested) && position_of(&asked.plan) == requested.position
             };
             let Some(asked) = fetch.partitions.iter().find(is_same) else {
-                return self.fail(format!("its fetch session differs from the follower's: {requested:?}, {fetch:?}"));
+                return self
+                    .out
+                    .push(Output::Observed(ProcessObservation::UnrequestedRead(format!("{requested:?}, {fetch:?}"))));
             };
             responses.push((*asked, response));
         }

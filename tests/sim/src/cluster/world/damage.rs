@@ -9,9 +9,9 @@ use odradek_model::{BrokerId, TopicIdPartition};
 use odradek_records::Batches;
 
 use super::World;
-use crate::Happening;
 use crate::cluster::folder::log_folder;
 use crate::cluster::oracle::segments_on_disk;
+use crate::{Happening, ViolationKind};
 
 /// Damaged logs that were not reported to the controller, by broker.
 #[derive(Debug, Default)]
@@ -45,7 +45,10 @@ impl World {
     /// A verification has found damage.
     pub(super) fn check_verified_damage(&mut self, id: usize, key: TopicIdPartition) {
         if !self.was_ever_damaged(id, key) {
-            self.sim.violate(format!("the scrubber of broker {id} found damage in {key:?}, which is not damaged"));
+            self.sim.violate(
+                ViolationKind::DamageWithoutFault,
+                format!("the scrubber of broker {id} found damage in {key:?}, which is not damaged"),
+            );
         }
     }
 
@@ -110,7 +113,10 @@ impl World {
     pub(super) fn check_recovery(&mut self, id: usize, opened: &[TopicIdPartition], found: &[TopicIdPartition]) {
         self.sim.tally.add(Happening::DamageFound, found.len() as u64);
         if let Some(key) = found.iter().find(|key| !self.damage.all.contains(&(id, **key))) {
-            self.sim.violate(format!("broker {id} found damage to its log of {key:?}, which is not damaged"));
+            self.sim.violate(
+                ViolationKind::DamageWithoutFault,
+                format!("broker {id} found damage to its log of {key:?}, which is not damaged"),
+            );
         }
         // The logs of deleted replicas are gone.
         self.damage.unreported.retain(|(broker, key), _| *broker != id || opened.contains(key));
@@ -118,7 +124,10 @@ impl World {
         for ((_, key), damaged) in self.damage.unreported.iter_mut().filter(|((broker, _), _)| *broker == id) {
             let is_found = found.contains(key);
             if !is_found && !damaged.may_be_deleted && (damaged.was_found || damaged.boot_id == *boot_id) {
-                self.sim.violate(format!("broker {id} did not find the damage to its log of {key:?}"));
+                self.sim.violate(
+                    ViolationKind::DamageMissed,
+                    format!("broker {id} did not find the damage to its log of {key:?}"),
+                );
             }
             damaged.was_found |= is_found;
         }

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use odradek_model::{BrokerId, Offset, TopicIdPartition, Voter};
 
 use super::World;
-use crate::Happening;
 use crate::cluster::workload::{Client, Observation};
+use crate::{Happening, ViolationKind};
 
 /// The offsets below which records are deleted.
 #[derive(Debug, Default)]
@@ -86,9 +86,10 @@ impl World {
         let is_beyond_budget = self.may_lose_records.contains(&key) || self.may_stay_leaderless.contains(&key);
         let start = self.machines[id].process.as_ref().and_then(|process| process.log_start(key));
         if let Some(start) = start.filter(|start| *start < deleted && !is_beyond_budget) {
-            self.sim.violate(format!(
-                "{key:?}: deleted below {deleted}, but the log of {id}, which {role}, starts at {start}"
-            ));
+            self.sim.violate(
+                ViolationKind::DeletedRecordsReturned,
+                format!("{key:?}: deleted below {deleted}, but the log of {id}, which {role}, starts at {start}"),
+            );
         }
     }
 }

@@ -10,10 +10,10 @@ use odradek_metadata::{BrokerImage, Image, PartitionImage};
 use odradek_model::{BrokerId, Offset, TopicIdPartition};
 
 use super::{Machine, World};
-use crate::Happening;
 use crate::cluster::folder::log_folder;
 use crate::cluster::oracle::entries_on_disk;
 use crate::cluster::process::RECOVERY_TIMEOUT_MS;
+use crate::{Happening, ViolationKind};
 
 /// The partitions that the later image changes: as they were, if they existed, and as they are.
 pub(super) fn changed_partitions<'a>(
@@ -84,7 +84,10 @@ impl World {
             let last = partition.last_known_isr.iter().find(|replica| replica.was_leader && was_led);
             let Some(leader) = partition.leader.or(last.map(|replica| replica.broker)) else { continue };
             if partition.recovering && earlier.lost_logs.contains(&leader) {
-                self.sim.violate(format!("{key:?} has elected {leader}, whose log is lost: {earlier:?}"));
+                self.sim.violate(
+                    ViolationKind::LostLogElected,
+                    format!("{key:?} has elected {leader}, whose log is lost: {earlier:?}"),
+                );
             }
             let was_eligible = earlier.isr.contains(&leader) || earlier.elr.contains(&leader);
             // A leader that has lost power again since is elected again.
@@ -106,7 +109,10 @@ impl World {
                 if has_timed_out && last_leader.is_some_and(|replica| replica.broker == leader) {
                     continue;
                 }
-                self.sim.violate(format!("{key:?} had a complete replica, and elected another: {earlier:?}"));
+                self.sim.violate(
+                    ViolationKind::NeedlessUncleanElection,
+                    format!("{key:?} had a complete replica, and elected another: {earlier:?}"),
+                );
             }
             let last_known = earlier.last_known_isr.iter().map(|replica| replica.broker);
             let candidates = last_known.chain(earlier.elr.iter().copied());

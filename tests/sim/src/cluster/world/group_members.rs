@@ -7,6 +7,7 @@ use odradek_coordinator::journal_partition;
 use odradek_model::{LeaderEpoch, OFFSETS_TOPIC, TopicIdPartition};
 
 use super::World;
+use crate::Violation;
 use crate::cluster::workload::Client;
 use crate::groups::{GROUP, MemberEvent, STANDBY_REPLICAS, Topics};
 
@@ -47,7 +48,7 @@ impl World {
     }
 
     /// Whether the group is stable, if it has a coordinator.
-    pub(in crate::cluster) fn check_members(&self) -> Result<(), String> {
+    pub(in crate::cluster) fn check_members(&self) -> Result<(), Violation> {
         let coordinator = self.intact_journal().and_then(|key| self.newest_image.partition(key)?.leader);
         coordinator.map_or(Ok(()), |_| self.oracle.members.check_converged(self.sim.now, &self.member_topics))
     }

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::World;
 use super::eligible::changed_partitions;
+use crate::ViolationKind;
 
 /// How much metadata the processes had when they ended.
 #[derive(Debug, Default)]
@@ -52,9 +53,10 @@ impl World {
             let Some(known) = ends.and_then(|ends| ends.into_iter().max()) else { continue };
             for replica in earlier.last_known_isr.iter().filter(|replica| replica.left_at > known) {
                 if !partition.last_known_isr.iter().any(|kept| kept.broker == replica.broker) {
-                    self.sim.violate(format!(
-                        "{key:?} has dropped the candidate {replica:?}, whose removal no leader knew"
-                    ));
+                    self.sim.violate(
+                        ViolationKind::CandidateDropped,
+                        format!("{key:?} has dropped the candidate {replica:?}, whose removal no leader knew"),
+                    );
                 }
             }
         }

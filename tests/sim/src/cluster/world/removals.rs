@@ -8,11 +8,11 @@ use odradek_metadata::TopicImage;
 use odradek_model::{MANAGED_TOPICS, Offset, TopicIdPartition};
 
 use super::World;
-use crate::Happening;
 use crate::cluster::folder::{log_folder, stored_recovery_point};
 use crate::cluster::oracle::{CommittedLog, segments_on_disk};
 use crate::cluster::process::{Process, ProcessObservation};
 use crate::cluster::workload::{Observation, TRANSACTIONAL};
+use crate::{Happening, Violation, ViolationKind};
 
 fn is_compacted(topic: &TopicImage) -> bool {
     topic.overrides.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
@@ -52,7 +52,7 @@ impl World {
         }
         let stored = stored_recovery_point(&self.machines[id].disk, &topic.name, key.partition);
         if let Some(stored) = stored.filter(|stored| *stored < compacted_end) {
-            self.sim.violate(format!(
+            self.sim.violate(ViolationKind::CompactedAboveRecoveryPoint, format!(
                 "{key:?}: broker {id} has compacted below {compacted_end}, but has stored the recovery point {stored}"
             ));
         }
@@ -60,13 +60,14 @@ impl World {
 
     /// Whether no replica of a partition with a leader keeps an expired tombstone or marker. Brokers whose cleaner is
     /// behind are left out: dirtier logs go first.
-    pub(in crate::cluster) fn check_expired_removed(&self) -> Result<(), String> {
+    pub(in crate::cluster) fn check_expired_removed(&self) -> Result<(), Violation> {
         for (key, brokers) in self.compacted_partitions() {
             let is_fast = |id: &usize| self.machines[*id].process.as_ref().is_some_and(Process::has_fast_cleaner);
             for id in brokers.into_iter().filter(is_fast) {
                 let replica = self.cleaning_state(id, key);
                 if let Some(offset) = replica.and_then(|(replica, _)| self.oracle.removals.kept(replica)) {
-                    return Err(format!("{key:?}: broker {id} keeps the expired tombstone or marker at {offset}"));
+                    let reason = format!("{key:?}: broker {id} keeps the expired tombstone or marker at {offset}");
+                    return Err(Violation::new(ViolationKind::ExpiredTombstoneKept, reason));
                 }
             }
         }

@@ -17,9 +17,9 @@ use odradek_groups::{
 };
 
 use super::{Checker, MemberView};
-use crate::Happening;
 use crate::groups::application::{Application, READER};
 use crate::groups::topics::Topics;
+use crate::{Happening, Violation};
 
 #[derive(Debug, Default)]
 pub(super) struct ThreadView {
@@ -37,14 +37,18 @@ fn has_any_role(tasks: &Tasks, task: &Task) -> bool {
 }
 
 impl Checker {
-    pub(super) fn check_tasks(&self, now: u64, member: &MemberView) -> Result<(), String> {
+    pub(super) fn check_tasks(&self, now: u64, member: &MemberView) -> Result<(), Violation> {
         let live =
             self.members.iter().filter(|(_, other)| member.membership.is_live(now) && other.membership.is_live(now));
         for (index, MemberView { thread: other, .. }) in live {
             for task in member.thread.owned.as_slice() {
-                ensure!(task.role != Active || !other.owned.contains(task), "and member {index} both run {task:?}");
+                ensure!(
+                    TwoOwners,
+                    task.role != Active || !other.owned.contains(task),
+                    "and member {index} both run {task:?}"
+                );
                 let is_twice = member.thread.process == other.process && has_any_role(&other.owned, task);
-                ensure!(!is_twice, "and member {index} of the same process both have {task:?}");
+                ensure!(TaskTwiceInProcess, !is_twice, "and member {index} of the same process both have {task:?}");
             }
         }
         Ok(())
@@ -55,10 +59,10 @@ impl Checker {
         MemberView { thread, membership, .. }: &mut MemberView,
         request: &StreamsHeartbeat,
         response: &StreamsHeartbeatResponse,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let is_join = request.member_epoch == 0;
         if is_join {
-            ensure!(response.assignment.is_some(), "got no assignment when it joined");
+            ensure!(AssignmentOmitted, response.assignment.is_some(), "got no assignment when it joined");
             (thread.process, thread.endpoint) = (request.process_id.clone(), request.endpoint.clone());
         }
         thread.problem =
@@ -67,9 +71,10 @@ impl Checker {
         let assignment = response.assignment.clone().unwrap_or_else(|| thread.assignment.clone());
         for task in assignment.iter().filter(|task| !thread.assignment.contains(task)) {
             let other_role = task.in_role(if task.role == Active { Standby } else { Active });
-            ensure!(!assignment.contains(&other_role), "got {task:?} in both roles");
+            ensure!(TaskTwiceInProcess, !assignment.contains(&other_role), "got {task:?} in both roles");
             // The task may be from the member's predecessor, or from a lost response.
             ensure!(
+                TaskBeforeReady,
                 thread.problem.is_none() || is_join || membership.failures > 0,
                 "got {task:?} with {:?}",
                 thread.problem
@@ -90,16 +95,22 @@ impl Checker {
         Ok(())
     }
 
-    pub(super) fn check_tasks_converged(&self, application: Application, topics: &Topics) -> Result<(), String> {
+    pub(super) fn check_tasks_converged(&self, application: Application, topics: &Topics) -> Result<(), Violation> {
         let tasks = application.tasks(topics);
         let problem = tasks.as_ref().err().copied();
         ensure!(
+            GroupNotConverged,
             problem != Some(StatusCode::MissingInternalTopics) || topics.lacks_brokers,
             "the internal topics are not created"
         );
         for (index, MemberView { thread, .. }) in &self.members {
-            ensure!(thread.process.is_some(), "member {index} has not joined the streams group");
-            ensure!(thread.problem == problem, "member {index} has status {:?} instead of {problem:?}", thread.problem);
+            ensure!(GroupNotConverged, thread.process.is_some(), "member {index} has not joined the streams group");
+            ensure!(
+                WrongGroupStatus,
+                thread.problem == problem,
+                "member {index} has status {:?} instead of {problem:?}",
+                thread.problem
+            );
         }
         let threads = self.members.values().map(|member| &member.thread);
         let processes: BTreeSet<_> = threads.clone().map(|thread| &thread.process).collect();
@@ -110,13 +121,17 @@ impl Checker {
         }
         let mut owned: Vec<_> = threads.clone().flat_map(|thread| thread.owned.iter()).collect();
         owned.sort_unstable();
-        ensure!(owned == expected, "the members have {owned:?} instead of {expected:?}");
+        ensure!(GroupNotConverged, owned == expected, "the members have {owned:?} instead of {expected:?}");
         let loads = threads.map(|thread| thread.owned.iter().filter(|task| task.role == Active).count());
-        ensure!(loads.clone().max() <= loads.min().map(|lowest| lowest + 1), "the active tasks are not balanced");
+        ensure!(
+            GroupNotConverged,
+            loads.clone().max() <= loads.min().map(|lowest| lowest + 1),
+            "the active tasks are not balanced"
+        );
         self.check_endpoints(application, topics)
     }
 
-    fn check_endpoints(&self, application: Application, topics: &Topics) -> Result<(), String> {
+    fn check_endpoints(&self, application: Application, topics: &Topics) -> Result<(), Violation> {
         let mut expected = Vec::new();
         for MemberView { thread, .. } in self.members.values() {
             let Some(endpoint) = &thread.endpoint else { continue };
@@ -139,7 +154,11 @@ impl Checker {
                 }
             }
             known.sort_unstable();
-            ensure!(known == expected, "member {index} knows the endpoints {known:?} instead of {expected:?}");
+            ensure!(
+                WrongEndpoints,
+                known == expected,
+                "member {index} knows the endpoints {known:?} instead of {expected:?}"
+            );
         }
         Ok(())
     }

@@ -7,9 +7,9 @@ use odradek_coordinator::{ClusterMetadata, CoordinatorMachine};
 use odradek_groups::{GroupCoordinator, StreamsMemberDescription};
 
 use super::World;
-use crate::Happening;
 use crate::groups::application::{Application, CHANGELOG, REPARTITION};
 use crate::groups::member::GROUP;
+use crate::{Happening, ViolationKind};
 
 /// A heartbeat at the longest interval, the creation of internal topics, and two assignments with their heartbeats.
 const RESET_MS: u64 = 6_000;
@@ -41,7 +41,10 @@ impl World {
         self.change_standby_replicas();
         self.expect_stable_after(RESET_MS);
         if let Err(status) = application.tasks(&self.topics) {
-            self.sim.violate(format!("after a reset, the topics cause {status:?}: {:?}", self.topics));
+            self.sim.violate(
+                ViolationKind::WrongGroupStatus,
+                format!("after a reset, the topics cause {status:?}: {:?}", self.topics),
+            );
         }
     }
 

@@ -7,8 +7,9 @@ use std::ops::RangeInclusive;
 
 use odradek_share_state::{StartAt, StateEpoch};
 
-use crate::Violation;
+use crate::ViolationKind::{StateEpochFell, WrongShareStart};
 use crate::queues::log::JobId;
+use crate::{Violation, ViolationKind};
 
 /// The state epochs of one share partition.
 #[derive(Debug, Default)]
@@ -64,8 +65,12 @@ impl Epochs {
     /// The share coordinator confirms what it has received.
     pub(crate) fn stored(&mut self, epoch: StateEpoch, is_deletion: bool) -> Result<(), Violation> {
         let (current, lowest) = ((!is_deletion).then_some(epoch), epoch + i32::from(is_deletion));
-        self.require(lowest >= self.lowest_stored, "a state epoch falls")?;
-        self.require(!self.is_protected || current == self.current, "state is replaced without a request")?;
+        self.require(StateEpochFell, lowest >= self.lowest_stored, "a state epoch falls")?;
+        self.require(
+            WrongShareStart,
+            !self.is_protected || current == self.current,
+            "state is replaced without a request",
+        )?;
         (self.current, self.lowest_stored) = (current, lowest);
         Ok(())
     }
@@ -73,9 +78,9 @@ impl Epochs {
     /// The group coordinator assigns the partition.
     pub(crate) fn assigned(&mut self) -> Result<(), Violation> {
         self.is_protected = true;
-        self.require(self.current.is_some(), "a partition is assigned before its start is stored")?;
+        self.require(WrongShareStart, self.current.is_some(), "a partition is assigned before its start is stored")?;
         let skips_jobs = self.current.is_some_and(|epoch| *self.start(epoch).end() > 0);
-        self.require(!(self.owes_all && skips_jobs), "a partition does not start with its first job")
+        self.require(WrongShareStart, !(self.owes_all && skips_jobs), "a partition does not start with its first job")
     }
 
     /// The group coordinator works on an administrator's request, which may take effect even if it fails.
@@ -90,15 +95,15 @@ impl Epochs {
             Some(epoch) => self.starts[&epoch].iter().all(|(at, _)| Some(*at) == start),
             None => start.is_none(),
         };
-        self.require(is_done, "a reset or a deletion is confirmed but not stored")
+        self.require(WrongShareStart, is_done, "a reset or a deletion is confirmed but not stored")
     }
 
     /// The partition's current leader delivers jobs.
     pub(crate) fn served(&self, epoch: StateEpoch) -> Result<(), Violation> {
-        self.require(epoch >= self.lowest_served, "jobs come from state that was reset or deleted")
+        self.require(WrongShareStart, epoch >= self.lowest_served, "jobs come from state that was reset or deleted")
     }
 
-    fn require(&self, holds: bool, problem: &str) -> Result<(), Violation> {
-        if holds { Ok(()) } else { Err(Violation(format!("{problem}\n{self:?}"))) }
+    fn require(&self, kind: ViolationKind, holds: bool, problem: &str) -> Result<(), Violation> {
+        if holds { Ok(()) } else { Err(Violation::new(kind, format!("{problem}\n{self:?}"))) }
     }
 }

@@ -14,7 +14,7 @@ use odradek_share_state::{Operation, StartAt, StateError};
 
 use super::calls::{Caller, Step};
 use super::{Event, World};
-use crate::Happening;
+use crate::{Happening, ViolationKind};
 
 pub(super) const HEARTBEAT_INTERVAL_MS: i32 = 800;
 
@@ -188,7 +188,7 @@ impl World {
         self.group_host.coordinator.unload();
         self.drain_group_coordinator();
         if self.groups.iter().any(|group| group.open_changes > 0) {
-            self.sim.violate("a reset or a deletion got no response".to_owned());
+            self.sim.violate(ViolationKind::NotAnsweredOnce, "a reset or a deletion got no response".to_owned());
         }
         let times = self.times();
         self.group_host.load(&mut self.sim.random, self.topics.clone(), times);

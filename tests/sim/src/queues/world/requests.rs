@@ -10,9 +10,9 @@ use odradek_share::{Acknowledgement, Attempt, Demand, Offer, ReadPlan, SessionId
 use odradek_share_state::ShareKey;
 
 use super::{BrokerEvent, Event, World};
-use crate::Happening;
 use crate::queues::checker::{Context, MemberId, Received, Verdict};
 use crate::queues::log::{Job, Log, RecordKind};
+use crate::{Happening, ViolationKind};
 
 /// The session epoch that closes a session.
 pub(super) const FINAL_EPOCH: i32 = -1;
@@ -230,7 +230,10 @@ impl World {
         // The budget has only the sum of all share partitions.
         let (ranges, is_alone) = (self.brokers[broker].budget.ranges(), self.brokers[broker].leader.keys().eq([key]));
         if has_new_records && is_alone && ranges >= self.profile.max_waiting_ranges + self.profile.max_locks {
-            self.sim.violate(format!("a share partition reads new records above its bound\n{key:?}, {ranges} ranges"));
+            self.sim.violate(
+                ViolationKind::ShareLimitExceeded,
+                format!("a share partition reads new records above its bound\n{key:?}, {ranges} ranges"),
+            );
         }
     }
 
@@ -290,7 +293,8 @@ impl World {
             }
         }
         if self.checker.locked(key, at) > self.profile.max_locks {
-            self.sim.violate(format!("a share partition has too many locks\n{key:?}"));
+            self.sim
+                .violate(ViolationKind::ShareLimitExceeded, format!("a share partition has too many locks\n{key:?}"));
         }
         self.sim.tally.add(Happening::JobDelivered, jobs.len() as u64);
         self.exchange(connection).response.jobs.extend(jobs);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use odradek_model::{Offset, Timestamp, TopicId, TopicIdPartition};
 
-use super::{Entry, PartitionHistory, Records, Violation, name};
+use super::{Entry, PartitionHistory, Records, Violation, ViolationKind, name};
 use crate::cluster::record::{is_tombstone, key_of};
 
 /// What the passes over the logs of one partition have found.
@@ -154,14 +154,14 @@ impl Records {
         for (offset, value) in removed {
             if !history.passes.is_expired(*offset, *started_ms, *delete_retention_ms) {
                 let reason = format!("{}: broker {broker} removed {value:x} at {offset} too early", name(key));
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::NewestRecordRemoved, reason));
             }
             if let Some((earlier, _)) = left.range(..offset).find(|(_, other)| key_of(**other) == key_of(*value)) {
                 let reason = format!(
                     "{}: broker {broker} removed the tombstone at {offset}, but not the record at {earlier}",
                     name(key)
                 );
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::TombstoneMissing, reason));
             }
         }
         Ok(())
@@ -187,7 +187,7 @@ impl Records {
                     name(key),
                     found.get(&key_of(value))
                 );
-                return Err(Violation(reason));
+                return Err(Violation::new(ViolationKind::NewestRecordRemoved, reason));
             }
         }
         Ok(())

@@ -1,0 +1,223 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The properties that the checkers of all simulations enforce, named after the way in which each one can be broken.
+//!
+//! Each planted bug lists the kinds of violation that must find it. A kind therefore has to be specific enough that an
+//! unrelated failure cannot pass for it.
+
+use std::fmt::{self, Display};
+
+/// A broken property.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Violation {
+    pub kind: ViolationKind,
+    /// What the checker saw. The first line is a summary.
+    pub reason: String,
+}
+
+impl Violation {
+    pub(crate) fn new(kind: ViolationKind, reason: String) -> Self {
+        Self { kind, reason }
+    }
+}
+
+impl Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}", self.kind, self.reason)
+    }
+}
+
+/// Which property is broken. "After the faults" means that the run waited until its deadline for recovery.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ViolationKind {
+    // === all simulations ===
+    /// Processes exchange messages or wake up without end.
+    Livelock,
+    /// A process ended, or a call to its storage failed, although no fault caused that.
+    UnexpectedFailure,
+    /// A request got no response, or more than one.
+    NotAnsweredOnce,
+
+    // === the quorum and the metadata ===
+    /// Two brokers hold different committed metadata at one offset, or committed metadata has a gap.
+    CommittedMetadataDiffers,
+    /// Two processes were the active controller in one epoch.
+    TwoControllersInEpoch,
+    /// A broker tried to acquire a Lease whose voters do not include it.
+    LeaseAcquiredByNonVoter,
+    /// A broker published older metadata or lower epochs than it had published before.
+    MetadataWentBack,
+    /// An acknowledged change of an ACL, a credential or a quota is missing.
+    SecurityChangeLost,
+    /// At the start or after the faults, there is no active controller, or a broker does not serve.
+    ClusterUnavailable,
+    /// Slow links alone changed the controller or the voters, fenced a broker, or kept metadata from a broker.
+    SlowLinksDisruptQuorum,
+    /// The controller declared a broker silent, although no other broker had failed to reach it.
+    SilentWithoutWitness,
+    /// A broker that receives no metadata is not fenced, or healthy brokers are fenced in its place.
+    WrongBrokersFenced,
+
+    // === elections and the ISR ===
+    /// A partition had two leaders in one leader epoch, or two states in one partition epoch.
+    TwoLeadersInEpoch,
+    /// The ISR lacks the leader, or contains a broker that is fenced or shutting down.
+    InvalidIsr,
+    /// A replica that may be elected lacks committed records.
+    IncompleteReplicaEligible,
+    /// The controller elected a replica outside the ISR and the ELR, although a complete replica existed.
+    NeedlessUncleanElection,
+    /// The controller elected a replica whose log is lost.
+    LostLogElected,
+    /// After a loss of power, the new leader lacks a committed record that another candidate holds.
+    ShorterLogElected,
+    /// The controller dropped a candidate from the last known ISR, although no leader can have committed without it.
+    CandidateDropped,
+    /// A leader proposed an ISR while the outcome of a different proposal was unknown, or repeated an attempt.
+    ConflictingIsrProposals,
+    /// A leader proposed a follower with a broker epoch that the follower's last fetch did not carry.
+    WrongBrokerEpochProposed,
+    /// A leader accepted a follower's fetch from another leader epoch.
+    StaleFetchAccepted,
+    /// A leader read a partition of a fetch session at another position than the follower asked for.
+    FetchSessionDiffers,
+    /// A leader removed a follower from the ISR within `replica.lag.time.max.ms` of a fetch at the log end.
+    CaughtUpFollowerRemoved,
+    /// A leader committed records that an in-sync follower has not fetched in the current leader epoch.
+    UnfetchedRecordsCommitted,
+    /// After the faults, a partition has no leader.
+    PartitionLeaderless,
+    /// After the faults, a replica is not in sync, or a reassignment is not complete.
+    ReplicaNotInSync,
+
+    // === records ===
+    /// A record that was acknowledged or read is gone, or another record has its offset.
+    CommittedRecordLost,
+    /// A log contains a record that no client sent.
+    UnsentRecordStored,
+    /// A log has a gap or falling leader epochs, or an idempotent producer's records are repeated or out of order.
+    RecordsOutOfOrder,
+    /// A batch of an idempotent producer overtook an earlier one, which is then missing or rejected.
+    BatchOvertaken,
+    /// The logs of two in-sync replicas differ, or clients read other records than a replica has on its disk.
+    ReplicasDiffer,
+    /// A leader reported a lower high watermark or last stable offset than before.
+    EndOffsetFell,
+    /// Retention deleted more records than the topic's setting allows.
+    RetentionDeletedTooMuch,
+    /// A replica holds records whose deletion was acknowledged.
+    DeletedRecordsReturned,
+    /// After the faults, a producer, a consumer or an offset commit outside of transactions still waits.
+    ClientStuck,
+
+    // === compaction and damage ===
+    /// A compacted log lacks the newest record of a key, or a tombstone that has not expired.
+    NewestRecordRemoved,
+    /// A replica holds a deleted key but lacks its tombstone.
+    TombstoneMissing,
+    /// A replica holds a batch of a transaction but lacks its marker.
+    MarkerMissing,
+    /// After the faults, a replica still keeps an expired tombstone or marker.
+    ExpiredTombstoneKept,
+    /// A broker compacted records above its stored recovery point.
+    CompactedAboveRecoveryPoint,
+    /// A broker did not notice damage to a log.
+    DamageMissed,
+    /// A broker found damage in a log that no fault has damaged.
+    DamageWithoutFault,
+
+    // === transactions ===
+    /// A client with `read_committed` saw a record of a transaction that is not committed.
+    UncommittedRecordRead,
+    /// A client with `read_committed` read different records at the same offsets.
+    CommittedReadChanged,
+    /// A group's offset does not come from the last committed transaction.
+    WrongTransactionalOffset,
+    /// A record of a committed transaction is not visible.
+    TransactionIncomplete,
+    /// A transaction coordinator gave a final answer after its successor had made a change.
+    ReplacedCoordinatorAnswered,
+    /// A transaction failed in a run without faults.
+    TransactionFailedWithoutFault,
+    /// A producer cannot end its transaction, although the partitions that it needs are healthy.
+    TransactionStuck,
+    /// After the faults, an open transaction still blocks clients that read committed records or stable offsets.
+    HangingTransaction,
+
+    // === consumer groups and streams groups ===
+    /// A group's committed offset fell, or was never sent.
+    CommittedOffsetLost,
+    /// Two live members own the same partition, or run the same active task.
+    TwoOwners,
+    /// One process holds the same task twice.
+    TaskTwiceInProcess,
+    /// A member owns a partition of a topic that it may not describe.
+    ForbiddenTopicAssigned,
+    /// The coordinator accepted a request of a member for partitions that it no longer owns.
+    FormerOwnerAccepted,
+    /// The coordinator fenced a live member, or rejected its commit.
+    LiveMemberRejected,
+    /// A member got a lower epoch or generation than before.
+    MemberEpochFell,
+    /// A member got a new epoch before it had revoked its partitions.
+    EpochBeforeRevocation,
+    /// A response lacks an assignment that the member needs.
+    AssignmentOmitted,
+    /// A response repeats an assignment that has not changed.
+    AssignmentRepeated,
+    /// A member got a task while its group was not ready.
+    TaskBeforeReady,
+    /// A coordinator that loads the log has another group than the coordinator that wrote it.
+    LoadedGroupDiffers,
+    /// After the faults, a group is not stable, or its assignment is incomplete or unbalanced.
+    GroupNotConverged,
+    /// After the faults, the status of a streams group does not match its topics.
+    WrongGroupStatus,
+    /// After the faults, a member knows the wrong partitions for an endpoint.
+    WrongEndpoints,
+
+    // === queues ===
+    /// After the faults, a job is neither accepted nor dead.
+    JobLost,
+    /// A group got a job that is aborted or lies before its start offset.
+    ForeignJobDelivered,
+    /// A job was delivered again after its acknowledgement was confirmed.
+    FinishedJobRedelivered,
+    /// A job was delivered while it was locked, or the acknowledgement of a worker that does not own it was confirmed.
+    JobHasTwoOwners,
+    /// A job was delivered before its timestamp, or during its back-off.
+    JobDeliveredEarly,
+    /// A job's delivery count does not match its deliveries.
+    WrongDeliveryCount,
+    /// A rejected job has no dead letter.
+    DeadLetterMissing,
+    /// A job that has not failed became a dead letter.
+    DeadLetterWithoutFailure,
+    /// The state epoch of a share partition fell.
+    StateEpochFell,
+    /// The state of a share partition was not initialised, reset or deleted as requested, or changed without a request.
+    WrongShareStart,
+    /// After the faults, state remains for a deleted topic, for finished jobs, or for workers that have left.
+    ShareStateLeaked,
+    /// A share partition exceeded its limit of locks or ranges.
+    ShareLimitExceeded,
+
+    // === the schema registry ===
+    /// One id was given to two schemas.
+    IdHasTwoSchemas,
+    /// A version of a subject was overwritten, or removed without a soft delete.
+    VersionOverwritten,
+    /// A schema was written although it is incompatible, or a schema refers to a deleted one.
+    InvalidSchemaStored,
+    /// An acknowledged version is not in the log.
+    AcknowledgedVersionLost,
+    /// The leader acknowledged a version that it cannot read yet.
+    AcknowledgedVersionUnreadable,
+    /// The leader wrote a decision without having read all earlier changes.
+    StaleDecisionWritten,
+    /// An instance that has read the whole log serves other versions than the log contains.
+    StoreDiffersFromLog,
+    /// An instance does not know the highest id that was ever used.
+    HighestIdUnknown,
+    /// After the faults, no schema can be registered.
+    RegistryUnavailable,
+}
