@@ -99,6 +99,8 @@ happenings! {
     }
     /// Besides those, in the simulation of whole clusters.
     CLUSTER {
+        /// A partition existed at the end of the run.
+        PartitionAtEnd,
         /// A machine lost power while every partition had another replica in sync.
         PowerLoss,
         PowerLossBeyondBudget,
@@ -243,6 +245,22 @@ happenings! {
         /// The transactional id got a new producer id after the last epoch.
         EpochsExhausted,
         TransactionalIdExpired,
+    }
+    /// The partitions at the end of a cluster's history that were excused from a check, by the reason.
+    EXEMPTIONS {
+        /// More replicas lost power than the budget allows, so the controller may elect an incomplete one.
+        MayLoseRecords,
+        /// A log was lost beyond the budget, so the partition may stay without a leader.
+        MayStayLeaderless,
+        /// The controller did elect a replica that may be incomplete. Offsets may fall from then on, and compaction and
+        /// the groups of this partition are no longer checked.
+        MayHaveLostRecords,
+        /// A replica was damaged. It may report damage and return with deleted records, and its compaction is not
+        /// checked until it is repaired.
+        MayBeDamaged,
+        /// Transactions need this partition, and they were not checked to the end, because a partition that they need
+        /// has no leader or may have lost records.
+        MayHaveOpenTransactions,
     }
 }
 

@@ -30,6 +30,8 @@ const RECOVERY_MS: u64 = 90_000;
 const WRITES_MS: u64 = 1_500;
 /// The checks wait this long for a corrupt batch to be found. A scrubber starts its first round 3 s after its broker.
 const SCRUBBING_MS: u64 = 10_000;
+/// The topics that transactions need.
+const TRANSACTION_TOPICS: [&str; 3] = [TRANSACTIONAL, TRANSACTIONS_TOPIC, OFFSETS_TOPIC];
 
 /// Runs the seed's history. `has_trace` keeps it as text.
 pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
@@ -41,6 +43,7 @@ pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
     world.administrator().stop();
     world.end_faults();
     world.recover();
+    world.count_exemptions();
     let records = &world.oracle.records;
     world.sim.tally.add(Happening::RecordAcknowledged, records.acknowledged);
     world.sim.tally.add(Happening::RecordRead, records.read);
@@ -381,9 +384,36 @@ impl World {
 
     /// Whether transactions may stay open: records of them may be lost, or a partition that they need has no leader.
     fn may_have_open_transactions(&self) -> bool {
-        let topics = [TRANSACTIONAL, TRANSACTIONS_TOPIC, OFFSETS_TOPIC];
-        let partitions = topics.iter().filter_map(|topic| self.newest_image.topic(topic)).flat_map(|t| &t.partitions);
+        let partitions =
+            TRANSACTION_TOPICS.iter().filter_map(|topic| self.newest_image.topic(topic)).flat_map(|t| &t.partitions);
         partitions.into_iter().any(|partition| partition.leader.is_none()) || self.oracle.may_have_lost_transactions()
+    }
+
+    /// Counts the partitions that the checkers have excused, so that the tests can limit their share.
+    fn count_exemptions(&mut self) {
+        let may_be_open = self.profile.transactions && self.may_have_open_transactions();
+        for topic in Arc::clone(&self.newest_image).topics() {
+            for (index, partition) in topic.partitions.iter().enumerate() {
+                let key = TopicIdPartition { topic: topic.id, partition: index as i32 };
+                let counts = [
+                    (Happening::PartitionAtEnd, true),
+                    (Happening::MayLoseRecords, self.may_lose_records.contains(&key)),
+                    (
+                        Happening::MayStayLeaderless,
+                        self.may_stay_leaderless.contains(&key) || self.has_lost_leader_beyond_budget(partition),
+                    ),
+                    (Happening::MayHaveLostRecords, self.oracle.records.may_have_lost(key)),
+                    (Happening::MayBeDamaged, (0..self.machines.len()).any(|id| self.was_ever_damaged(id, key))),
+                    (
+                        Happening::MayHaveOpenTransactions,
+                        may_be_open && TRANSACTION_TOPICS.contains(&topic.name.as_str()),
+                    ),
+                ];
+                for (happening, applies) in counts {
+                    self.sim.tally.add(happening, applies.into());
+                }
+            }
+        }
     }
 
     /// Checks that the logs on the disks hold all committed records, and are the same everywhere.
@@ -463,4 +493,16 @@ fn is_same(some: &[Entry], others: &[Entry], from: Offset) -> bool {
 fn agree(some: &[Entry], others: &[Entry]) -> bool {
     let by_offset: BTreeMap<_, _> = some.iter().map(|entry| (entry.offset, entry)).collect();
     others.iter().all(|entry| by_offset.get(&entry.offset).is_none_or(|other| *other == entry))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_log_equals_one_whose_records_are_all_below_the_higher_log_start() {
+        let log = [0, 1].map(|offset| Entry { offset, value: 70, leader_epoch: 0 });
+        assert!(is_same(&log, &[], 2));
+        assert!(!is_same(&log, &[], 1));
+    }
 }

@@ -50,12 +50,14 @@ fn profile_of(seed: u64) -> Profile {
 
 #[test]
 fn random_histories_keep_acknowledged_records_and_recover() {
-    crate::histories::check_all(
+    let tallies = crate::histories::check_all(
         ("ODRADEK_CLUSTER_SEEDS", 150),
         profile_of,
         run,
         &[Happening::BOTH, Happening::CLUSTER, Happening::MEMBERS],
     );
+    let histories: Vec<_> = tallies.into_iter().map(|(seed, tally)| (profile_of(seed).emphasis, tally)).collect();
+    crate::exemptions::check(&histories);
 }
 
 fn with_slow_flushes(seed: u64) -> Profile {

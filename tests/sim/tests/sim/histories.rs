@@ -59,19 +59,20 @@ fn run_all<P>(
 }
 
 /// Fails if one of the histories breaks a property, or if something of `expected` never happens in them. `seeds` is
-/// the variable that chooses other seeds, as `from..to`; `make test` runs the first `default` ones.
+/// the variable that chooses other seeds, as `from..to`; `make test` runs the first `default` ones. Returns what
+/// happened in the history of each seed.
 pub(crate) fn check_all<P: Debug>(
     (seeds, default): (&str, u64),
     profile_of: impl Fn(u64) -> P + Sync,
     run: Run<P>,
     expected: &[&[Happening]],
-) {
+) -> BTreeMap<u64, Tally> {
     let seeds = std::env::var(seeds).map_or(0..default, |text| {
         let (from, to) = text.split_once("..").expect("from..to");
         from.parse().expect("a number")..to.parse().expect("a number")
     });
     let (mut tally, mut events, mut time_ms) = (Tally::default(), 0, 0);
-    let (mut slowest, mut failed) = ((0, 0), BTreeMap::new());
+    let (mut slowest, mut failed, mut tallies) = ((0, 0), BTreeMap::new(), BTreeMap::new());
     run_all(seeds.clone(), &profile_of, run, |seed, outcome| {
         let Some(outcome) = outcome else {
             println!("seed {seed}: an assertion failed");
@@ -86,6 +87,7 @@ pub(crate) fn check_all<P: Debug>(
         time_ms += outcome.time_ms;
         slowest = slowest.max((outcome.recovery_ms, seed));
         tally += &outcome.tally;
+        tallies.insert(seed, outcome.tally);
         true
     });
     println!(
@@ -105,6 +107,7 @@ pub(crate) fn check_all<P: Debug>(
     if seeds.count() as u64 >= default {
         assert_eq!(tally.missing(expected), [], "a fault that never occurs tests nothing");
     }
+    tallies
 }
 
 /// Fails unless each planted bug causes one of its expected violations in a history that passes without the bug. A panic

@@ -4,6 +4,7 @@
 #![expect(clippy::print_stdout, reason = "figures of the runs")]
 
 mod cluster;
+mod exemptions;
 mod group_speed;
 mod groups;
 mod histories;

@@ -147,7 +147,7 @@ impl World {
         hidden.any(|((_, key), _)| self.newest_image.topic_by_id(key.topic).is_some_and(|topic| topic.always_flushed))
     }
 
-    pub(super) fn was_ever_damaged(&self, id: usize, key: TopicIdPartition) -> bool {
+    pub(in crate::cluster) fn was_ever_damaged(&self, id: usize, key: TopicIdPartition) -> bool {
         self.damage.all.contains(&(id, key))
     }
 
