@@ -8,6 +8,7 @@
 
 mod banned;
 mod dependencies;
+mod failed_seeds;
 mod features;
 mod functions;
 mod layers;
@@ -26,6 +27,7 @@ mod vocabulary;
 
 pub use banned::banned_calls;
 pub use dependencies::{AllowedDependencies, undeclared_dependencies};
+pub use failed_seeds::missing_tests_of_failed_seeds;
 pub use features::{planted_bugs, second_feature_sets, selection, stray_builds};
 pub use functions::functions_too_long;
 pub use layers::{unknown_folders, upward_dependencies};

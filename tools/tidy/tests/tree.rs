@@ -5,8 +5,8 @@ use odradek_tidy::{
     AllowedDependencies, SourceFile, banned_calls, broken_links, bugs_in_the_simulated_broker, cargo_tree,
     catch_all_names, documentation_too_large, extra_test_programs, file_apis_outside_the_adapter, file_sizes,
     files_too_long, forbidden_words, functions_too_long, home_made_words, misnamed_constants, missing_headings,
-    missing_licence_lines, missing_purpose_lines, module_cycles, numbered_rules, other_versions,
-    pages_outside_the_index, parts_that_use_the_broker, planted_bugs, second_feature_sets, selection,
+    missing_licence_lines, missing_purpose_lines, missing_tests_of_failed_seeds, module_cycles, numbered_rules,
+    other_versions, pages_outside_the_index, parts_that_use_the_broker, planted_bugs, second_feature_sets, selection,
     simulated_broker_too_long, stray_builds, too_many_broker_fields, tracked_files, undeclared_dependencies,
     unknown_folders, upward_dependencies,
 };
@@ -159,6 +159,11 @@ fn charts_manifests_and_docs_have_the_version_of_the_workspace() {
 #[test]
 fn links_lead_to_files_and_headings() {
     assert_clean(|files| broken_links(files, &file_sizes()));
+}
+
+#[test]
+fn the_tests_of_failed_seeds_exist() {
+    assert_clean(missing_tests_of_failed_seeds);
 }
 
 #[test]

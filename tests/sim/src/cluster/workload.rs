@@ -401,3 +401,29 @@ impl Client {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_remembers_the_leader_epoch_of_a_deleted_topic() {
+        let key = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
+        let mut metadata = ClientMetadata::new(1, 0);
+        let mut leader_after = |leader_epoch: Option<LeaderEpoch>| {
+            let partition = leader_epoch.map(|leader_epoch| PartitionMetadata {
+                key,
+                topic: odradek_model::TopicName::new("deleted").expect("a valid name"),
+                leader: Some(BrokerId(0)),
+                leader_epoch,
+                replicas: vec![BrokerId(0)],
+            });
+            metadata.pending = Some(1);
+            metadata.handle_response(1, Some(partition.into_iter().collect()));
+            metadata.leader(key)
+        };
+        assert_eq!(leader_after(Some(5)), Some((0, 5)));
+        assert_eq!(leader_after(None), None);
+        assert_eq!(leader_after(Some(4)), None, "this response comes from a broker that lags");
+    }
+}

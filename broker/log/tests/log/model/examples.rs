@@ -272,3 +272,24 @@ fn a_log_whose_creation_was_interrupted_survives_a_later_power_loss() {
         assert_eq!(open(&disk, with(true)).1.damage, None, "killed at call {call}");
     }
 }
+
+#[test]
+fn a_log_start_that_recovery_has_lowered_does_not_rise_again_with_a_power_loss() {
+    for call in 0.. {
+        let (disk, mut log) = new_log(small_settings());
+        for _ in 0..3 {
+            append(&mut log, batch(NOW_MS, &LARGE));
+        }
+        disk.crash_at(Some(call));
+        let is_complete = log.advance_log_start(2).is_ok() && !disk.is_crashed();
+        // Recovery does not trust the stored log start while segments without a seal remain below it.
+        let (mut log, _) = reopen(&disk, false, 0, 0);
+        log.flush().expect("flushed");
+        let start = log.log_start_offset();
+        disk.restart(Outage::PowerLossOfAllUnsynced);
+        assert!(reopen(&disk, false, 0, 0).0.log_start_offset() <= start, "killed in call {call}");
+        if is_complete {
+            break;
+        }
+    }
+}

@@ -527,4 +527,17 @@ mod tests {
         records.log_start_raised(key, 3, (None, Some(100))).expect("the remaining size is unknown");
         check(&records, &[]).expect("all may be deleted");
     }
+
+    #[test]
+    fn a_record_below_a_requested_log_start_may_be_lost_with_the_power() {
+        let key = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
+        let acknowledged =
+            |leader_epoch, value| Observation::Acknowledged { key, base_offset: 0, leader_epoch, values: vec![value] };
+        let mut records = Records::default();
+        records.observe(1, &Observation::Sent { key, values: vec![70, 71] }).expect("noted");
+        records.observe(1, &acknowledged(1, 70)).expect("good");
+        records.observe(1, &Observation::DeleteRecordsSent { key, offset: 1 }).expect("noted");
+        records.recover(key, (BrokerId(0), 2), [].into_iter(), |_| Vec::new()).expect("no other candidate");
+        records.observe(1, &acknowledged(2, 71)).expect("the new leader has an empty log, and uses offset 0 again");
+    }
 }

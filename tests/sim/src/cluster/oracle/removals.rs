@@ -356,4 +356,11 @@ mod tests {
         assert_eq!(pass(100, &[3, 4, 5]), Some(3));
         assert_eq!(pass(100, &[4, 5]), None);
     }
+
+    #[test]
+    fn no_pass_has_to_remove_a_tombstone_from_the_active_segment() {
+        let expired = |active_start| CommittedLog { active_start, ..log(&[1, 3, 4, 5], 6) }.expired(6, 100);
+        assert_eq!(expired(6), BTreeSet::from([1, 3]));
+        assert_eq!(expired(1), BTreeSet::new(), "a truncation has made the compacted segment active again");
+    }
 }

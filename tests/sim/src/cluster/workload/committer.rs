@@ -183,3 +183,32 @@ impl Committer {
         self.due = now + RETRY_MS;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use odradek_groups::{FetchedOffset, GroupError, OffsetFetchResponse, TopicOffsets};
+
+    use super::*;
+
+    #[test]
+    fn an_unstable_offset_is_not_taken_for_a_missing_one() {
+        let is_observed = |error| {
+            let mut committer = Committer::new(1, false, 0);
+            committer.pending = Some((7, TopicIdPartition { topic: TopicId::ZERO, partition: 0 }, Pending::Fetch));
+            let fetched = FetchedOffset {
+                partition: 0,
+                error,
+                offset: -1,
+                leader_epoch: -1,
+                metadata: "".into(),
+                topic_id: TopicId::ZERO,
+            };
+            let topics = vec![TopicOffsets { topic: TOPIC.into(), topic_id: TopicId::ZERO, partitions: vec![fetched] }];
+            let response = GroupResponse::Fetch(OffsetFetchResponse { error: None, topics });
+            let outputs = committer.handle_response(0, 7, Response::Group(Ok(response)));
+            outputs.iter().any(|output| matches!(output, ClientOutput::Observed(Observation::OffsetFetched { .. })))
+        };
+        assert!(is_observed(None));
+        assert!(!is_observed(Some(GroupError::UnstableOffsetCommit)));
+    }
+}

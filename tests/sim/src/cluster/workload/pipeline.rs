@@ -117,3 +117,28 @@ impl<T> Pipeline<T> {
         observations.map(ClientOutput::Observed).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retry_waits_for_the_responses_that_precede_its_error() {
+        let (mut pipeline, mut sent) = (Pipeline::default(), Vec::new());
+        let mut send = |pipeline: &mut Pipeline<char>, now| {
+            pipeline.send(now, 0, |batch| {
+                sent.push(*batch);
+                sent.len() as CallId
+            });
+        };
+        pipeline.push(vec![1], 'a');
+        pipeline.push(vec![2], 'b');
+        send(&mut pipeline, 0);
+        // The network has lost the response to the first batch, and delivered the error of the second one.
+        pipeline.retry(0, 2);
+        send(&mut pipeline, RETRY_MS);
+        pipeline.retry(RETRY_MS, 1);
+        send(&mut pipeline, 2 * RETRY_MS);
+        assert_eq!(sent, ['a', 'b', 'a', 'b']);
+    }
+}

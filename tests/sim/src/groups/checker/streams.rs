@@ -163,3 +163,23 @@ impl Checker {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use odradek_model::TopicId;
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn internal_topics_may_be_missing_only_while_too_many_brokers_are_cordoned() {
+        let mut topics = Topics::default();
+        for (id, name) in (1..).zip(Application::Count.sources()) {
+            topics.set(name, Some((TopicId(Uuid::from_u128(id)), 2)));
+        }
+        let check = |topics: &Topics| Checker::default().check_tasks_converged(Application::Count, topics);
+        check(&topics).expect_err("the brokers could have created them");
+        topics.lacks_brokers = true;
+        check(&topics).expect("no topic can be created");
+    }
+}

@@ -269,4 +269,30 @@ mod tests {
         records.compaction_started(KEY, 1, log.clone(), (3, 1_100)).expect("good");
         assert_eq!(find(&records), None);
     }
+
+    #[test]
+    fn a_committed_tombstone_deletes_its_key_even_if_no_client_has_seen_it() {
+        let (mut records, mut log) = acknowledged(vec![number(1, 1, 5, false)]);
+        // After a loss of power, compaction passes no longer add to the committed records.
+        records
+            .recover(KEY, (odradek_model::BrokerId(1), 2), [].into_iter(), |_| log.clone())
+            .expect("nothing is lost");
+        log.push(Entry { offset: 1, value: number(1, 2, 5, true), leader_epoch: 2 });
+        let mut find_after_pass = |high_watermark, now_ms| {
+            records.compaction_started(KEY, 1, log.clone(), (high_watermark, now_ms)).expect("good");
+            records.partitions[&KEY].find_newer(&[], &log[..1], 100).copied()
+        };
+        assert_eq!(find_after_pass(1, 1_000), Some(log[0]));
+        assert_eq!(find_after_pass(1, 1_100), Some(log[0]), "the tombstone is not committed");
+        assert_eq!(find_after_pass(2, 1_100), None);
+    }
+
+    #[test]
+    fn a_follower_may_keep_uncommitted_records_below_the_log_start() {
+        let (mut records, mut log) = acknowledged(vec![number(1, 1, 5, false), number(1, 2, 6, false)]);
+        log[0].value = number(2, 1, 5, false);
+        records.compaction_started(KEY, 1, log.clone(), (2, 1_000)).expect_err("clients could read that record");
+        records.log_start_raised(KEY, 1, (None, None)).expect("noted");
+        records.compaction_started(KEY, 1, log, (2, 1_000)).expect("no client can read it");
+    }
 }
