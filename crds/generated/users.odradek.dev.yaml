@@ -23,11 +23,11 @@ spec:
     - jsonPath: .spec.authentication.type
       name: Auth
       type: string
-    - description: Secret with all that a client needs.
+    - description: Secret that contains everything a client needs.
       jsonPath: .status.secret
       name: Secret
       type: string
-    - description: End of the certificate, which is renewed before.
+    - description: When the certificate expires. It is renewed before then.
       jsonPath: .status.certificateExpiresAt
       name: Expires
       priority: 1
@@ -74,16 +74,16 @@ spec:
                     type: object
                   renewalDays:
                     description: >-
-                      How many days before its end the certificate is renewed. Defaults to that of
-                      the clients CA.
+                      How many days before expiry the certificate is renewed. Defaults to the clients
+                      CA's renewalDays.
                     format: int32
                     maximum: 3649
                     minimum: 1
                     type: integer
                   type:
                     description: |-
-                      With tls, the user has a certificate. scram-sha-256 and scram-sha-512 have a password. With oauth, an OAuth
-                      provider knows the user, and the operator manages only access control lists and quotas.
+                      tls uses a certificate; scram-sha-256 and scram-sha-512 use a password. With oauth, an OAuth provider
+                      authenticates the user, and the operator manages only access control lists and quotas.
                     enum:
                     - tls
                     - scram-sha-256
@@ -93,7 +93,7 @@ spec:
                   validityDays:
                     description: >-
                       How many days the certificate is valid, at most as long as the clients CA.
-                      Defaults to that of the CA.
+                      Defaults to the CA's validityDays.
                     format: int32
                     maximum: 3650
                     minimum: 2
@@ -112,7 +112,9 @@ spec:
                 description: What the user may do. Without it, the user has no access control lists.
                 properties:
                   acls:
-                    description: All access control lists of the user. The operator removes others.
+                    description: >-
+                      All access control lists of the user. The operator removes any that are not
+                      listed here.
                     items:
                       description: Allows or denies operations on a resource.
                       properties:
@@ -198,7 +200,7 @@ spec:
                 - type
                 type: object
               clusterRef:
-                description: The Cluster of the user. It cannot change once the brokers know the user.
+                description: The Cluster of the user. It cannot change once the user exists in Kafka.
                 properties:
                   name:
                     description: Name of the Cluster.
@@ -207,8 +209,8 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the Cluster. Defaults to the namespace of this resource. The Cluster has to admit others in
-                      spec.access.
+                      Namespace of the Cluster. Defaults to the namespace of this resource. If the two differ, the Cluster must allow
+                      this resource's namespace in spec.access.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -216,12 +218,12 @@ spec:
                 - name
                 type: object
               paused:
-                description: |-
-                  If true, the operator changes neither what the brokers know of the user nor its Secret. It still renews the
-                  certificate.
+                description: >-
+                  If true, the operator changes neither the user in Kafka nor its Secret. It
+                  still renews the certificate.
                 type: boolean
               quotas:
-                description: Limits for all clients of the user together, on each broker.
+                description: Quotas that all clients of the user share. They apply per broker.
                 properties:
                   consumerByteRate:
                     description: Bytes per second that the clients may consume.
@@ -280,7 +282,7 @@ spec:
             description: The observed state.
             properties:
               certificateExpiresAt:
-                description: End of the user's certificate.
+                description: When the user's certificate expires.
                 format: date-time
                 type: string
               conditions:
@@ -340,7 +342,7 @@ spec:
                 format: int64
                 type: integer
               secret:
-                description: Name of the Secret with all that a client needs.
+                description: Name of the Secret that contains everything a client needs.
                 maxLength: 253
                 type: string
               username:

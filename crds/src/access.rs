@@ -9,20 +9,21 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Admits Topics, Groups and Users of other namespaces. All their names in Kafka have to begin with the prefixes of one entry.
+/// Allows Topics, Groups and Users from other namespaces. All the Kafka names that a resource uses must match the
+/// prefixes of a single entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessRule {
-    /// The namespaces.
+    /// The namespaces that this entry allows.
     pub namespaces: AccessNamespaces,
-    /// What the names have to begin with.
+    /// The prefixes that names in Kafka must begin with.
     pub prefixes: AccessPrefixes,
-    /// What each of the namespaces may use.
+    /// Limits that apply to each namespace separately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<AccessLimits>,
 }
 
-/// Limits for the Topics and Users of one namespace. A missing field limits nothing.
+/// Limits for the Topics and Users of one namespace. An unset field means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessLimits {
@@ -30,23 +31,23 @@ pub struct AccessLimits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub topics: Option<i32>,
-    /// Maximum number of partitions of all topics together. New Topics then need spec.partitions.
+    /// Maximum number of partitions of all topics together. If set, new Topics must specify spec.partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub partitions: Option<i32>,
-    /// Lowest spec.replicas of a Topic.
+    /// Minimum spec.replicas of a Topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub min_replicas: Option<i32>,
-    /// Highest quota of a User for writing, in bytes per second. A User without that quota gets this one.
+    /// Maximum produce quota of a User, in bytes per second. A User without that quota gets this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub producer_byte_rate: Option<i64>,
-    /// Highest quota of a User for reading, in bytes per second. A User without that quota gets this one.
+    /// Maximum consume quota of a User, in bytes per second. A User without that quota gets this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub consumer_byte_rate: Option<i64>,
-    /// Highest quota of a User for created and deleted partitions per second. A User without that quota gets this one.
+    /// Maximum quota of a User for partitions created and deleted per second. A User without that quota gets this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub controller_mutation_rate: Option<i64>,
@@ -59,7 +60,7 @@ pub struct AccessLimits {
     validation = Rule::new("self.from == 'Names' ? (has(self.names) && self.names.size() > 0) : !has(self.names)").message("from: Names needs names, and All has none")
 )]
 pub struct AccessNamespaces {
-    /// All admits every namespace, Names only the listed ones.
+    /// All allows every namespace; Names allows only the listed ones.
     pub from: NamespacesFrom,
     /// Names of the namespaces.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -76,16 +77,16 @@ pub enum NamespacesFrom {
     Names,
 }
 
-/// Prefixes of names in Kafka. They cannot begin with an underscore, since Kafka's internal topics do. A missing list
-/// admits no name.
+/// Prefixes of names in Kafka. They cannot begin with an underscore, since Kafka's internal topics do. If a list is
+/// unset, no name of that kind is allowed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessPrefixes {
-    /// Prefixes of topics, also in access control lists and as dead letter topics of Groups.
+    /// Prefixes of topic names. They also apply to access control lists and to the dead letter topics of Groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9.-][a-zA-Z0-9._-]*$")), extend("x-kubernetes-list-type" = "set"))]
     pub topics: Vec<String>,
-    /// Prefixes of groups, also in access control lists.
+    /// Prefixes of group names. They also apply to access control lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9.-][a-zA-Z0-9._-]*$")), extend("x-kubernetes-list-type" = "set"))]
     pub groups: Vec<String>,

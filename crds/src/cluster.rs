@@ -61,8 +61,8 @@ pub const MAX_CLUSTER_NAME_LENGTH: usize = 32;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {
-    /// Version of the brokers, such as 0.1.0. Without it, a new Cluster gets the newest version of the operator, and keeps
-    /// it when the operator is updated.
+    /// Version of the brokers, such as 0.1.0. If unset, a new Cluster gets the newest version that the operator knows,
+    /// and stays on it when the operator is updated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32), regex(pattern = r"^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$"))]
     pub version: Option<String>,
@@ -77,8 +77,8 @@ pub struct ClusterSpec {
     #[schemars(range(min = 1, max = 200))]
     pub replicas: i32,
 
-    /// Ids of brokers that have to go. With the same number of replicas they are replaced; with fewer they are the ones
-    /// that are removed. Ids of brokers that do not exist are ignored.
+    /// Ids of brokers to remove. They are replaced if spec.replicas stays the same, and are the ones that leave if you
+    /// lower it. Ids of brokers that do not exist are ignored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 200), inner(range(min = 0)), extend("x-kubernetes-list-type" = "set"))]
     pub decommission: Vec<i32>,
@@ -88,13 +88,13 @@ pub struct ClusterSpec {
     #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, b.port == a.port))").message("each listener needs a unique port"))]
     pub listeners: Vec<Listener>,
 
-    /// The sources that may connect to port 9404 (metrics and probes), beside the operator. Defaults to all.
+    /// The sources that may connect to port 9404 (metrics and probes), in addition to the operator. Defaults to all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub metrics_network_policy_peers: Vec<NetworkPolicyPeer>,
 
-    /// Kafka's broker settings. Values are strings, numbers or booleans. Defaults of topics and other dynamic settings change
-    /// without a restart.
+    /// Kafka's broker settings. Values are strings, numbers or booleans. Topic defaults and other dynamic settings
+    /// change without a restart.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::settings")]
     pub config: BTreeMap<String, Value>,
@@ -114,7 +114,7 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_spread: Option<HostSpread>,
 
-    /// How changes reach the brokers.
+    /// Controls the rollout of changes to the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
 
@@ -122,7 +122,7 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<Rebalance>,
 
-    /// What clients may do. Without it, all clients have full access.
+    /// Authorization of clients. If unset, all clients have full access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<Authorization>,
 
@@ -142,27 +142,28 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template: Option<Template>,
 
-    /// Which other namespaces may have Topics, Groups and Users of this Cluster, and with which names. Without it, only those in
-    /// the namespace of the Cluster are allowed.
+    /// Which other namespaces may contain Topics, Groups and Users for this Cluster, and which names they may use. If
+    /// unset, only the Cluster's own namespace is allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
     pub access: Vec<AccessRule>,
 
-    /// A web console for the Cluster, as the Deployment and the Service <cluster>-console. {} gives one that only reads.
+    /// A web console for the Cluster, run as the Deployment and Service <cluster>-console. Set it to {} for a read-only
+    /// console.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub console: Option<Console>,
 
-    /// A schema registry with Confluent's API, as the Deployment and the Service <cluster>-schema-registry. {} gives two
-    /// instances.
+    /// A schema registry with Confluent's API, run as the Deployment and Service <cluster>-schema-registry. Set it to
+    /// {} for two instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_registry: Option<ReplicatedService>,
 
-    /// A proxy that writes and reads records over HTTP, as the Deployment and the Service <cluster>-rest-proxy. {} gives two
-    /// instances.
+    /// A proxy that writes and reads records over HTTP, run as the Deployment and Service <cluster>-rest-proxy. Set it
+    /// to {} for two instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rest_proxy: Option<RestProxy>,
 
-    /// If true, the operator applies no changes of the spec, and neither restarts brokers nor moves replicas. It still renews
+    /// If true, the operator applies no spec changes, and neither restarts brokers nor moves replicas. It still renews
     /// certificates. Topics, Groups and Users of the Cluster are paused too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
@@ -209,7 +210,8 @@ pub struct Listener {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<ListenerAuthentication>,
 
-    /// Addresses, Services and certificate. The type internal has only alternativeNames and brokerCertChainAndKey.
+    /// Addresses, Services and certificate. A listener of type internal supports only alternativeNames and
+    /// brokerCertChainAndKey.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub configuration: Option<ListenerConfiguration>,
 
@@ -220,7 +222,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// The Secret with the listener's own certificate; `None` if the brokers present that of the cluster CA.
+    /// The Secret with the listener's own certificate; `None` if the brokers present one signed by the cluster CA.
     pub fn own_certificate(&self) -> Option<&CertificateSource> {
         self.configuration.as_ref()?.broker_cert_chain_and_key.as_ref()
     }
@@ -247,28 +249,28 @@ pub enum ListenerType {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Rack {
-    /// Label of the nodes with their zone. Defaults to topology.kubernetes.io/zone.
+    /// The node label that contains the zone. Defaults to topology.kubernetes.io/zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub topology_key: Option<String>,
 
-    /// The zones. Defaults to those of the nodes on which a broker can run. Only an operator for all namespaces can read
-    /// nodes.
+    /// The zones to use. Defaults to the zones of the nodes on which a broker can run. The operator can read nodes only
+    /// if it watches all namespaces.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub zones: Vec<String>,
 }
 
-/// How changes reach the brokers.
+/// Controls the rollout of changes to the brokers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Rollout {
-    /// If true, changes of the spec reach no existing broker, and the operator restarts none.
+    /// If true, the operator neither applies spec changes to existing brokers nor restarts them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
 }
 
-/// How replicas move between brokers. Replicas of brokers that are removed always move.
+/// How replicas move between brokers. Replicas are always moved off a broker that is being removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Rebalance {
@@ -276,12 +278,12 @@ pub struct Rebalance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_scale: Option<bool>,
 
-    /// Maximum bytes per second that each broker copies for replicas that move. Defaults to no limit.
+    /// Maximum bytes per second that each broker copies when replicas move. Defaults to no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1024))]
     pub throttle_bytes_per_sec: Option<i64>,
 
-    /// If true, no further replicas begin to move. Those that are being copied arrive.
+    /// If true, no new replica moves start. Moves in progress still finish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
 }
@@ -299,7 +301,7 @@ pub struct ClusterStatus {
     #[schemars(length(max = 64))]
     pub cluster_id: Option<String>,
 
-    /// Lowest version that brokers report. It is the new one once all of them run it.
+    /// Lowest version that brokers report. It shows a new version once all brokers run that version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub version: Option<String>,
@@ -326,7 +328,7 @@ pub struct ClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub controller: Option<i32>,
 
-    /// Feature level of the metadata. Only versions that support it can be used.
+    /// Feature level of the metadata. Brokers can only run versions that support this level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<i32>,
 
@@ -352,7 +354,7 @@ pub struct ClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
 
-    /// Replicas that move between brokers.
+    /// Progress of replica moves between brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<RebalanceStatus>,
 
@@ -411,16 +413,17 @@ pub struct BrokerStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub zone: Option<String>,
-    /// Running, Starting, Stopping, Missing, Unschedulable, or the waiting reason of its container. Fenced if the other
-    /// brokers get no response from it, NodeNotReady if Kubernetes gets none from its node, and SidecarNotReady if
-    /// another container of its pod is not ready. Draining while the replicas of a broker
-    /// that leaves move away, and Retiring once it is empty and being removed.
+    /// Running, Starting, Stopping, Missing, Unschedulable, or the waiting reason of its container.
+    ///
+    /// Fenced if the broker does not respond to the other brokers, NodeNotReady if its node does not respond to
+    /// Kubernetes, and SidecarNotReady if another container in its pod is not ready. A broker that is leaving is
+    /// Draining while its replicas move away, and Retiring once it is empty and being removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 128))]
     pub state: Option<String>,
     /// Whether the pod is ready.
     pub ready: bool,
-    /// Number of partitions with a replica on it.
+    /// Number of partitions with a replica on this broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<i32>,
     /// StatefulSet revision of the pod.
@@ -435,11 +438,12 @@ pub struct BrokerStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub blocked_by: Option<String>,
-    /// Since when it is blocked.
+    /// When the broker became blocked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::time")]
     pub blocked_since: Option<Time>,
-    /// How and when its process was killed last, by a signal or for lack of memory. Remains when the pod is replaced.
+    /// How and when the broker's process was last killed, by a signal or for lack of memory. Kept when the pod is
+    /// replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub last_kill: Option<String>,
@@ -457,7 +461,7 @@ pub struct RolloutStatus {
     pub updated: i32,
     /// Total number of brokers.
     pub total: i32,
-    /// Id of the broker that is being restarted, or that stops the rollout.
+    /// Id of the broker that is being restarted, or that is blocking the rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<i32>,
     /// The last value of the annotation odradek.dev/restart.
@@ -473,14 +477,14 @@ pub struct RolloutStatus {
     pub reason: String,
 }
 
-/// Replicas that move between brokers.
+/// Progress of replica moves between brokers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RebalanceStatus {
     /// Complete, Moving, Paused, Blocked, or Planned after a dry run.
     #[schemars(length(max = 32))]
     pub state: String,
-    /// What moves, and why.
+    /// What is being moved, and why.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048))]
     pub message: Option<String>,
@@ -493,21 +497,21 @@ pub struct RebalanceStatus {
     /// Number of bytes left to copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_remaining: Option<i64>,
-    /// Number of bytes that were left at the beginning.
+    /// Number of bytes to copy when the moves began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_total: Option<i64>,
     /// When the moves began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::time")]
     pub started_at: Option<Time>,
-    /// Seconds that are left at the present speed.
+    /// Estimated seconds remaining at the current speed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub estimated_seconds: Option<i64>,
-    /// The last completed value of the annotation odradek.dev/rebalance.
+    /// The value of the annotation odradek.dev/rebalance for the last completed request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub request: Option<String>,
-    /// The brokers over which the replicas were spread last.
+    /// The brokers over which the replicas were last spread.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "set"))]
     pub brokers: Vec<i32>,
@@ -524,7 +528,7 @@ pub struct RebalancePreview {
     pub partitions: i32,
     /// Number of bytes that would be copied.
     pub bytes: i64,
-    /// The first of the moves.
+    /// The first few planned moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10), inner(length(max = 512)), extend("x-kubernetes-list-type" = "atomic"))]
     pub moves: Vec<String>,

@@ -20,7 +20,7 @@ use crate::user::AclRule;
 
 /// Reason of `Stalled`: an artifact cannot be downloaded or unpacked.
 pub const PLUGIN_DOWNLOAD_FAILED: &str = "PluginDownloadFailed";
-/// Reason of `Stalled`: an artifact has another checksum than the spec.
+/// Reason of `Stalled`: an artifact does not match the checksum in the spec.
 pub const CHECKSUM_MISMATCH: &str = "ChecksumMismatch";
 /// Reason of `Stalled`: a Secret of `spec.secrets` does not exist.
 pub const SECRET_MISSING: &str = "SecretMissing";
@@ -68,7 +68,7 @@ pub struct ConnectSpec {
     /// The Cluster that the workers use. It cannot change once the workers exist.
     pub cluster_ref: ClusterRef,
 
-    /// Name of the Cluster's listener for the workers. Defaults to an internal one, with passwords if there is one.
+    /// Name of the Cluster's listener for the workers. Defaults to an internal listener, preferably one with passwords.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 11))]
     pub listener: Option<String>,
@@ -79,8 +79,8 @@ pub struct ConnectSpec {
     #[schemars(range(min = 0, max = 64))]
     pub replicas: i32,
 
-    /// Container image of the workers, with the layout of apache/kafka. Without it, a new Connect gets the default of the
-    /// operator, and keeps it when the operator is updated.
+    /// Container image of the workers, with the same layout as apache/kafka. If unset, a new Connect gets the
+    /// operator's default image, and keeps it when the operator is updated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
@@ -99,7 +99,7 @@ pub struct ConnectSpec {
     #[schemars(schema_with = "schema::settings")]
     pub config: BTreeMap<String, Value>,
 
-    /// URL of the Maven repository for artifacts with maven. It has no default.
+    /// URL of the Maven repository for artifacts that set the maven field. It has no default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = r"^https?://[^/?#@\s]+(/[^?#\s]*)?$"))]
     pub maven_repository: Option<String>,
@@ -110,7 +110,7 @@ pub struct ConnectSpec {
     pub plugins: Vec<Plugin>,
 
     /// Names of Secrets in this namespace, mounted at `/secrets/<name>`. Every Connector of this Connect can read them.
-    /// A changed Secret restarts the workers.
+    /// Changing a Secret restarts the workers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$")), extend("x-kubernetes-list-type" = "set"))]
     pub secrets: Vec<String>,
@@ -165,7 +165,7 @@ pub struct ConnectTopics {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Plugin {
-    /// Name of the plugin's folder.
+    /// Name of the plugin's directory.
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-zA-Z0-9][a-zA-Z0-9._-]*$"))]
     pub name: String,
     /// The files of the plugin. Their dependencies are not resolved.
@@ -222,11 +222,11 @@ pub struct WorkerPod {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub image_pull_secrets: Vec<ImagePullSecret>,
-    /// Security context, as in a pod. Each given field replaces that of the operator.
+    /// Security context, as in a pod. Each field that you set overrides the operator's value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::pod_field")]
     pub security_context: Option<Value>,
-    /// More environment variables of the worker's container, as in a container.
+    /// Additional environment variables for the worker's container, as in a container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::named_pod_list")]
     pub env: Vec<Value>,
@@ -239,7 +239,7 @@ pub struct WorkerLogging {
     /// The level of all loggers that are not listed. Defaults to info.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<LogLevel>,
-    /// Loggers with another level.
+    /// Levels for individual loggers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub loggers: Vec<WorkerLogger>,
@@ -252,7 +252,7 @@ pub struct WorkerLogger {
     /// Name of the package or class, such as io.debezium.
     #[schemars(length(min = 1, max = 256), regex(pattern = r"^[a-zA-Z_][a-zA-Z0-9_.]*$"))]
     pub name: String,
-    /// Its level.
+    /// Level of this logger.
     pub level: LogLevel,
 }
 
@@ -292,17 +292,18 @@ pub struct ConnectStatus {
     #[schemars(length(max = 512))]
     pub selector: Option<String>,
 
-    /// Names of the pods whose workers are ready. During a change, this includes one more worker.
+    /// Names of the pods whose workers are ready. During a change, this includes one additional worker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 128), inner(length(max = 253)), extend("x-kubernetes-list-type" = "atomic"))]
     pub ready_pods: Vec<String>,
 
-    /// The settings with which clients in the workers reach the brokers. Credentials are references to files.
+    /// The settings that Kafka clients in the workers use to connect to the brokers. Credentials are references to
+    /// files.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::string_map")]
     pub client_settings: BTreeMap<String, String>,
 
-    /// The connector classes that the workers have.
+    /// The connector classes available on the workers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "atomic"))]
     pub plugins: Vec<PluginStatus>,
@@ -318,7 +319,7 @@ pub struct ConnectStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// A connector class that the workers have.
+/// A connector class available on the workers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PluginStatus {

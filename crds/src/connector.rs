@@ -14,9 +14,9 @@ use serde_json::Value;
 
 use crate::schema;
 
-/// Reason of `Stalled`: the workers refuse the settings.
+/// Reason of `Stalled`: the workers reject the settings.
 pub const INVALID_CONFIG: &str = "InvalidConfig";
-/// Reason of `Stalled`: no plugin of the workers has the class.
+/// Reason of `Stalled`: no plugin of the workers provides the class.
 pub const UNKNOWN_CLASS: &str = "UnknownClass";
 /// Reason of `Stalled`: the connector or a task has failed, and restarts are off or have not helped.
 pub const FAILED: &str = "Failed";
@@ -39,7 +39,7 @@ pub const FAILED: &str = "Failed";
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.connectorName) || (has(self.spec.connectorName) ? self.spec.connectorName : self.metadata.name) == (has(oldSelf.spec.connectorName) ? oldSelf.spec.connectorName : oldSelf.metadata.name)").message("connectorName cannot change once the connector exists; create another Connector"),
     printcolumn(name = "Connect", type_ = "string", json_path = ".spec.connectRef.name"),
     printcolumn(name = "State", type_ = "string", json_path = ".status.state"),
-    printcolumn(name = "Tasks", type_ = "string", json_path = ".status.tasksRunning", description = "Running and all tasks."),
+    printcolumn(name = "Tasks", type_ = "string", json_path = ".status.tasksRunning", description = "Running and total tasks."),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].reason"),
     printcolumn(name = "Class", type_ = "string", json_path = ".spec.class", priority = 1),
@@ -87,11 +87,12 @@ pub struct ConnectorSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<TargetState>,
 
-    /// Whether a failed connector or task is restarted: after 10 s, doubling up to 10 min. Defaults to true.
+    /// Whether a failed connector or task is restarted. The delay starts at 10 s and doubles up to 10 min. Defaults to
+    /// true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_restart: Option<bool>,
 
-    /// If true, the operator changes nothing in the connector. To pause the connector itself, use state.
+    /// If true, the operator does not change the connector. To pause the connector itself, use state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
 }
@@ -150,7 +151,7 @@ pub struct ConnectorStatus {
     #[schemars(length(max = 512))]
     pub cause: Option<String>,
 
-    /// Running and all tasks, such as 1/2.
+    /// Running and total tasks, such as 1/2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub tasks_running: Option<String>,
@@ -169,7 +170,7 @@ pub struct ConnectorStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarts: Option<Restarts>,
 
-    /// The last value of the annotation odradek.dev/restart that has had its effect.
+    /// The last value of the annotation odradek.dev/restart that the operator has acted on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub observed_restart: Option<String>,
@@ -205,7 +206,7 @@ pub struct TaskStatus {
 pub struct Restarts {
     /// Number of restarts in a row.
     pub count: i32,
-    /// Time of the last restart. Before the first one, the time of the failure.
+    /// Time of the last restart. Before the first restart, the time of the failure.
     #[schemars(schema_with = "schema::time")]
     pub last_time: Time,
 }

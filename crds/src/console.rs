@@ -14,13 +14,13 @@ use crate::user::SecretKeyRef;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Console {
-    /// Name of the listener whose accounts log in. Defaults to one with oauth if oidc is set; otherwise to one with
-    /// passwords, or else one without authentication. Internal listeners come first.
+    /// Name of the listener whose accounts are used to log in. Defaults to one with oauth if oidc is set, otherwise one
+    /// with passwords, or else one without authentication. Prefers internal listeners.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 11))]
     pub listener: Option<String>,
 
-    /// Whether visitors may change what their account may change. Defaults to false: the console only reads.
+    /// Whether visitors may make the changes that their account permits. Defaults to false: the console is read-only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow_changes: Option<bool>,
 
@@ -33,13 +33,13 @@ pub struct Console {
     #[schemars(length(max = 64), inner(length(max = 1024), regex(pattern = r"^[^:]+:.+$")), extend("x-kubernetes-list-type" = "set"))]
     pub masks: Vec<String>,
 
-    /// The address under which browsers reach the console through your Ingress, such as `https://kafka.example.com`.
+    /// The address at which browsers reach the console through your Ingress, such as `https://kafka.example.com`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = r"^https?://[^/?#@ ]+/?$"))]
     pub public_url: Option<String>,
 
-    /// For a listener without authentication: whether everyone who reaches the Service may use the console. Defaults to false:
-    /// only kubectl port-forward reaches it.
+    /// For a listener without authentication: whether everyone who reaches the Service may use the console. Defaults to
+    /// false: it is reachable only with kubectl port-forward.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow_anonymous: Option<bool>,
 
@@ -47,7 +47,7 @@ pub struct Console {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oidc: Option<Oidc>,
 
-    /// Whether the console serves HTTPS, with a certificate of the cluster CA. Defaults to false.
+    /// Whether the console serves HTTPS, with a certificate signed by the cluster CA. Defaults to false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<bool>,
 
@@ -69,12 +69,13 @@ pub struct Oidc {
     #[schemars(length(min = 1, max = 256))]
     pub client_id: String,
 
-    /// Where the client secret is, in the namespace of the Cluster. Without it, the console is a public client.
+    /// The Secret key that contains the client secret, in the Cluster's namespace. If unset, the console is a public
+    /// client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_ref: Option<SecretKeyRef>,
 
-    /// The scopes to request, separated by spaces. With them, the provider has to issue an access token with an audience of
-    /// the listener. Defaults to openid profile.
+    /// The scopes to request, separated by spaces. For these scopes, the provider must issue an access token with an
+    /// audience that the listener accepts. Defaults to openid profile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub scope: Option<String>,

@@ -53,7 +53,7 @@ pub struct GroupSpec {
     #[schemars(schema_with = "schema::settings")]
     pub config: BTreeMap<String, Value>,
 
-    /// If true, the operator changes nothing in the group.
+    /// If true, the operator does not change the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
 

@@ -12,14 +12,14 @@ use crate::template::{Resources, ServicePod};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceWorkload {
-    /// The sources that may connect to the pods. Schema registry and REST proxy default to those of their listener, and
-    /// the console to no NetworkPolicy.
+    /// The sources that may connect to the pods. By default, the schema registry and REST proxy use their listener's
+    /// sources, and the console has no NetworkPolicy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub network_policy_peers: Vec<NetworkPolicyPeer>,
 
-    /// Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi; for
-    /// the REST proxy of 1Gi.
+    /// Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi (1Gi
+    /// for the REST proxy).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 
@@ -37,19 +37,19 @@ pub struct ReplicatedService {
     #[schemars(range(min = 1, max = 16))]
     pub replicas: Option<i32>,
 
-    /// Name of the listener whose accounts log in. Defaults to one with passwords, or else one without authentication.
-    /// Internal listeners come first.
+    /// Name of the listener whose accounts are used to log in. Defaults to one with passwords, or else one without
+    /// authentication. Prefers internal listeners.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 11))]
     pub listener: Option<String>,
 
-    /// Whether the service uses HTTPS, with a certificate of the cluster CA. Defaults to true if the listener has TLS or
-    /// authentication.
+    /// Whether the service uses HTTPS, with a certificate signed by the cluster CA. Defaults to true if the listener
+    /// has TLS or authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<bool>,
 
-    /// The address of your Ingress, such as `https://service.example.com`. Clients of listeners of the types nodeport and
-    /// loadbalancer get this address.
+    /// The address of your Ingress, such as `https://service.example.com`. Clients of nodeport and loadbalancer
+    /// listeners are given this address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = r"^https?://[^/?#@\s]+/?$"))]
     pub public_url: Option<String>,
@@ -66,11 +66,11 @@ pub struct ServiceStatus {
     /// The address for clients inside Kubernetes.
     #[schemars(length(max = 512))]
     pub url: String,
-    /// The same for clients outside of Kubernetes.
+    /// The address for clients outside Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub public_url: Option<String>,
-    /// Name of the listener whose accounts log in.
+    /// Name of the listener whose accounts are used to log in.
     #[schemars(length(max = 11))]
     pub listener: String,
     /// The certificates that clients of url have to trust, in PEM, if the service has TLS.

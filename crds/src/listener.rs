@@ -19,7 +19,7 @@ pub struct ListenerConfiguration {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<ListenerBootstrap>,
 
-    /// Additions to the Services of single brokers. Ids of brokers that do not exist are ignored.
+    /// Additions to the Services of individual brokers. Ids of brokers that do not exist are ignored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["broker"]))]
     pub brokers: Vec<ListenerBroker>,
@@ -29,8 +29,8 @@ pub struct ListenerConfiguration {
     #[schemars(schema_with = "schema::string_map")]
     pub per_broker_annotations_template: BTreeMap<String, String>,
 
-    /// The certificate that the brokers present on this listener, instead of one of the cluster CA. Brokers use a renewed
-    /// one without a restart.
+    /// The certificate that the brokers present on this listener, instead of one signed by the cluster CA. Brokers load
+    /// a renewed certificate without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broker_cert_chain_and_key: Option<CertificateSource>,
 
@@ -45,8 +45,8 @@ pub struct ListenerConfiguration {
     #[schemars(length(max = 64), inner(length(max = 64), regex(pattern = r"^[0-9a-fA-F.:]+/[0-9]{1,3}$")), extend("x-kubernetes-list-type" = "set"))]
     pub load_balancer_source_ranges: Vec<String>,
 
-    /// Class of the load balancers (loadBalancerClass of the Services). Another class creates new load balancers, with
-    /// other addresses.
+    /// Class of the load balancers (loadBalancerClass of the Services). Changing it creates new load balancers with
+    /// different addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 317),
@@ -54,7 +54,8 @@ pub struct ListenerConfiguration {
     )]
     pub class: Option<String>,
 
-    /// The Gateways of a listener of the type tlsroute. Each must accept the route of a broker before the broker advertises it.
+    /// The Gateways of a listener of the type tlsroute. Every Gateway must accept a broker's route before the broker
+    /// advertises it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = 8), extend("x-kubernetes-list-type" = "atomic"))]
     pub parent_refs: Vec<ParentReference>,
@@ -88,17 +89,17 @@ pub struct ParentReference {
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
 
-    /// Its namespace. Defaults to that of the Cluster.
+    /// Namespace of the Gateway. Defaults to the Cluster's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub namespace: Option<String>,
 
-    /// Name of one of its listeners. Defaults to all that admit the routes.
+    /// Name of a listener of the Gateway. Defaults to all listeners that allow the routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub section_name: Option<String>,
 
-    /// Selects its listeners with this port.
+    /// Selects the Gateway's listeners on this port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: Option<i32>,
@@ -113,7 +114,8 @@ pub struct ListenerBootstrap {
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]((-*|\.)[a-z0-9])*$"))]
     pub host: Option<String>,
 
-    /// More names and IP addresses for the certificates of the brokers, for example a DNS name of the load balancer.
+    /// Additional names and IP addresses for the certificates of the brokers, for example a DNS name of the load
+    /// balancer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 253), regex(pattern = r"^(\*\.)?[a-z0-9][a-z0-9.:-]*$")), extend("x-kubernetes-list-type" = "set"))]
     pub alternative_names: Vec<String>,
@@ -123,7 +125,7 @@ pub struct ListenerBootstrap {
     #[schemars(schema_with = "schema::string_map")]
     pub annotations: BTreeMap<String, String>,
 
-    /// Node port of that Service. Defaults to its present one, or to one that Kubernetes chooses.
+    /// Node port of the bootstrap Service. Defaults to its current port, or to one that Kubernetes chooses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<i32>,
@@ -142,7 +144,7 @@ pub struct ListenerBroker {
     #[schemars(schema_with = "schema::string_map")]
     pub annotations: BTreeMap<String, String>,
 
-    /// Node port. Defaults to the present one, or to one that Kubernetes chooses.
+    /// Node port of the broker's Service. Defaults to its current port, or to one that Kubernetes chooses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<i32>,
@@ -152,16 +154,17 @@ pub struct ListenerBroker {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateSource {
-    /// Name of the Secret, in the namespace of the Cluster. If it has ca.crt, Users get that as the certificate to trust.
+    /// Name of the Secret, in the namespace of the Cluster. If it contains ca.crt, Users receive that entry as the
+    /// certificate to trust.
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub secret_name: String,
 
-    /// Entry of the Secret with the certificate, followed by the intermediate ones. Defaults to tls.crt.
+    /// Entry of the Secret that contains the certificate, followed by any intermediates. Defaults to tls.crt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub certificate: Option<String>,
 
-    /// Entry of the Secret with the key. Defaults to tls.key.
+    /// Entry of the Secret that contains the private key. Defaults to tls.key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub key: Option<String>,

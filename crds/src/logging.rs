@@ -11,7 +11,7 @@ pub struct Logging {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<LogLevel>,
 
-    /// Loggers with another level.
+    /// Levels for individual loggers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub loggers: Vec<Logger>,
@@ -20,15 +20,15 @@ pub struct Logging {
 /// The level of a part of the broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Logger {
-    /// The field target of its log lines, or the beginning of it, such as odradek_replication_tasks.
+    /// The target field of the logger's log lines, or a prefix of it, such as odradek_replication_tasks.
     #[schemars(length(min = 1, max = 128), regex(pattern = r"^[a-z][a-z0-9_]*(::[a-z0-9_]+)*$"))]
     pub name: String,
 
-    /// Its level.
+    /// Level of this logger.
     pub level: LogLevel,
 }
 
-/// The least severe lines that are logged.
+/// The lowest severity that is logged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LogLevel {

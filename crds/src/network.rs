@@ -17,7 +17,7 @@ use crate::schema;
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))").message("a peer needs either ipBlock, or podSelector and/or namespaceSelector"))]
 pub struct NetworkPolicyPeer {
-    /// Selects pods. Without namespaceSelector, these are in the namespace of the Cluster.
+    /// Selects pods. Without namespaceSelector, only pods in the Cluster's namespace match.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_selector: Option<LabelSelector>,
     /// Selects namespaces.
@@ -63,7 +63,7 @@ pub struct IpBlock {
     /// The range, such as 203.0.113.0/24.
     #[schemars(length(max = 64), regex(pattern = r"^[0-9a-fA-F.:]+/[0-9]{1,3}$"))]
     pub cidr: String,
-    /// Ranges within it that are excluded.
+    /// Ranges within cidr that are excluded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 64)), extend("x-kubernetes-list-type" = "atomic"))]
     pub except: Vec<String>,

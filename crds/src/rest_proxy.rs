@@ -14,7 +14,8 @@ pub struct RestProxy {
     #[serde(flatten)]
     pub service: ReplicatedService,
 
-    /// How consumer instances of API v2 commit: for offset 5, confluent stores 6, and strimzi stores 5. Defaults to confluent.
+    /// How consumer instances of API v2 commit offsets: when a client commits offset 5, confluent stores 6, and strimzi
+    /// stores 5. Defaults to confluent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dialect: Option<Dialect>,
 
@@ -24,8 +25,8 @@ pub struct RestProxy {
     #[schemars(inner(length(max = 512), regex(pattern = r"^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?$")))]
     pub cors_origins: Vec<String>,
 
-    /// Addresses or networks of your Ingress, such as 10.1.0.0/24. For their requests, X-Forwarded-For has the address by which
-    /// failed logins are limited. Defaults to none.
+    /// Addresses or networks of your Ingress, such as 10.1.0.0/24. For requests from these addresses, failed logins are
+    /// limited by the client address in X-Forwarded-For. Defaults to none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "set"))]
     #[schemars(inner(length(max = 49), regex(pattern = r"^[0-9A-Fa-f:.]+(/[0-9]{1,3})?$")))]
@@ -36,8 +37,8 @@ pub struct RestProxy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Dialect {
-    /// That of Confluent's REST Proxy.
+    /// Behaves like Confluent's REST Proxy.
     Confluent,
-    /// That of Strimzi's HTTP Bridge.
+    /// Behaves like Strimzi's HTTP Bridge.
     Strimzi,
 }

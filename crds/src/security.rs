@@ -25,13 +25,13 @@ pub struct CertificateAuthority {
     #[schemars(range(min = 2, max = 3650))]
     pub validity_days: Option<i32>,
 
-    /// How many days before their end they are renewed. Defaults to 30.
+    /// How many days before expiry the CA and its certificates are renewed. Defaults to 30.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 3649))]
     pub renewal_days: Option<i32>,
 
-    /// Secret with an own CA: its certificate in tls.crt, its key in tls.key, and in ca.crt the certificates to trust, if
-    /// they are others.
+    /// Secret that contains your own CA: its certificate in tls.crt and its key in tls.key. If the certificates to
+    /// trust differ from tls.crt, put them in ca.crt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
@@ -42,7 +42,8 @@ pub struct CertificateAuthority {
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("(self.type == 'oauth') == has(self.oauth)").message("type oauth and the field oauth need each other"))]
 pub struct ListenerAuthentication {
-    /// tls: by a certificate of the clients CA. scram-sha-512, scram-sha-256, plain: by a password. oauth: by a token.
+    /// tls uses a certificate signed by the clients CA; scram-sha-512, scram-sha-256 and plain use a password; oauth
+    /// uses a token.
     #[serde(rename = "type")]
     pub type_: AuthenticationType,
 
@@ -81,7 +82,7 @@ pub struct OAuth {
     /// The issuer that a token must have.
     #[schemars(length(min = 1, max = 2048))]
     pub issuer: String,
-    /// The audiences of which a token must have one.
+    /// Accepted audiences. A token must name at least one.
     #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 256)), extend("x-kubernetes-list-type" = "set"))]
     pub audience: Vec<String>,
 }
@@ -90,7 +91,7 @@ pub struct OAuth {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Authorization {
-    /// simple: what access control lists allow.
+    /// With simple, access control lists decide what clients may do.
     #[serde(rename = "type")]
     pub type_: AuthorizationType,
 

@@ -28,7 +28,7 @@ pub struct Storage {
     #[schemars(length(max = 1), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["id"]))]
     pub volumes: Vec<Volume>,
 
-    /// What happens to the volume of a broker that is removed. Its replicas have moved away before. Defaults to Retain.
+    /// What happens to the volume of a removed broker, after its replicas have moved away. Defaults to Retain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_scale_in: Option<DeletionPolicy>,
 
@@ -42,7 +42,7 @@ pub struct Storage {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AutoGrow {
-    /// Size at which a volume stops growing, such as 1Ti. It does not limit the size in volumes.
+    /// Size at which a volume stops growing, such as 1Ti. It does not limit the size that you set in storage.volumes.
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))").message("maxSize must be a positive quantity, such as 1Ti"))]
     pub max_size: String,
@@ -66,7 +66,7 @@ pub struct Volume {
     #[schemars(range(min = 0, max = 0))]
     pub id: i32,
 
-    /// Size, such as 10Gi. A larger one enlarges existing volumes, a smaller one holds for new volumes.
+    /// Size, such as 10Gi. A larger size expands existing volumes; a smaller size applies only to new volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))").message("size must be a positive quantity, such as 10Gi"))]

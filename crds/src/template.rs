@@ -13,10 +13,10 @@ use crate::schema;
 /// Whether two brokers may share a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum HostSpread {
-    /// They share a node if the scheduler finds no better one.
+    /// Brokers share a node if the scheduler finds no better one.
     #[default]
     Preferred,
-    /// A broker waits until there is a node without another one.
+    /// A broker waits until there is a node without another broker.
     Required,
 }
 
@@ -90,7 +90,7 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub image_pull_secrets: Vec<ImagePullSecret>,
-    /// Affinity, as in a pod. It holds in addition to the zone of a broker and to spec.hostSpread.
+    /// Affinity, as in a pod. It applies in addition to the broker's zone and spec.hostSpread.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::pod_field")]
     pub affinity: Option<Value>,
@@ -98,15 +98,15 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::pod_list")]
     pub topology_spread_constraints: Vec<Value>,
-    /// Security context, as in a pod. Each given field replaces that of the operator.
+    /// Security context, as in a pod. Each field that you set overrides the operator's value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::pod_field")]
     pub security_context: Option<Value>,
-    /// More environment variables of the broker's container, as in a container.
+    /// Additional environment variables for the broker's container, as in a container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::named_pod_list")]
     pub env: Vec<Value>,
-    /// More volumes, as in a pod.
+    /// Additional volumes, as in a pod.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::named_pod_list")]
     pub volumes: Vec<Value>,
@@ -114,7 +114,7 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::pod_list")]
     pub volume_mounts: Vec<Value>,
-    /// More containers, as in a pod. A broker counts as ready only while they are ready too.
+    /// Additional containers, as in a pod. A broker counts as ready only while they are ready too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::named_pod_list")]
     pub sidecars: Vec<Value>,
@@ -127,7 +127,7 @@ pub struct ServicePod {
     /// The fields that all pods have.
     #[serde(flatten)]
     pub options: PodOptions,
-    /// Affinity, as in a pod. In addition, several pods prefer different nodes.
+    /// Affinity, as in a pod. The pods also prefer to run on different nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::pod_field")]
     pub affinity: Option<Value>,

@@ -50,13 +50,14 @@ pub struct TopicSpec {
     #[x_kube(validation = Rule::new("self != '.' && self != '..'").message("a topic cannot be named . or .."))]
     pub topic_name: Option<String>,
 
-    /// Number of partitions. Defaults to the brokers' num.partitions. The topic keeps its partitions if it has more.
+    /// Number of partitions. Defaults to the brokers' num.partitions. If the topic already has more partitions, it
+    /// keeps them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100_000))]
     pub partitions: Option<i32>,
 
     /// Replication factor. Defaults to the Cluster's default.replication.factor, or else to 3 or the number of brokers,
-    /// whichever is lower. A change copies or removes replicas.
+    /// whichever is lower. Changing it adds or removes replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 200))]
     pub replicas: Option<i32>,
@@ -66,7 +67,7 @@ pub struct TopicSpec {
     #[schemars(schema_with = "schema::settings")]
     pub config: BTreeMap<String, Value>,
 
-    /// If true, the operator changes nothing in the topic.
+    /// If true, the operator does not change the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
 
@@ -82,8 +83,8 @@ pub struct ClusterRef {
     /// Name of the Cluster.
     #[schemars(length(min = 1, max = 32))]
     pub name: String,
-    /// Namespace of the Cluster. Defaults to the namespace of this resource. The Cluster has to admit others in
-    /// spec.access.
+    /// Namespace of the Cluster. Defaults to the namespace of this resource. If the two differ, the Cluster must allow
+    /// this resource's namespace in spec.access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub namespace: Option<String>,
@@ -115,7 +116,7 @@ pub struct TopicStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i32>,
 
-    /// Progress of a new replication factor.
+    /// Progress of a change to the replication factor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reassignment: Option<TopicReassignment>,
 
@@ -125,7 +126,7 @@ pub struct TopicStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// Progress of a new replication factor.
+/// Progress of a change to the replication factor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicReassignment {

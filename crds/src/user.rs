@@ -13,7 +13,7 @@ use crate::schema;
 use crate::template::ObjectTemplate;
 use crate::topic::ClusterRef;
 
-/// The desired state of a user. Its name in Kafka is metadata.name, with authentication by tls CN=<metadata.name>.
+/// The desired state of a user. Its name in Kafka is metadata.name, or CN=<metadata.name> with tls authentication.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "odradek.dev",
@@ -35,13 +35,13 @@ use crate::topic::ClusterRef;
         name = "Secret",
         type_ = "string",
         json_path = ".status.secret",
-        description = "Secret with all that a client needs."
+        description = "Secret that contains everything a client needs."
     ),
     printcolumn(
         name = "Expires",
         type_ = "string",
         json_path = ".status.certificateExpiresAt",
-        description = "End of the certificate, which is renewed before.",
+        description = "When the certificate expires. It is renewed before then.",
         priority = 1
     ),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
@@ -49,7 +49,7 @@ use crate::topic::ClusterRef;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct UserSpec {
-    /// The Cluster of the user. It cannot change once the brokers know the user.
+    /// The Cluster of the user. It cannot change once the user exists in Kafka.
     pub cluster_ref: ClusterRef,
 
     /// How the user proves its identity.
@@ -59,12 +59,11 @@ pub struct UserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<Authorization>,
 
-    /// Limits for all clients of the user together, on each broker.
+    /// Quotas that all clients of the user share. They apply per broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quotas: Option<Quotas>,
 
-    /// If true, the operator changes neither what the brokers know of the user nor its Secret. It still renews the
-    /// certificate.
+    /// If true, the operator changes neither the user in Kafka nor its Secret. It still renews the certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
 
@@ -82,8 +81,8 @@ pub struct UserSpec {
     validation = Rule::new("!has(self.validityDays) || !has(self.renewalDays) || self.renewalDays < self.validityDays").message("renewalDays must be less than validityDays")
 )]
 pub struct Authentication {
-    /// With tls, the user has a certificate. scram-sha-256 and scram-sha-512 have a password. With oauth, an OAuth
-    /// provider knows the user, and the operator manages only access control lists and quotas.
+    /// tls uses a certificate; scram-sha-256 and scram-sha-512 use a password. With oauth, an OAuth provider
+    /// authenticates the user, and the operator manages only access control lists and quotas.
     #[serde(rename = "type")]
     pub type_: AuthenticationType,
 
@@ -91,12 +90,12 @@ pub struct Authentication {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<PasswordSource>,
 
-    /// How many days the certificate is valid, at most as long as the clients CA. Defaults to that of the CA.
+    /// How many days the certificate is valid, at most as long as the clients CA. Defaults to the CA's validityDays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 2, max = 3650))]
     pub validity_days: Option<i32>,
 
-    /// How many days before its end the certificate is renewed. Defaults to that of the clients CA.
+    /// How many days before expiry the certificate is renewed. Defaults to the clients CA's renewalDays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 3649))]
     pub renewal_days: Option<i32>,
@@ -105,7 +104,7 @@ pub struct Authentication {
 /// How a user proves its identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AuthenticationType {
-    /// A certificate of the clients CA.
+    /// A certificate signed by the clients CA.
     #[serde(rename = "tls")]
     Tls,
     /// A password, by SCRAM with SHA-256.
@@ -119,7 +118,7 @@ pub enum AuthenticationType {
     OAuth,
 }
 
-/// Where the password of a user is.
+/// The source of a user's password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PasswordSource {
@@ -147,7 +146,7 @@ pub struct Authorization {
     #[serde(rename = "type")]
     pub type_: AuthorizationType,
 
-    /// All access control lists of the user. The operator removes others.
+    /// All access control lists of the user. The operator removes any that are not listed here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 128), extend("x-kubernetes-list-type" = "atomic"))]
     pub acls: Vec<AclRule>,
@@ -196,7 +195,7 @@ pub enum AclRuleType {
     Deny,
 }
 
-/// What an access control list is about.
+/// The resource to which an access control list applies.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -239,7 +238,7 @@ pub enum AclPatternType {
     /// One name, or * for all.
     #[default]
     Literal,
-    /// All names that begin so.
+    /// All names that begin with the prefix.
     Prefix,
 }
 
@@ -259,7 +258,7 @@ pub enum AclOperation {
     IdempotentWrite,
 }
 
-/// Limits for all clients of a user together, on each broker.
+/// Quotas that all clients of a user share. They apply per broker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Quotas {
@@ -301,12 +300,12 @@ pub struct UserStatus {
     #[schemars(length(max = 253))]
     pub username: Option<String>,
 
-    /// Name of the Secret with all that a client needs.
+    /// Name of the Secret that contains everything a client needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub secret: Option<String>,
 
-    /// End of the user's certificate.
+    /// When the user's certificate expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::time")]
     pub certificate_expires_at: Option<Time>,
@@ -318,7 +317,7 @@ pub struct UserStatus {
 }
 
 impl User {
-    /// Name of the user in Kafka. That of a certificate is its subject.
+    /// Name of the user in Kafka. With tls authentication, this is the certificate's subject.
     pub fn username(&self) -> String {
         let name = self.metadata.name.as_deref().unwrap_or_default();
         if self.spec.authentication.type_ == AuthenticationType::Tls { format!("CN={name}") } else { name.to_owned() }

@@ -53,46 +53,46 @@ spec:
             properties:
               access:
                 description: |-
-                  Which other namespaces may have Topics, Groups and Users of this Cluster, and with which names. Without it, only those in
-                  the namespace of the Cluster are allowed.
+                  Which other namespaces may contain Topics, Groups and Users for this Cluster, and which names they may use. If
+                  unset, only the Cluster's own namespace is allowed.
                 items:
-                  description: >-
-                    Admits Topics, Groups and Users of other namespaces. All their names in Kafka
-                    have to begin with the prefixes of one entry.
+                  description: |-
+                    Allows Topics, Groups and Users from other namespaces. All the Kafka names that a resource uses must match the
+                    prefixes of a single entry.
                   properties:
                     limits:
-                      description: What each of the namespaces may use.
+                      description: Limits that apply to each namespace separately.
                       properties:
                         consumerByteRate:
                           description: >-
-                            Highest quota of a User for reading, in bytes per second. A User without that
-                            quota gets this one.
+                            Maximum consume quota of a User, in bytes per second. A User without that quota
+                            gets this one.
                           format: int64
                           minimum: 1
                           type: integer
                         controllerMutationRate:
                           description: >-
-                            Highest quota of a User for created and deleted partitions per second. A User
+                            Maximum quota of a User for partitions created and deleted per second. A User
                             without that quota gets this one.
                           format: int64
                           minimum: 1
                           type: integer
                         minReplicas:
-                          description: Lowest spec.replicas of a Topic.
+                          description: Minimum spec.replicas of a Topic.
                           format: int32
                           minimum: 1
                           type: integer
                         partitions:
                           description: >-
-                            Maximum number of partitions of all topics together. New Topics then need
-                            spec.partitions.
+                            Maximum number of partitions of all topics together. If set, new Topics must
+                            specify spec.partitions.
                           format: int32
                           minimum: 0
                           type: integer
                         producerByteRate:
                           description: >-
-                            Highest quota of a User for writing, in bytes per second. A User without that
-                            quota gets this one.
+                            Maximum produce quota of a User, in bytes per second. A User without that quota
+                            gets this one.
                           format: int64
                           minimum: 1
                           type: integer
@@ -103,10 +103,10 @@ spec:
                           type: integer
                       type: object
                     namespaces:
-                      description: The namespaces.
+                      description: The namespaces that this entry allows.
                       properties:
                         from:
-                          description: All admits every namespace, Names only the listed ones.
+                          description: All allows every namespace; Names allows only the listed ones.
                           enum:
                           - All
                           - Names
@@ -127,10 +127,10 @@ spec:
                       - message: "from: Names needs names, and All has none"
                         rule: "self.from == 'Names' ? (has(self.names) && self.names.size() > 0) : !has(self.names)"
                     prefixes:
-                      description: What the names have to begin with.
+                      description: The prefixes that names in Kafka must begin with.
                       properties:
                         groups:
-                          description: Prefixes of groups, also in access control lists.
+                          description: Prefixes of group names. They also apply to access control lists.
                           items:
                             maxLength: 249
                             minLength: 1
@@ -141,8 +141,8 @@ spec:
                           x-kubernetes-list-type: set
                         topics:
                           description: >-
-                            Prefixes of topics, also in access control lists and as dead letter topics of
-                            Groups.
+                            Prefixes of topic names. They also apply to access control lists and to the
+                            dead letter topics of Groups.
                           items:
                             maxLength: 249
                             minLength: 1
@@ -180,7 +180,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               authorization:
-                description: What clients may do. Without it, all clients have full access.
+                description: Authorization of clients. If unset, all clients have full access.
                 properties:
                   superUsers:
                     description: >-
@@ -195,7 +195,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   type:
-                    description: "simple: what access control lists allow."
+                    description: With simple, access control lists decide what clients may do.
                     enum:
                     - simple
                     type: string
@@ -209,15 +209,17 @@ spec:
                     description: Whether the operator creates the CA. Defaults to true.
                     type: boolean
                   renewalDays:
-                    description: How many days before their end they are renewed. Defaults to 30.
+                    description: >-
+                      How many days before expiry the CA and its certificates are renewed. Defaults
+                      to 30.
                     format: int32
                     maximum: 3649
                     minimum: 1
                     type: integer
                   secretName:
                     description: |-
-                      Secret with an own CA: its certificate in tls.crt, its key in tls.key, and in ca.crt the certificates to trust, if
-                      they are others.
+                      Secret that contains your own CA: its certificate in tls.crt and its key in tls.key. If the certificates to
+                      trust differ from tls.crt, put them in ca.crt.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -242,15 +244,17 @@ spec:
                     description: Whether the operator creates the CA. Defaults to true.
                     type: boolean
                   renewalDays:
-                    description: How many days before their end they are renewed. Defaults to 30.
+                    description: >-
+                      How many days before expiry the CA and its certificates are renewed. Defaults
+                      to 30.
                     format: int32
                     maximum: 3649
                     minimum: 1
                     type: integer
                   secretName:
                     description: |-
-                      Secret with an own CA: its certificate in tls.crt, its key in tls.key, and in ca.crt the certificates to trust, if
-                      they are others.
+                      Secret that contains your own CA: its certificate in tls.crt and its key in tls.key. If the certificates to
+                      trust differ from tls.crt, put them in ca.crt.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -272,27 +276,27 @@ spec:
                 additionalProperties:
                   x-kubernetes-preserve-unknown-fields: true
                 description: |-
-                  Kafka's broker settings. Values are strings, numbers or booleans. Defaults of topics and other dynamic settings change
-                  without a restart.
+                  Kafka's broker settings. Values are strings, numbers or booleans. Topic defaults and other dynamic settings
+                  change without a restart.
                 maxProperties: 256
                 type: object
               console:
-                description: >-
-                  A web console for the Cluster, as the Deployment and the Service
-                  <cluster>-console. {} gives one that only reads.
+                description: |-
+                  A web console for the Cluster, run as the Deployment and Service <cluster>-console. Set it to {} for a read-only
+                  console.
                 properties:
                   allowAnonymous:
                     description: |-
-                      For a listener without authentication: whether everyone who reaches the Service may use the console. Defaults to false:
-                      only kubectl port-forward reaches it.
+                      For a listener without authentication: whether everyone who reaches the Service may use the console. Defaults to
+                      false: it is reachable only with kubectl port-forward.
                     type: boolean
                   allowChanges:
-                    description: "Whether visitors may change what their account may change. Defaults to false: the console only reads."
+                    description: "Whether visitors may make the changes that their account permits. Defaults to false: the console is read-only."
                     type: boolean
                   listener:
                     description: |-
-                      Name of the listener whose accounts log in. Defaults to one with oauth if oidc is set; otherwise to one with
-                      passwords, or else one without authentication. Internal listeners come first.
+                      Name of the listener whose accounts are used to log in. Defaults to one with oauth if oidc is set, otherwise one
+                      with passwords, or else one without authentication. Prefers internal listeners.
                     maxLength: 11
                     minLength: 1
                     type: string
@@ -309,8 +313,8 @@ spec:
                     x-kubernetes-list-type: set
                   networkPolicyPeers:
                     description: |-
-                      The sources that may connect to the pods. Schema registry and REST proxy default to those of their listener, and
-                      the console to no NetworkPolicy.
+                      The sources that may connect to the pods. By default, the schema registry and REST proxy use their listener's
+                      sources, and the console has no NetworkPolicy.
                     items:
                       description: A source of connections, with the fields of a peer in a NetworkPolicy.
                       properties:
@@ -323,7 +327,7 @@ spec:
                               pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
                               type: string
                             except:
-                              description: Ranges within it that are excluded.
+                              description: Ranges within cidr that are excluded.
                               items:
                                 maxLength: 64
                                 type: string
@@ -376,8 +380,8 @@ spec:
                           type: object
                         podSelector:
                           description: >-
-                            Selects pods. Without namespaceSelector, these are in the namespace of the
-                            Cluster.
+                            Selects pods. Without namespaceSelector, only pods in the Cluster's namespace
+                            match.
                           properties:
                             matchExpressions:
                               description: Requirements that an object must meet.
@@ -435,9 +439,9 @@ spec:
                         minLength: 1
                         type: string
                       clientSecretRef:
-                        description: >-
-                          Where the client secret is, in the namespace of the Cluster. Without it, the
-                          console is a public client.
+                        description: |-
+                          The Secret key that contains the client secret, in the Cluster's namespace. If unset, the console is a public
+                          client.
                         properties:
                           key:
                             description: Key in the Secret.
@@ -460,8 +464,8 @@ spec:
                         type: string
                       scope:
                         description: |-
-                          The scopes to request, separated by spaces. With them, the provider has to issue an access token with an audience of
-                          the listener. Defaults to openid profile.
+                          The scopes to request, separated by spaces. For these scopes, the provider must issue an access token with an
+                          audience that the listener accepts. Defaults to openid profile.
                         maxLength: 1024
                         minLength: 1
                         type: string
@@ -472,7 +476,7 @@ spec:
                     description: Labels, annotations and scheduling options of the pods.
                     properties:
                       affinity:
-                        description: Affinity, as in a pod. In addition, several pods prefer different nodes.
+                        description: Affinity, as in a pod. The pods also prefer to run on different nodes.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       metadata:
@@ -546,15 +550,15 @@ spec:
                     type: object
                   publicUrl:
                     description: >-
-                      The address under which browsers reach the console through your Ingress, such
-                      as `https://kafka.example.com`.
+                      The address at which browsers reach the console through your Ingress, such as
+                      `https://kafka.example.com`.
                     maxLength: 512
                     pattern: ^https?://[^/?#@ ]+/?$
                     type: string
                   resources:
                     description: |-
-                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi; for
-                      the REST proxy of 1Gi.
+                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi (1Gi
+                      for the REST proxy).
                     properties:
                       limits:
                         additionalProperties:
@@ -578,14 +582,14 @@ spec:
                     type: boolean
                   tls:
                     description: >-
-                      Whether the console serves HTTPS, with a certificate of the cluster CA.
+                      Whether the console serves HTTPS, with a certificate signed by the cluster CA.
                       Defaults to false.
                     type: boolean
                 type: object
               decommission:
                 description: |-
-                  Ids of brokers that have to go. With the same number of replicas they are replaced; with fewer they are the ones
-                  that are removed. Ids of brokers that do not exist are ignored.
+                  Ids of brokers to remove. They are replaced if spec.replicas stays the same, and are the ones that leave if you
+                  lower it. Ids of brokers that do not exist are ignored.
                 items:
                   format: int32
                   minimum: 0
@@ -623,7 +627,7 @@ spec:
                           description: The provider of the tokens.
                           properties:
                             audience:
-                              description: The audiences of which a token must have one.
+                              description: Accepted audiences. A token must name at least one.
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -648,7 +652,9 @@ spec:
                           - jwksUri
                           type: object
                         type:
-                          description: "tls: by a certificate of the clients CA. scram-sha-512, scram-sha-256, plain: by a password. oauth: by a token."
+                          description: |-
+                            tls uses a certificate signed by the clients CA; scram-sha-512, scram-sha-256 and plain use a password; oauth
+                            uses a token.
                           enum:
                           - tls
                           - scram-sha-512
@@ -663,9 +669,9 @@ spec:
                       - message: type oauth and the field oauth need each other
                         rule: (self.type == 'oauth') == has(self.oauth)
                     configuration:
-                      description: >-
-                        Addresses, Services and certificate. The type internal has only
-                        alternativeNames and brokerCertChainAndKey.
+                      description: |-
+                        Addresses, Services and certificate. A listener of type internal supports only alternativeNames and
+                        brokerCertChainAndKey.
                       properties:
                         advertisedHostTemplate:
                           description: |-
@@ -685,9 +691,9 @@ spec:
                           description: The address to which clients connect first.
                           properties:
                             alternativeNames:
-                              description: >-
-                                More names and IP addresses for the certificates of the brokers, for example a
-                                DNS name of the load balancer.
+                              description: |-
+                                Additional names and IP addresses for the certificates of the brokers, for example a DNS name of the load
+                                balancer.
                               items:
                                 maxLength: 253
                                 pattern: ^(\*\.)?[a-z0-9][a-z0-9.:-]*$
@@ -709,8 +715,8 @@ spec:
                               type: string
                             nodePort:
                               description: >-
-                                Node port of that Service. Defaults to its present one, or to one that
-                                Kubernetes chooses.
+                                Node port of the bootstrap Service. Defaults to its current port, or to one
+                                that Kubernetes chooses.
                               format: int32
                               maximum: 65535
                               minimum: 1
@@ -718,25 +724,25 @@ spec:
                           type: object
                         brokerCertChainAndKey:
                           description: |-
-                            The certificate that the brokers present on this listener, instead of one of the cluster CA. Brokers use a renewed
-                            one without a restart.
+                            The certificate that the brokers present on this listener, instead of one signed by the cluster CA. Brokers load
+                            a renewed certificate without a restart.
                           properties:
                             certificate:
                               description: >-
-                                Entry of the Secret with the certificate, followed by the intermediate ones.
-                                Defaults to tls.crt.
+                                Entry of the Secret that contains the certificate, followed by any
+                                intermediates. Defaults to tls.crt.
                               maxLength: 253
                               minLength: 1
                               type: string
                             key:
-                              description: Entry of the Secret with the key. Defaults to tls.key.
+                              description: Entry of the Secret that contains the private key. Defaults to tls.key.
                               maxLength: 253
                               minLength: 1
                               type: string
                             secretName:
-                              description: >-
-                                Name of the Secret, in the namespace of the Cluster. If it has ca.crt, Users
-                                get that as the certificate to trust.
+                              description: |-
+                                Name of the Secret, in the namespace of the Cluster. If it contains ca.crt, Users receive that entry as the
+                                certificate to trust.
                               maxLength: 253
                               minLength: 1
                               pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
@@ -746,8 +752,8 @@ spec:
                           type: object
                         brokers:
                           description: >-
-                            Additions to the Services of single brokers. Ids of brokers that do not exist
-                            are ignored.
+                            Additions to the Services of individual brokers. Ids of brokers that do not
+                            exist are ignored.
                           items:
                             description: Additions to the Service of one broker.
                             properties:
@@ -764,7 +770,9 @@ spec:
                                 minimum: 0
                                 type: integer
                               nodePort:
-                                description: Node port. Defaults to the present one, or to one that Kubernetes chooses.
+                                description: >-
+                                  Node port of the broker's Service. Defaults to its current port, or to one that
+                                  Kubernetes chooses.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
@@ -779,8 +787,8 @@ spec:
                           x-kubernetes-list-type: map
                         class:
                           description: |-
-                            Class of the load balancers (loadBalancerClass of the Services). Another class creates new load balancers, with
-                            other addresses.
+                            Class of the load balancers (loadBalancerClass of the Services). Changing it creates new load balancers with
+                            different addresses.
                           maxLength: 317
                           minLength: 1
                           pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -804,9 +812,9 @@ spec:
                           type: array
                           x-kubernetes-list-type: set
                         parentRefs:
-                          description: >-
-                            The Gateways of a listener of the type tlsroute. Each must accept the route of
-                            a broker before the broker advertises it.
+                          description: |-
+                            The Gateways of a listener of the type tlsroute. Every Gateway must accept a broker's route before the broker
+                            advertises it.
                           items:
                             description: A Gateway with a listener that passes TLS through, as in the Gateway API.
                             properties:
@@ -825,18 +833,20 @@ spec:
                                 minLength: 1
                                 type: string
                               namespace:
-                                description: Its namespace. Defaults to that of the Cluster.
+                                description: Namespace of the Gateway. Defaults to the Cluster's namespace.
                                 maxLength: 63
                                 minLength: 1
                                 type: string
                               port:
-                                description: Selects its listeners with this port.
+                                description: Selects the Gateway's listeners on this port.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
                               sectionName:
-                                description: Name of one of its listeners. Defaults to all that admit the routes.
+                                description: >-
+                                  Name of a listener of the Gateway. Defaults to all listeners that allow the
+                                  routes.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -876,7 +886,7 @@ spec:
                                 pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
                                 type: string
                               except:
-                                description: Ranges within it that are excluded.
+                                description: Ranges within cidr that are excluded.
                                 items:
                                   maxLength: 64
                                   type: string
@@ -929,8 +939,8 @@ spec:
                             type: object
                           podSelector:
                             description: >-
-                              Selects pods. Without namespaceSelector, these are in the namespace of the
-                              Cluster.
+                              Selects pods. Without namespaceSelector, only pods in the Cluster's namespace
+                              match.
                             properties:
                               matchExpressions:
                                 description: Requirements that an object must meet.
@@ -1066,7 +1076,7 @@ spec:
                 description: Log levels of the brokers. They change without a restart.
                 properties:
                   level:
-                    description: The least severe lines that are logged.
+                    description: The lowest severity that is logged.
                     enum:
                     - error
                     - warn
@@ -1075,12 +1085,12 @@ spec:
                     - trace
                     type: string
                   loggers:
-                    description: Loggers with another level.
+                    description: Levels for individual loggers.
                     items:
                       description: The level of a part of the broker.
                       properties:
                         level:
-                          description: Its level.
+                          description: Level of this logger.
                           enum:
                           - error
                           - warn
@@ -1090,7 +1100,7 @@ spec:
                           type: string
                         name:
                           description: >-
-                            The field target of its log lines, or the beginning of it, such as
+                            The target field of the logger's log lines, or a prefix of it, such as
                             odradek_replication_tasks.
                           maxLength: 128
                           minLength: 1
@@ -1108,8 +1118,8 @@ spec:
                 type: object
               metricsNetworkPolicyPeers:
                 description: >-
-                  The sources that may connect to port 9404 (metrics and probes), beside the
-                  operator. Defaults to all.
+                  The sources that may connect to port 9404 (metrics and probes), in addition to
+                  the operator. Defaults to all.
                 items:
                   description: A source of connections, with the fields of a peer in a NetworkPolicy.
                   properties:
@@ -1122,7 +1132,7 @@ spec:
                           pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
                           type: string
                         except:
-                          description: Ranges within it that are excluded.
+                          description: Ranges within cidr that are excluded.
                           items:
                             maxLength: 64
                             type: string
@@ -1175,8 +1185,8 @@ spec:
                       type: object
                     podSelector:
                       description: >-
-                        Selects pods. Without namespaceSelector, these are in the namespace of the
-                        Cluster.
+                        Selects pods. Without namespaceSelector, only pods in the Cluster's namespace
+                        match.
                       properties:
                         matchExpressions:
                           description: Requirements that an object must meet.
@@ -1225,21 +1235,21 @@ spec:
                 x-kubernetes-list-type: atomic
               paused:
                 description: |-
-                  If true, the operator applies no changes of the spec, and neither restarts brokers nor moves replicas. It still renews
+                  If true, the operator applies no spec changes, and neither restarts brokers nor moves replicas. It still renews
                   certificates. Topics, Groups and Users of the Cluster are paused too.
                 type: boolean
               rack:
                 description: Distributes the brokers over zones.
                 properties:
                   topologyKey:
-                    description: Label of the nodes with their zone. Defaults to topology.kubernetes.io/zone.
+                    description: The node label that contains the zone. Defaults to topology.kubernetes.io/zone.
                     maxLength: 317
                     minLength: 1
                     type: string
                   zones:
                     description: |-
-                      The zones. Defaults to those of the nodes on which a broker can run. Only an operator for all namespaces can read
-                      nodes.
+                      The zones to use. Defaults to the zones of the nodes on which a broker can run. The operator can read nodes only
+                      if it watches all namespaces.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -1255,12 +1265,12 @@ spec:
                     description: Whether new brokers get their share of the existing replicas. Defaults to true.
                     type: boolean
                   paused:
-                    description: If true, no further replicas begin to move. Those that are being copied arrive.
+                    description: If true, no new replica moves start. Moves in progress still finish.
                     type: boolean
                   throttleBytesPerSec:
                     description: >-
-                      Maximum bytes per second that each broker copies for replicas that move.
-                      Defaults to no limit.
+                      Maximum bytes per second that each broker copies when replicas move. Defaults
+                      to no limit.
                     format: int64
                     minimum: 1024
                     type: integer
@@ -1295,8 +1305,8 @@ spec:
                 type: object
               restProxy:
                 description: |-
-                  A proxy that writes and reads records over HTTP, as the Deployment and the Service <cluster>-rest-proxy. {} gives two
-                  instances.
+                  A proxy that writes and reads records over HTTP, run as the Deployment and Service <cluster>-rest-proxy. Set it
+                  to {} for two instances.
                 properties:
                   corsOrigins:
                     description: >-
@@ -1317,15 +1327,15 @@ spec:
                     type: string
                   listener:
                     description: |-
-                      Name of the listener whose accounts log in. Defaults to one with passwords, or else one without authentication.
-                      Internal listeners come first.
+                      Name of the listener whose accounts are used to log in. Defaults to one with passwords, or else one without
+                      authentication. Prefers internal listeners.
                     maxLength: 11
                     minLength: 1
                     type: string
                   networkPolicyPeers:
                     description: |-
-                      The sources that may connect to the pods. Schema registry and REST proxy default to those of their listener, and
-                      the console to no NetworkPolicy.
+                      The sources that may connect to the pods. By default, the schema registry and REST proxy use their listener's
+                      sources, and the console has no NetworkPolicy.
                     items:
                       description: A source of connections, with the fields of a peer in a NetworkPolicy.
                       properties:
@@ -1338,7 +1348,7 @@ spec:
                               pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
                               type: string
                             except:
-                              description: Ranges within it that are excluded.
+                              description: Ranges within cidr that are excluded.
                               items:
                                 maxLength: 64
                                 type: string
@@ -1391,8 +1401,8 @@ spec:
                           type: object
                         podSelector:
                           description: >-
-                            Selects pods. Without namespaceSelector, these are in the namespace of the
-                            Cluster.
+                            Selects pods. Without namespaceSelector, only pods in the Cluster's namespace
+                            match.
                           properties:
                             matchExpressions:
                               description: Requirements that an object must meet.
@@ -1443,7 +1453,7 @@ spec:
                     description: Labels, annotations and scheduling options of the pods.
                     properties:
                       affinity:
-                        description: Affinity, as in a pod. In addition, several pods prefer different nodes.
+                        description: Affinity, as in a pod. The pods also prefer to run on different nodes.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       metadata:
@@ -1517,8 +1527,8 @@ spec:
                     type: object
                   publicUrl:
                     description: |-
-                      The address of your Ingress, such as `https://service.example.com`. Clients of listeners of the types nodeport and
-                      loadbalancer get this address.
+                      The address of your Ingress, such as `https://service.example.com`. Clients of nodeport and loadbalancer
+                      listeners are given this address.
                     maxLength: 512
                     pattern: ^https?://[^/?#@\s]+/?$
                     type: string
@@ -1530,8 +1540,8 @@ spec:
                     type: integer
                   resources:
                     description: |-
-                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi; for
-                      the REST proxy of 1Gi.
+                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi (1Gi
+                      for the REST proxy).
                     properties:
                       limits:
                         additionalProperties:
@@ -1552,13 +1562,13 @@ spec:
                     type: object
                   tls:
                     description: |-
-                      Whether the service uses HTTPS, with a certificate of the cluster CA. Defaults to true if the listener has TLS or
-                      authentication.
+                      Whether the service uses HTTPS, with a certificate signed by the cluster CA. Defaults to true if the listener
+                      has TLS or authentication.
                     type: boolean
                   trustedProxies:
                     description: |-
-                      Addresses or networks of your Ingress, such as 10.1.0.0/24. For their requests, X-Forwarded-For has the address by which
-                      failed logins are limited. Defaults to none.
+                      Addresses or networks of your Ingress, such as 10.1.0.0/24. For requests from these addresses, failed logins are
+                      limited by the client address in X-Forwarded-For. Defaults to none.
                     items:
                       maxLength: 49
                       pattern: ^[0-9A-Fa-f:.]+(/[0-9]{1,3})?$
@@ -1568,30 +1578,30 @@ spec:
                     x-kubernetes-list-type: set
                 type: object
               rollout:
-                description: How changes reach the brokers.
+                description: Controls the rollout of changes to the brokers.
                 properties:
                   paused:
                     description: >-
-                      If true, changes of the spec reach no existing broker, and the operator
-                      restarts none.
+                      If true, the operator neither applies spec changes to existing brokers nor
+                      restarts them.
                     type: boolean
                 type: object
               schemaRegistry:
                 description: |-
-                  A schema registry with Confluent's API, as the Deployment and the Service <cluster>-schema-registry. {} gives two
-                  instances.
+                  A schema registry with Confluent's API, run as the Deployment and Service <cluster>-schema-registry. Set it to
+                  {} for two instances.
                 properties:
                   listener:
                     description: |-
-                      Name of the listener whose accounts log in. Defaults to one with passwords, or else one without authentication.
-                      Internal listeners come first.
+                      Name of the listener whose accounts are used to log in. Defaults to one with passwords, or else one without
+                      authentication. Prefers internal listeners.
                     maxLength: 11
                     minLength: 1
                     type: string
                   networkPolicyPeers:
                     description: |-
-                      The sources that may connect to the pods. Schema registry and REST proxy default to those of their listener, and
-                      the console to no NetworkPolicy.
+                      The sources that may connect to the pods. By default, the schema registry and REST proxy use their listener's
+                      sources, and the console has no NetworkPolicy.
                     items:
                       description: A source of connections, with the fields of a peer in a NetworkPolicy.
                       properties:
@@ -1604,7 +1614,7 @@ spec:
                               pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
                               type: string
                             except:
-                              description: Ranges within it that are excluded.
+                              description: Ranges within cidr that are excluded.
                               items:
                                 maxLength: 64
                                 type: string
@@ -1657,8 +1667,8 @@ spec:
                           type: object
                         podSelector:
                           description: >-
-                            Selects pods. Without namespaceSelector, these are in the namespace of the
-                            Cluster.
+                            Selects pods. Without namespaceSelector, only pods in the Cluster's namespace
+                            match.
                           properties:
                             matchExpressions:
                               description: Requirements that an object must meet.
@@ -1709,7 +1719,7 @@ spec:
                     description: Labels, annotations and scheduling options of the pods.
                     properties:
                       affinity:
-                        description: Affinity, as in a pod. In addition, several pods prefer different nodes.
+                        description: Affinity, as in a pod. The pods also prefer to run on different nodes.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       metadata:
@@ -1783,8 +1793,8 @@ spec:
                     type: object
                   publicUrl:
                     description: |-
-                      The address of your Ingress, such as `https://service.example.com`. Clients of listeners of the types nodeport and
-                      loadbalancer get this address.
+                      The address of your Ingress, such as `https://service.example.com`. Clients of nodeport and loadbalancer
+                      listeners are given this address.
                     maxLength: 512
                     pattern: ^https?://[^/?#@\s]+/?$
                     type: string
@@ -1796,8 +1806,8 @@ spec:
                     type: integer
                   resources:
                     description: |-
-                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi; for
-                      the REST proxy of 1Gi.
+                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi (1Gi
+                      for the REST proxy).
                     properties:
                       limits:
                         additionalProperties:
@@ -1818,8 +1828,8 @@ spec:
                     type: object
                   tls:
                     description: |-
-                      Whether the service uses HTTPS, with a certificate of the cluster CA. Defaults to true if the listener has TLS or
-                      authentication.
+                      Whether the service uses HTTPS, with a certificate signed by the cluster CA. Defaults to true if the listener
+                      has TLS or authentication.
                     type: boolean
                 type: object
               storage:
@@ -1833,7 +1843,7 @@ spec:
                       maxSize:
                         description: >-
                           Size at which a volume stops growing, such as 1Ti. It does not limit the size
-                          in volumes.
+                          that you set in storage.volumes.
                         maxLength: 32
                         minLength: 1
                         type: string
@@ -1874,8 +1884,8 @@ spec:
                           type: integer
                         size:
                           description: >-
-                            Size, such as 10Gi. A larger one enlarges existing volumes, a smaller one holds
-                            for new volumes.
+                            Size, such as 10Gi. A larger size expands existing volumes; a smaller size
+                            applies only to new volumes.
                           maxLength: 32
                           minLength: 1
                           type: string
@@ -1934,12 +1944,12 @@ spec:
                     properties:
                       affinity:
                         description: >-
-                          Affinity, as in a pod. It holds in addition to the zone of a broker and to
+                          Affinity, as in a pod. It applies in addition to the broker's zone and
                           spec.hostSpread.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       env:
-                        description: More environment variables of the broker's container, as in a container.
+                        description: Additional environment variables for the broker's container, as in a container.
                         items:
                           properties:
                             name:
@@ -2004,13 +2014,15 @@ spec:
                         maxLength: 253
                         type: string
                       securityContext:
-                        description: Security context, as in a pod. Each given field replaces that of the operator.
+                        description: >-
+                          Security context, as in a pod. Each field that you set overrides the operator's
+                          value.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       sidecars:
                         description: >-
-                          More containers, as in a pod. A broker counts as ready only while they are
-                          ready too.
+                          Additional containers, as in a pod. A broker counts as ready only while they
+                          are ready too.
                         items:
                           properties:
                             name:
@@ -2075,7 +2087,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       volumes:
-                        description: More volumes, as in a pod.
+                        description: Additional volumes, as in a pod.
                         items:
                           properties:
                             name:
@@ -2118,8 +2130,8 @@ spec:
                 type: object
               version:
                 description: |-
-                  Version of the brokers, such as 0.1.0. Without it, a new Cluster gets the newest version of the operator, and keeps
-                  it when the operator is updated.
+                  Version of the brokers, such as 0.1.0. If unset, a new Cluster gets the newest version that the operator knows,
+                  and stays on it when the operator is updated.
                 maxLength: 32
                 minLength: 1
                 pattern: ^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$
@@ -2149,7 +2161,7 @@ spec:
                       maxLength: 1024
                       type: string
                     blockedSince:
-                      description: Since when it is blocked.
+                      description: When the broker became blocked.
                       format: date-time
                       type: string
                     id:
@@ -2157,13 +2169,13 @@ spec:
                       format: int32
                       type: integer
                     lastKill:
-                      description: >-
-                        How and when its process was killed last, by a signal or for lack of memory.
-                        Remains when the pod is replaced.
+                      description: |-
+                        How and when the broker's process was last killed, by a signal or for lack of memory. Kept when the pod is
+                        replaced.
                       maxLength: 1024
                       type: string
                     partitions:
-                      description: Number of partitions with a replica on it.
+                      description: Number of partitions with a replica on this broker.
                       format: int32
                       type: integer
                     pod:
@@ -2179,10 +2191,11 @@ spec:
                       type: string
                     state:
                       description: |-
-                        Running, Starting, Stopping, Missing, Unschedulable, or the waiting reason of its container. Fenced if the other
-                        brokers get no response from it, NodeNotReady if Kubernetes gets none from its node, and SidecarNotReady if
-                        another container of its pod is not ready. Draining while the replicas of a broker
-                        that leaves move away, and Retiring once it is empty and being removed.
+                        Running, Starting, Stopping, Missing, Unschedulable, or the waiting reason of its container.
+
+                        Fenced if the broker does not respond to the other brokers, NodeNotReady if its node does not respond to
+                        Kubernetes, and SidecarNotReady if another container in its pod is not ready. A broker that is leaving is
+                        Draining while its replicas move away, and Retiring once it is empty and being removed.
                       maxLength: 128
                       type: string
                     volume:
@@ -2269,7 +2282,9 @@ spec:
                 format: int32
                 type: integer
               featureLevel:
-                description: Feature level of the metadata. Only versions that support it can be used.
+                description: >-
+                  Feature level of the metadata. Brokers can only run versions that support this
+                  level.
                 format: int32
                 type: integer
               listeners:
@@ -2337,10 +2352,10 @@ spec:
                 format: int32
                 type: integer
               rebalance:
-                description: Replicas that move between brokers.
+                description: Progress of replica moves between brokers.
                 properties:
                   brokers:
-                    description: The brokers over which the replicas were spread last.
+                    description: The brokers over which the replicas were last spread.
                     items:
                       format: int32
                       type: integer
@@ -2352,15 +2367,15 @@ spec:
                     format: int64
                     type: integer
                   bytesTotal:
-                    description: Number of bytes that were left at the beginning.
+                    description: Number of bytes to copy when the moves began.
                     format: int64
                     type: integer
                   estimatedSeconds:
-                    description: Seconds that are left at the present speed.
+                    description: Estimated seconds remaining at the current speed.
                     format: int64
                     type: integer
                   message:
-                    description: What moves, and why.
+                    description: What is being moved, and why.
                     maxLength: 2048
                     type: string
                   partitionsMoving:
@@ -2379,7 +2394,7 @@ spec:
                         format: int64
                         type: integer
                       moves:
-                        description: The first of the moves.
+                        description: The first few planned moves.
                         items:
                           maxLength: 512
                           type: string
@@ -2395,7 +2410,9 @@ spec:
                     - partitions
                     type: object
                   request:
-                    description: The last completed value of the annotation odradek.dev/rebalance.
+                    description: >-
+                      The value of the annotation odradek.dev/rebalance for the last completed
+                      request.
                     maxLength: 256
                     type: string
                   startedAt:
@@ -2429,11 +2446,11 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   listener:
-                    description: Name of the listener whose accounts log in.
+                    description: Name of the listener whose accounts are used to log in.
                     maxLength: 11
                     type: string
                   publicUrl:
-                    description: The same for clients outside of Kubernetes.
+                    description: The address for clients outside Kubernetes.
                     maxLength: 512
                     type: string
                   url:
@@ -2448,7 +2465,7 @@ spec:
                 description: Progress of the rollout of the current spec.
                 properties:
                   current:
-                    description: Id of the broker that is being restarted, or that stops the rollout.
+                    description: Id of the broker that is being restarted, or that is blocking the rollout.
                     format: int32
                     type: integer
                   reason:
@@ -2502,11 +2519,11 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   listener:
-                    description: Name of the listener whose accounts log in.
+                    description: Name of the listener whose accounts are used to log in.
                     maxLength: 11
                     type: string
                   publicUrl:
-                    description: The same for clients outside of Kubernetes.
+                    description: The address for clients outside Kubernetes.
                     maxLength: 512
                     type: string
                   url:
@@ -2522,7 +2539,9 @@ spec:
                 maxLength: 512
                 type: string
               version:
-                description: Lowest version that brokers report. It is the new one once all of them run it.
+                description: >-
+                  Lowest version that brokers report. It shows a new version once all brokers run
+                  that version.
                 maxLength: 32
                 type: string
             type: object

@@ -25,7 +25,7 @@ spec:
     - jsonPath: .status.state
       name: State
       type: string
-    - description: Running and all tasks.
+    - description: Running and total tasks.
       jsonPath: .status.tasksRunning
       name: Tasks
       type: string
@@ -51,7 +51,9 @@ spec:
             description: The desired state.
             properties:
               autoRestart:
-                description: "Whether a failed connector or task is restarted: after 10 s, doubling up to 10 min. Defaults to true."
+                description: |-
+                  Whether a failed connector or task is restarted. The delay starts at 10 s and doubles up to 10 min. Defaults to
+                  true.
                 type: boolean
               class:
                 description: Java class of the connector. status.plugins of the Connect lists the classes.
@@ -102,7 +104,7 @@ spec:
                 type: string
               paused:
                 description: >-
-                  If true, the operator changes nothing in the connector. To pause the connector
+                  If true, the operator does not change the connector. To pause the connector
                   itself, use state.
                 type: boolean
               state:
@@ -202,7 +204,9 @@ spec:
                 format: int64
                 type: integer
               observedRestart:
-                description: The last value of the annotation odradek.dev/restart that has had its effect.
+                description: >-
+                  The last value of the annotation odradek.dev/restart that the operator has
+                  acted on.
                 maxLength: 256
                 type: string
               restarts:
@@ -213,7 +217,7 @@ spec:
                     format: int32
                     type: integer
                   lastTime:
-                    description: Time of the last restart. Before the first one, the time of the failure.
+                    description: Time of the last restart. Before the first restart, the time of the failure.
                     format: date-time
                     type: string
                 required:
@@ -255,7 +259,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               tasksRunning:
-                description: Running and all tasks, such as 1/2.
+                description: Running and total tasks, such as 1/2.
                 maxLength: 16
                 type: string
               topics:

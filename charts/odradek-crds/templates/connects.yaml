@@ -137,8 +137,8 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the Cluster. Defaults to the namespace of this resource. The Cluster has to admit others in
-                      spec.access.
+                      Namespace of the Cluster. Defaults to the namespace of this resource. If the two differ, the Cluster must allow
+                      this resource's namespace in spec.access.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -163,15 +163,15 @@ spec:
                 type: string
               image:
                 description: |-
-                  Container image of the workers, with the layout of apache/kafka. Without it, a new Connect gets the default of the
-                  operator, and keeps it when the operator is updated.
+                  Container image of the workers, with the same layout as apache/kafka. If unset, a new Connect gets the
+                  operator's default image, and keeps it when the operator is updated.
                 maxLength: 512
                 minLength: 1
                 type: string
               listener:
                 description: >-
-                  Name of the Cluster's listener for the workers. Defaults to an internal one,
-                  with passwords if there is one.
+                  Name of the Cluster's listener for the workers. Defaults to an internal
+                  listener, preferably one with passwords.
                 maxLength: 11
                 minLength: 1
                 type: string
@@ -179,7 +179,7 @@ spec:
                 description: Log levels of the workers. A change restarts them.
                 properties:
                   level:
-                    description: The least severe lines that are logged.
+                    description: The lowest severity that is logged.
                     enum:
                     - error
                     - warn
@@ -188,12 +188,12 @@ spec:
                     - trace
                     type: string
                   loggers:
-                    description: Loggers with another level.
+                    description: Levels for individual loggers.
                     items:
                       description: The level of a Java package or class.
                       properties:
                         level:
-                          description: Its level.
+                          description: Level of this logger.
                           enum:
                           - error
                           - warn
@@ -218,7 +218,9 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
               mavenRepository:
-                description: URL of the Maven repository for artifacts with maven. It has no default.
+                description: >-
+                  URL of the Maven repository for artifacts that set the maven field. It has no
+                  default.
                 maxLength: 512
                 pattern: ^https?://[^/?#@\s]+(/[^?#\s]*)?$
                 type: string
@@ -268,7 +270,7 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     name:
-                      description: Name of the plugin's folder.
+                      description: Name of the plugin's directory.
                       maxLength: 63
                       minLength: 1
                       pattern: ^[a-zA-Z0-9][a-zA-Z0-9._-]*$
@@ -314,7 +316,7 @@ spec:
               secrets:
                 description: |-
                   Names of Secrets in this namespace, mounted at `/secrets/<name>`. Every Connector of this Connect can read them.
-                  A changed Secret restarts the workers.
+                  Changing a Secret restarts the workers.
                 items:
                   maxLength: 253
                   minLength: 1
@@ -330,11 +332,11 @@ spec:
                     description: Additions to the workers' pods.
                     properties:
                       affinity:
-                        description: Affinity, as in a pod. In addition, several pods prefer different nodes.
+                        description: Affinity, as in a pod. The pods also prefer to run on different nodes.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       env:
-                        description: More environment variables of the worker's container, as in a container.
+                        description: Additional environment variables for the worker's container, as in a container.
                         items:
                           properties:
                             name:
@@ -399,7 +401,9 @@ spec:
                         maxLength: 253
                         type: string
                       securityContext:
-                        description: Security context, as in a pod. Each given field replaces that of the operator.
+                        description: >-
+                          Security context, as in a pod. Each field that you set overrides the operator's
+                          value.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       tolerations:
@@ -484,9 +488,9 @@ spec:
                 additionalProperties:
                   maxLength: 1024
                   type: string
-                description: >-
-                  The settings with which clients in the workers reach the brokers. Credentials
-                  are references to files.
+                description: |-
+                  The settings that Kafka clients in the workers use to connect to the brokers. Credentials are references to
+                  files.
                 maxProperties: 64
                 type: object
               conditions:
@@ -554,9 +558,9 @@ spec:
                 format: int64
                 type: integer
               plugins:
-                description: The connector classes that the workers have.
+                description: The connector classes available on the workers.
                 items:
-                  description: A connector class that the workers have.
+                  description: A connector class available on the workers.
                   properties:
                     class:
                       description: Name of the Java class.
@@ -580,7 +584,7 @@ spec:
               readyPods:
                 description: >-
                   Names of the pods whose workers are ready. During a change, this includes one
-                  more worker.
+                  additional worker.
                 items:
                   maxLength: 253
                   type: string

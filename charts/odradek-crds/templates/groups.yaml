@@ -51,8 +51,8 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the Cluster. Defaults to the namespace of this resource. The Cluster has to admit others in
-                      spec.access.
+                      Namespace of the Cluster. Defaults to the namespace of this resource. If the two differ, the Cluster must allow
+                      this resource's namespace in spec.access.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -79,7 +79,7 @@ spec:
                 minLength: 1
                 type: string
               paused:
-                description: If true, the operator changes nothing in the group.
+                description: If true, the operator does not change the group.
                 type: boolean
             required:
             - clusterRef

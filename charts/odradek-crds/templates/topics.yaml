@@ -56,8 +56,8 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the Cluster. Defaults to the namespace of this resource. The Cluster has to admit others in
-                      spec.access.
+                      Namespace of the Cluster. Defaults to the namespace of this resource. If the two differ, the Cluster must allow
+                      this resource's namespace in spec.access.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -77,20 +77,20 @@ spec:
                 - Delete
                 type: string
               partitions:
-                description: >-
-                  Number of partitions. Defaults to the brokers' num.partitions. The topic keeps
-                  its partitions if it has more.
+                description: |-
+                  Number of partitions. Defaults to the brokers' num.partitions. If the topic already has more partitions, it
+                  keeps them.
                 format: int32
                 maximum: 100000
                 minimum: 1
                 type: integer
               paused:
-                description: If true, the operator changes nothing in the topic.
+                description: If true, the operator does not change the topic.
                 type: boolean
               replicas:
                 description: |-
                   Replication factor. Defaults to the Cluster's default.replication.factor, or else to 3 or the number of brokers,
-                  whichever is lower. A change copies or removes replicas.
+                  whichever is lower. Changing it adds or removes replicas.
                 format: int32
                 maximum: 200
                 minimum: 1
@@ -180,7 +180,7 @@ spec:
                 format: int32
                 type: integer
               reassignment:
-                description: Progress of a new replication factor.
+                description: Progress of a change to the replication factor.
                 properties:
                   bytesRemaining:
                     description: Number of bytes left to copy.
