@@ -56,9 +56,9 @@ enum Verb {
         #[arg(long)]
         check: bool,
     },
-    /// Print to which cluster and broker a data folder belongs. The folder is not changed.
+    /// Print which cluster and broker a data directory belongs to. The directory is not changed.
     Identity {
-        /// The data folder.
+        /// The data directory.
         folder: PathBuf,
         /// File to write instead of the standard output, such as the termination message of a pod.
         #[arg(long, value_name = "FILE")]

@@ -138,15 +138,15 @@ struct Rules {
     /// The account; User:* for all.
     #[arg(long, value_name = "User:NAME")]
     principal: String,
-    /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, another one of Kafka's, or All.
+    /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, any other Kafka operation, or All.
     #[arg(long = "operation", value_name = "OPERATION,...", required = true, value_delimiter = ',')]
     operations: Vec<Operation>,
     #[command(flatten)]
     resource: Resource,
-    /// For all resources whose names begin with the name.
+    /// Treat the name as a prefix: match all resources whose names begin with it.
     #[arg(long)]
     prefixed: bool,
-    /// Deny the operations. That wins over ACLs that allow them.
+    /// Deny the operations. This takes precedence over ACLs that allow them.
     #[arg(long)]
     deny: bool,
     /// Only for clients with this IP address, or in this network, such as 10.1.0.0/16, if the brokers support that.

@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List all brokers, also those that are down, with their zones, replicas and free space.
+    /// List all brokers, including those that are down, with their zones, replicas and free space.
     #[command(after_help = "Example:\n  odradek broker list --output json | jq '.brokers[].address'")]
     List,
     /// Describe a broker: its volumes, and the topics that it has replicas of, the largest first.
@@ -43,7 +43,8 @@ enum Command {
         /// Id of the broker.
         id: i32,
     },
-    /// List all settings of a broker with their sources, the changed ones first. The JSON also has their descriptions.
+    /// List all settings of a broker with their sources, changed ones first. The JSON output includes their
+    /// descriptions.
     #[command(after_help = "Example:\n  odradek broker settings 1")]
     Settings {
         /// Id of the broker.

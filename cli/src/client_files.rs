@@ -48,19 +48,19 @@ Examples:
   After a new password or certificate:
     odradek client-files billing --namespace shop --overwrite";
 
-/// Write the files that a client of a User on Kubernetes needs into a folder. Needs kubectl.
+/// Write the client files of a User on Kubernetes to a directory. Needs kubectl.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
     /// Name of the User.
     user: String,
-    /// Folder for the files, which only you can read. Defaults to the name of the User.
+    /// Directory for the files, which only you can read. Defaults to the name of the User.
     #[arg(short, long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Listener of the Cluster. Defaults to one that accepts the User, if possible from outside of Kubernetes.
     #[arg(long, value_name = "NAME")]
     listener: Option<String>,
-    /// Replace files that have another content.
+    /// Replace existing files whose content differs.
     #[arg(long)]
     overwrite: bool,
     #[command(flatten)]

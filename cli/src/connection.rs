@@ -39,8 +39,8 @@ pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(crate) struct ClusterOptions {
-    /// Address of a broker; several are tried in this order. The other brokers of the cluster are found by themselves.
-    /// By default bootstrap.servers of --command-config, or 127.0.0.1:9092.
+    /// Address of a broker; several addresses are tried in order. The other brokers are discovered automatically. By
+    /// default bootstrap.servers of --command-config, or 127.0.0.1:9092.
     #[arg(
         short = 'b',
         long,

@@ -48,16 +48,17 @@ pub(crate) struct Arguments {
     connection: ClusterOptions,
     #[command(flatten)]
     registry: RegistryAddress,
-    /// Address and port for browsers; port 0 selects a free one. An address outside of loopback needs a login, or
-    /// --allow-anonymous. Requests for other hosts than localhost and those of --public-url are refused.
+    /// Address and port for browsers; port 0 selects a free one. A non-loopback address needs a
+    /// login or --allow-anonymous. Requests are rejected unless their host is localhost or named
+    /// by --public-url.
     #[arg(long, value_name = "ADDR", default_value_t = SocketAddr::from((Ipv4Addr::LOCALHOST, DEFAULT_PORT)))]
     listen: SocketAddr,
     #[command(flatten)]
     service: ServiceOptions,
-    /// Let visitors change what their account may change. By default the console only reads.
+    /// Let visitors make the changes that their account permits. By default the console is read-only.
     #[arg(long)]
     allow_changes: bool,
-    /// Show no keys, values and headers of records.
+    /// Hide the keys, values and headers of records.
     #[arg(long)]
     no_records: bool,
     /// Hide fields of the records of these topics; may be repeated.
@@ -66,7 +67,7 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     oidc: OidcArguments,
     /// Name of the Cluster on Kubernetes. The console then shows its conditions, and does not change topics and users
-    /// that belong to resources. Reads them with kubectl, or in a pod with its service account.
+    /// that resources manage. It uses kubectl, or in a pod its service account.
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
     #[command(flatten)]
@@ -75,7 +76,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Args)]
 struct OidcArguments {
-    /// Visitors log in at this OpenID provider. The brokers get its access token by OAUTHBEARER.
+    /// Visitors log in at this OpenID provider. The console passes their access token to the brokers with OAUTHBEARER.
     #[arg(long = "oidc-issuer", id = "oidc_issuer", value_name = "URL", requires = "client_id")]
     #[arg(conflicts_with = "allow_anonymous")]
     issuer: Option<String>,

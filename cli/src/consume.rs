@@ -86,19 +86,19 @@ pub(crate) struct Arguments {
     /// Name of the topic.
     #[arg(value_parser = TopicName::new)]
     topic: TopicName,
-    /// Position of the first record. In a group only for partitions without a committed offset.
+    /// Position of the first record. In a group, this applies only to partitions without a committed offset.
     #[arg(short, long, value_name = "POSITION", default_value = "beginning", allow_hyphen_values = true, value_parser = position::parse)]
     from: Position,
-    /// End before this position, or at the records that exist now if they end earlier.
+    /// Stop before this position, or at the current end of the partition if that comes first.
     #[arg(short, long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position::parse)]
     until: Option<Position>,
-    /// Read only these offsets, as a page of the console has them. The ends are exclusive.
+    /// Read only these offset ranges, as given on a page of the console. The end offsets are exclusive.
     #[arg(long, value_name = "PARTITION:START-END,...", conflicts_with_all = ["from", "until", "partitions", "group"])]
     ranges: Option<Ranges>,
     /// Read only this partition; may be repeated.
     #[arg(short, long = "partition", value_name = "N", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
     partitions: Vec<i32>,
-    /// Print only the records that match all terms. A group also commits the offsets of the others.
+    /// Print only the records that match all terms. In a group, the offsets of skipped records are committed too.
     #[arg(long, value_name = "TERMS", allow_hyphen_values = true)]
     filter: Option<Filter>,
     /// Join this consumer group: its members share the partitions. Offsets are committed every 3 seconds and at the
@@ -110,25 +110,25 @@ pub(crate) struct Arguments {
     #[arg(short, long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = NOT_FOR_QUEUES)]
     queue: Option<String>,
-    /// Whether a printed job is finished, is delivered again until it has no attempts left, or is dead. `release` needs
-    /// --max-messages: it would use up the attempts of all jobs.
+    /// Whether a printed job is finished, redelivered until it has no attempts left, or dead. `release`
+    /// requires --max-messages, because it would otherwise use up the attempts of all jobs.
     #[arg(long, value_enum, value_name = "OUTCOME", default_value_t = Acknowledgement::Accept)]
     #[arg(requires = "queue", conflicts_with_all = NOT_FOR_QUEUES)]
     acknowledge: Acknowledgement,
-    /// End after this number of records was printed.
+    /// Exit after printing this number of records.
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     #[arg(required_if_eq("acknowledge", "release"))]
     max_messages: Option<u64>,
-    /// End at the records that exist now, instead of waiting for new ones. A worker ends when no job waits.
+    /// Exit after the records that exist now, instead of waiting for new ones. A worker exits when no job is waiting.
     #[arg(short, long)]
     exit_at_end: bool,
-    /// Whether records in transactions are printed only after a commit, or at once, also those of aborted transactions.
+    /// Whether transactional records are printed only after their commit, or immediately, including aborted records.
     #[arg(long, value_enum, value_name = "LEVEL", default_value_t = IsolationLevel::ReadCommitted)]
     isolation: IsolationLevel,
     /// Print the key and this text before each value.
     #[arg(long, value_name = "TEXT", conflicts_with = "output")]
     key_separator: Option<String>,
-    /// Print each record as this text with placeholders. As in kcat, no line end is added.
+    /// Print each record using this template with placeholders. As in kcat, no newline is added.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["output", "key_separator"])]
     format: Option<RecordFormat>,
     /// Print the stored bytes. By default, keys and values with a schema of the registry are printed as JSON.

@@ -24,14 +24,14 @@ Examples:
   odradek convert strimzi/ --namespace events --output commands > copy-secrets.sh
   odradek convert --from-bootstrap kafka:9093 --command-config admin.properties --cluster main > odradek.yaml")]
 pub(crate) struct Arguments {
-    /// Files or folders with Strimzi's Kafka, KafkaNodePool, KafkaTopic, KafkaUser, KafkaBridge, KafkaConnect,
-    /// KafkaConnector and KafkaMirrorMaker2, as YAML or JSON. Defaults to the standard input, which is also named -.
+    /// Files or directories with Strimzi's Kafka, KafkaNodePool, KafkaTopic, KafkaUser, KafkaBridge, KafkaConnect,
+    /// KafkaConnector and KafkaMirrorMaker2, as YAML or JSON. Defaults to - (standard input).
     #[arg(value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// Namespace of the new resources. Defaults to that of the old ones.
+    /// Namespace of the new resources. Defaults to the namespace of the old ones.
     #[arg(long, short, value_parser = namespace)]
     namespace: Option<String>,
-    /// Name of the new Cluster. Defaults to that of the Kafka resource; with --from-bootstrap to kafka.
+    /// Name of the new Cluster. Defaults to the name of the Kafka resource, or to kafka with --from-bootstrap.
     #[arg(long, value_name = "NAME", value_parser = cluster_name)]
     cluster: Option<String>,
     /// Let the operator create new CAs and passwords, instead of referring to copies of Strimzi's Secrets.

@@ -17,8 +17,8 @@ Examples:
 
 /// Copy selected records to another topic.
 ///
-/// The copies have the keys, values and headers of the records, and the present time. The key determines the partition.
-/// Nothing is written if one of the records does not exist.
+/// The copies keep the keys, values and headers of the records, and get the current time as their timestamp. The key
+/// determines the partition. Nothing is written if one of the records does not exist.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {

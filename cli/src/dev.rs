@@ -120,10 +120,10 @@ enum DevCommand {
 
 #[derive(Debug, Args)]
 struct Options {
-    /// Run a small shop: live orders, a compacted topic, and groups that keep up, are stuck or have stopped.
+    /// Run a demo shop: live orders, a compacted topic, and groups that keep up, are stuck or have stopped.
     #[arg(long, conflicts_with_all = ["files", "data_dir"])]
     demo: bool,
-    /// Number of brokers; by default 1, or as many as the Cluster of --file has.
+    /// Number of brokers; by default 1, or the number in the Cluster resource of --file.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_BROKERS)))]
     brokers: Option<u16>,
     #[command(flatten)]
@@ -131,8 +131,8 @@ struct Options {
     /// Racks, assigned to the brokers in turn (`broker.rack`).
     #[arg(long, value_name = "RACK,...", value_delimiter = ',')]
     racks: Vec<String>,
-    /// Address and port for Kafka clients; by default those of `KAFKA_LISTENERS`, or localhost:9092. `localhost` is
-    /// 127.0.0.1 and ::1. Further brokers use the following ports. Port 0 selects free ports.
+    /// Address and port for Kafka clients; by default from `KAFKA_LISTENERS`, or localhost:9092. `localhost`
+    /// is 127.0.0.1 and ::1. Further brokers use the following ports. Port 0 selects free ports.
     #[arg(long, value_name = "ADDR")]
     listen: Option<ListenAddress>,
     /// Advertised host and port, if clients cannot use the listen address, such as 0.0.0.0. Further brokers
@@ -167,7 +167,7 @@ struct Options {
     /// File with the machine's boot id. Tests change it to simulate a loss of power.
     #[arg(long, value_name = "PATH", default_value = KERNEL_BOOT_ID, hide = true)]
     boot_id_file: PathBuf,
-    /// Path of the control socket for `odradek dev broker`; by default in a directory that it searches.
+    /// Path of the control socket for `odradek dev broker`; by default in a directory where that command finds it.
     #[arg(long, value_name = "PATH")]
     control: Option<PathBuf>,
     /// Format of the ready line.

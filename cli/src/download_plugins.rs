@@ -27,7 +27,7 @@ const MAX_NAME_LENGTH: usize = 200;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// Gets a folder for each plugin, which replaces one of the same name.
+    /// Target directory. Each plugin gets a subdirectory, which replaces an existing one of the same name.
     #[arg(long)]
     folder: PathBuf,
     /// spec.plugins of a Connect.

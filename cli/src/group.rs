@@ -91,7 +91,7 @@ enum Command {
         /// Name of the group.
         group: String,
     },
-    /// List all settings of a group with their sources, its own ones first. The group need not exist.
+    /// List all settings of a group with their sources, overrides first. The group need not exist.
     #[command(after_help = "Example:\n  odradek group settings mailers")]
     Settings {
         /// Name of the group.
@@ -102,15 +102,16 @@ enum Command {
     Alter(Alter),
     /// Change the committed offsets of a group that has no running members.
     ///
-    /// A queue then delivers all jobs from the new offsets on, also finished ones. `--to end` purges it.
+    /// A queue then delivers all jobs from the new offsets onwards, including finished ones. `--to end` purges the
+    /// queue.
     #[command(after_help = format!("{RESET_EXAMPLES}\n{}", position::FORMS))]
     Reset(Reset),
     /// Send the dead letters of a queue back to their topics.
     ///
-    /// All groups of these topics get the copies. Letters that name a topic which the queue does not read are skipped. The
-    /// letters stay in their topic; the group GROUP.redrive keeps the position for the next run.
+    /// Every group that reads these topics receives the copies. Dead letters from a topic that the queue does not read
+    /// are skipped. The dead letters stay in their topic; the group GROUP.redrive stores the position for the next run.
     Redrive(redrive::Arguments),
-    /// Let a queue without running workers forget topics, and its unfinished jobs in them.
+    /// Delete a queue's offsets and unfinished jobs for the given topics. The queue must have no running workers.
     #[command(after_help = "Example:\n  odradek group delete-offsets mailers --topic emails --yes")]
     DeleteOffsets {
         /// Name of the share group.
@@ -145,7 +146,7 @@ struct Reset {
     /// The new position.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = check_position)]
     to: Option<String>,
-    /// Moves the committed offsets by this number of records, backwards if it is negative.
+    /// Move the committed offsets by this number of records, backwards if it is negative.
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift: Option<i64>,
     /// The new offset of each of these partitions; may be repeated.

@@ -114,7 +114,7 @@ enum Command {
     /// Download the plugins of a Connect. The init container of its pods runs this.
     #[command(hide = true)]
     DownloadPlugins(download_plugins::Arguments),
-    /// Write the files that a client of a User on Kubernetes needs into a folder. Needs kubectl.
+    /// Write the client files of a User on Kubernetes to a directory. Needs kubectl.
     ClientFiles(client_files::Arguments),
     /// Print a completion script for a shell.
     Completion(completion::Arguments),

@@ -54,8 +54,8 @@ Examples:
 
 /// Write lines from the standard input to a topic.
 ///
-/// Each line is the value of a record. With acks=all, the default, each record is written exactly once, also if a
-/// broker fails meanwhile. The command ends when all records are acknowledged, and prints their number.
+/// Each line is the value of a record. With acks=all, the default, each record is written exactly once, even if a
+/// broker fails meanwhile. The command exits when all records are acknowledged, and prints their number.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -87,7 +87,7 @@ pub(crate) struct Arguments {
     /// Write to this partition. By default the key determines it, as in Kafka's Java client.
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// Replicas that must have a record: all in-sync replicas, the leader (1) or none (0).
+    /// Replicas that must acknowledge a record: all in-sync replicas, the leader (1) or none (0).
     #[arg(long, value_enum, default_value_t = AcksOption::All)]
     acks: AcksOption,
     /// Compression of the batches.

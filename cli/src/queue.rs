@@ -44,9 +44,9 @@ pub(crate) struct Arguments {
 enum Command {
     /// Post each job of a queue to a URL.
     ///
-    /// The body is the value of the record. A status of 2xx accepts the job, and all else releases it; attempts, back-off
-    /// and dead letters are settings of the group. No job is taken while the target accepts no connection. SIGTERM and
-    /// Ctrl-C let the running requests finish.
+    /// The request body is the value of the record. A 2xx status accepts the job, and any other result releases it;
+    /// attempts, back-off and dead letters are settings of the group. No jobs are taken while the target does not
+    /// accept connections. On SIGTERM or Ctrl-C, running requests are allowed to finish.
     #[command(after_help = EXAMPLES)]
     Push(Push),
 }
@@ -58,16 +58,16 @@ struct Push {
     /// The topic with the jobs.
     #[arg(long, value_parser = TopicName::new)]
     topic: TopicName,
-    /// The target. For https, the system's authorities are trusted, or those of SSL_CERT_FILE.
+    /// The target URL. For https, the system's certificate authorities are trusted, or the ones in SSL_CERT_FILE.
     #[arg(long, value_parser = parse_url)]
     url: Uri,
-    /// Most requests at a time.
+    /// Maximum number of concurrent requests.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=500))]
     concurrency: u16,
-    /// Longest time of a request. The lock of its job is renewed meanwhile.
+    /// Timeout of each request. The job's lock is renewed while the request runs.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = crate::request::parse_timeout)]
     timeout: Duration,
-    /// A header of each request, or @FILE with one in each line, for secrets; may be repeated.
+    /// A header to send with each request, or @FILE with one header per line (useful for secrets); may be repeated.
     #[arg(short = 'H', long = "header", value_name = "NAME: VALUE")]
     headers: Vec<String>,
 }

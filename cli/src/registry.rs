@@ -36,23 +36,25 @@ pub(crate) struct Arguments {
     subcommand: Option<RegistryCommand>,
     #[command(flatten)]
     connection: ClusterOptions,
-    /// Address and port for clients; port 0 selects a free one. An address outside of loopback needs a login, or
-    /// --allow-anonymous.
+    /// Address and port for clients; port 0 selects a free one. A non-loopback address needs a login
+    /// or --allow-anonymous.
     #[arg(long, value_name = "ADDR", default_value_t = SocketAddr::from((Ipv4Addr::LOCALHOST, DEFAULT_PORT)))]
     listen: SocketAddr,
     #[command(flatten)]
     service: ServiceOptions,
-    /// Callers log in at the listener of this file instead of that of --command-config. It needs no account.
+    /// Authenticate callers at the listener in this file instead of the one in --command-config. The file needs no
+    /// credentials.
     #[arg(long, value_name = "FILE", conflicts_with = "allow_anonymous")]
     login_config: Option<PathBuf>,
     /// The topic with the schemas. It is created if it does not exist.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_TOPIC, value_parser = |name: &str| TopicName::new(name))]
     topic: TopicName,
-    /// The group in which the instances elect their leader, and its transactional id. All instances with the same topic
-    /// must have the same group.
+    /// The group in which the instances elect their leader; also used as the leader's transactional id. All instances
+    /// that share a topic must use the same group.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_GROUP)]
     group: String,
-    /// The name or IP address by which other instances reach this one. By default that of --listen, or the machine's name.
+    /// The name or IP address at which other instances reach this one. By default the address of --listen, or the
+    /// machine's name.
     #[arg(long, value_name = "HOST", value_parser = parse_host)]
     advertise: Option<String>,
     #[command(flatten)]

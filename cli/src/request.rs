@@ -104,7 +104,7 @@ pub(crate) enum Command {
 pub(crate) struct PauseArguments {
     /// Name of a Cluster, or KIND/NAME such as topic/orders.
     resource: Object,
-    /// Only this work of the operator on a Cluster.
+    /// Pause or resume only this part of the operator's work on a Cluster.
     #[arg(long, value_enum, value_name = "PART")]
     only: Option<Part>,
     /// Only check whether the change would be accepted.

@@ -41,20 +41,21 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// Address and port for callers; port 0 selects a free one. An address outside of loopback needs a login, or
-    /// --allow-anonymous.
+    /// Address and port for callers; port 0 selects a free one. A non-loopback address needs a login
+    /// or --allow-anonymous.
     #[arg(long, value_name = "ADDR", default_value_t = SocketAddr::from((Ipv4Addr::LOCALHOST, DEFAULT_PORT)))]
     listen: SocketAddr,
     #[command(flatten)]
     service: ServiceOptions,
-    /// Callers log in at the listener of this file instead of that of --command-config. It needs no account.
+    /// Authenticate callers at the listener in this file instead of the one in --command-config. The file needs no
+    /// credentials.
     #[arg(long, value_name = "FILE", conflicts_with = "allow_anonymous")]
     login_config: Option<PathBuf>,
-    /// The web pages of this origin may call the proxy; may be repeated.
+    /// Allow web pages from this origin to call the proxy (CORS); may be repeated.
     #[arg(long, value_name = "URL")]
     cors_origin: Vec<PublicUrl>,
-    /// Address or network of a load balancer whose X-Forwarded-For names the caller, so that wrong passwords count only
-    /// for their sender; may be repeated.
+    /// Address or network of a load balancer whose X-Forwarded-For header is trusted, so that failed logins are counted
+    /// per caller; may be repeated.
     #[arg(long, value_name = "CIDR")]
     trusted_proxy: Vec<Network>,
     /// What a consumer of API v2 commits: the last processed offset (confluent), or the next one (strimzi).
@@ -63,12 +64,12 @@ pub(crate) struct Arguments {
     /// The topic with the consumer instances. The first instance creates it, with the account of --command-config.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_INSTANCE_TOPIC, value_parser = |name: &str| TopicName::new(name))]
     instance_topic: TopicName,
-    /// A consumer instance ends after this time without requests, at least 1s. In Strimzi's dialect it only leaves its
-    /// group, and ends a day later.
+    /// A consumer instance expires after this time without requests, at least 1s. In Strimzi's dialect it only leaves
+    /// its group then, and expires a day later.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_delay)]
     instance_timeout: Duration,
-    /// All replicas, by default with the port of --listen; a name may have many addresses. Consumer instances and queues
-    /// need this behind a load balancer. Requests are forwarded to no other address.
+    /// All replicas, by default on the port of --listen; a name may have many addresses. Consumer instances and
+    /// queues need this behind a load balancer. Requests are forwarded only to these addresses.
     #[arg(long, value_name = "HOST[:PORT],...", value_delimiter = ',', value_parser = parse_peer)]
     peers: Vec<(String, Option<u16>)>,
     #[command(flatten)]

@@ -26,7 +26,8 @@ pub(crate) struct ServiceOptions {
     /// An address that callers use besides localhost, such as that of a proxy; may be repeated.
     #[arg(long, value_name = "URL")]
     pub(crate) public_url: Vec<PublicUrl>,
-    /// Callers log in with an account of the cluster. This is the default outside of loopback if the cluster has SASL.
+    /// Require callers to log in with an account of the cluster. This is the default on a non-loopback address if the
+    /// cluster uses SASL.
     #[arg(long)]
     pub(crate) login: bool,
     /// Serve other machines without a login: each caller has the permissions of --command-config.

@@ -50,7 +50,7 @@ pub(crate) struct Arguments {
     resource: Object,
     #[command(flatten)]
     kubectl: KubectlOptions,
-    /// Repeat the output until Ctrl-C: on a terminal in place, otherwise after each change.
+    /// Refresh the output until Ctrl-C: in place on a terminal, otherwise by printing it again after each change.
     #[arg(short, long)]
     watch: bool,
     /// Output format.

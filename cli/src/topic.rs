@@ -53,18 +53,18 @@ enum Command {
     #[command(after_help = "Example:\n  odradek topic list --internal")]
     #[command(alias = "ls")]
     List {
-        /// Also list the topics of the brokers themselves, such as __consumer_offsets.
+        /// Also list internal topics, such as __consumer_offsets.
         #[arg(long)]
         internal: bool,
     },
-    /// Describe a topic: partitions, leaders, replicas, offsets, and the settings that it does not have by default.
+    /// Describe a topic: partitions, leaders, replicas, offsets, and non-default settings.
     #[command(after_help = "Example:\n  odradek topic describe orders --output json | jq '.partitions[].leader'")]
     Describe {
         /// Name of the topic.
         #[arg(value_parser = TopicName::new)]
         topic: TopicName,
     },
-    /// List all settings of a topic with their sources, its own ones first. The JSON also has their descriptions.
+    /// List all settings of a topic with their sources, overrides first. The JSON output includes their descriptions.
     #[command(after_help = "Example:\n  odradek topic settings orders")]
     Settings {
         /// Name of the topic.
@@ -132,8 +132,8 @@ struct Alter {
     /// Name of the topic.
     #[arg(value_parser = TopicName::new)]
     topic: TopicName,
-    /// New number of partitions. It can only grow. Records with the same key can then be in another partition than
-    /// before.
+    /// New number of partitions, which can only increase. New records may then go to a different partition than earlier
+    /// records with the same key.
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// A topic setting; may be repeated.
@@ -145,7 +145,7 @@ struct Alter {
     /// Only check whether the changes are possible.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for a confirmation if the topic keeps fewer records afterwards.
+    /// Do not ask for a confirmation if the change makes the topic retain fewer records.
     #[arg(short, long)]
     yes: bool,
 }

@@ -60,8 +60,8 @@ enum Command {
         /// Only ids with a transaction that has not ended.
         #[arg(long)]
         open: bool,
-        /// The open transactions in the partitions of this topic, with their first offsets. Consumers with read_committed
-        /// wait there.
+        /// List the open transactions in this topic's partitions, with their first offsets. Consumers with
+        /// read_committed cannot read past these offsets.
         #[arg(long, value_name = "TOPIC", value_parser = TopicName::new, conflicts_with = "open")]
         topic: Option<TopicName>,
     },
@@ -81,7 +81,7 @@ enum Command {
 struct Abort {
     /// The transactional id.
     id: Option<String>,
-    /// Abort the transaction only in this partition. For transactions that no coordinator ends.
+    /// Abort the transaction only in this partition. Use this for hanging transactions, which no coordinator will end.
     #[arg(long, value_name = "TOPIC:N", value_parser = partition::parse, requires = "offset")]
     partition: Option<TopicPartition>,
     /// First offset of the transaction in the partition.

@@ -58,7 +58,7 @@ enum Command {
         /// Name of the user.
         user: String,
     },
-    /// Change the password of a user. It comes from the standard input. Open connections stay open.
+    /// Change the password of a user. The password is read from the standard input. Open connections stay open.
     #[command(after_help = "Example:\n  odradek user password billing")]
     Password {
         /// Name of the user.

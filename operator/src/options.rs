@@ -78,7 +78,7 @@ pub struct Options {
     #[arg(long, env = "POD_NAMESPACE", default_value = "odradek-system")]
     pub namespace: String,
 
-    /// Name of that Lease. Operators that watch different namespaces need different ones.
+    /// Name of the leader election Lease. Operators that watch different namespaces need different Leases.
     #[arg(long, env = "ODRADEK_LEASE", default_value = "odradek-operator")]
     pub lease: String,
 

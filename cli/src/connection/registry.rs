@@ -27,8 +27,8 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(crate) struct RegistryAddress {
-    /// Schema registry with Confluent's API. By default schema.registry.url of --command-config, which also has the
-    /// login, or port 8081 beside a cluster on this machine.
+    /// URL of a schema registry with Confluent's API. By default schema.registry.url of --command-config, which also
+    /// contains the credentials, or port 8081 if the cluster is on this machine.
     #[arg(long, value_name = "URL,...", env = REGISTRY_VARIABLE, hide_env_values = true, global = true)]
     #[arg(help_heading = HELP_HEADING)]
     registry: Option<String>,

@@ -39,7 +39,8 @@ Examples:
 pub(super) struct OffsetArguments {
     /// Name of the Connector.
     connector: String,
-    /// Write the offsets of this file, in the format of --output json; - is the standard input. Other partitions keep theirs.
+    /// Set the offsets from this file, in the format of --output json; - is the standard input. Other partitions keep
+    /// their offsets.
     #[arg(long, value_name = "FILE", conflicts_with = "reset")]
     set: Option<PathBuf>,
     /// Delete all offsets, so that the connector starts like a new one.

@@ -30,7 +30,7 @@ const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// How long all fetches may fail before the command ends, as without `--queue`.
 const FAILURE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// What becomes of a printed job.
+/// How a job is acknowledged after it is printed.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(super) enum Acknowledgement {
     Accept,

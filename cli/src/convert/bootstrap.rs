@@ -24,8 +24,8 @@ pub(super) struct Arguments {
     /// the cluster and on all topics.
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath, requires = "from_bootstrap")]
     command_config: Option<PathBuf>,
-    /// Folder with the passwords to keep. Each file has the name of a user, and contains the password without a trailing
-    /// newline. Users without a file get new passwords.
+    /// Directory with the passwords to keep. Each file is named after a user and contains the password without a
+    /// trailing newline. Users without a file get new passwords.
     #[arg(long, value_name = "DIR", value_hint = clap::ValueHint::DirPath, requires = "from_bootstrap")]
     passwords: Option<PathBuf>,
 }

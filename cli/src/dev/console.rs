@@ -27,7 +27,7 @@ pub(super) struct ConsoleOptions {
     /// --listen has port 0.
     #[arg(long, value_name = "PORT", conflicts_with_all = ["no_console", "exec"])]
     console_port: Option<u16>,
-    /// Do not serve the console. There is none with --exec either.
+    /// Do not serve the console. With --exec, the console is never served.
     #[arg(long)]
     no_console: bool,
 }

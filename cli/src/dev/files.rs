@@ -24,9 +24,8 @@ const USERS_SUFFIX: &str = "-users";
 
 #[derive(Debug, Args)]
 pub(super) struct FileOptions {
-    /// Folder or YAML file with Cluster, Topic, Group and User resources, as for Kubernetes; may be repeated. Brokers, topics
-    /// and users become as the files say, also when these change. A Cluster determines the ports, unless --listen has
-    /// port 0.
+    /// Directory or YAML file with Cluster, Topic, Group and User resources; may be repeated. Brokers, topics and users
+    /// follow changes to the files. A Cluster sets the ports, unless --listen has port 0.
     #[arg(
         short = 'f',
         long = "file",
@@ -36,8 +35,8 @@ pub(super) struct FileOptions {
         ]
     )]
     files: Vec<PathBuf>,
-    /// Directory for the configuration of the users' clients, like their Secrets on Kubernetes; by default beside the
-    /// data directory.
+    /// Directory for each user's client configuration, the equivalent of the user's Secret on Kubernetes; by default
+    /// next to the data directory.
     #[arg(long, value_name = "DIR", requires = "files")]
     users_dir: Option<PathBuf>,
 }

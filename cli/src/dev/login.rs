@@ -20,11 +20,11 @@ const MAX_BYTES: u64 = 4096;
 
 #[derive(Debug, Args)]
 pub(super) struct LoginOptions {
-    /// Name and password of the user that is created for SASL; by default dev:dev-secret. Other users of this machine
-    /// can see the command line. If it has no password, --password-file or ODRADEK_DEV_PASSWORD in the environment has it.
+    /// Name and password of the SASL user to create; by default dev:dev-secret. Other users of this machine can see the
+    /// command line: omit the password to use --password-file or ODRADEK_DEV_PASSWORD.
     #[arg(long, value_name = "NAME[:PASSWORD]")]
     user: Option<String>,
-    /// File with the password of the user. A line end at its end does not count.
+    /// File with the password of the user. A trailing newline is ignored.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 }

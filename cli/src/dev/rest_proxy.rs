@@ -29,7 +29,7 @@ pub(super) struct RestProxyOptions {
     /// port 0.
     #[arg(long, value_name = "PORT", conflicts_with = "no_rest_proxy")]
     rest_proxy_port: Option<u16>,
-    /// The web pages of this origin may call the REST proxy; may be repeated.
+    /// Allow web pages from this origin to call the REST proxy (CORS); may be repeated.
     #[arg(long, value_name = "URL", conflicts_with = "no_rest_proxy")]
     cors_origin: Vec<PublicUrl>,
     /// Do not serve the REST proxy.

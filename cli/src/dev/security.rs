@@ -21,11 +21,11 @@ const LOGIN_SETTING: &str = "sasl.jaas.config";
 
 #[derive(Debug, Args)]
 pub(super) struct SecurityOptions {
-    /// Security protocol of the clients, as in their setting `security.protocol`. Certificates and the clients'
-    /// configuration are made beside the data directory, and printed.
+    /// Security protocol for clients, as in their `security.protocol` setting. Certificates and a client configuration
+    /// are generated next to the data directory, and printed.
     #[arg(long, value_enum, ignore_case = true, value_name = "PROTOCOL", default_value_t = SecurityProtocol::Plaintext)]
     security_protocol: SecurityProtocol,
-    /// Require a certificate of clients (mutual TLS). One is made for them. Only with the protocol SSL.
+    /// Require a client certificate (mutual TLS), and generate one. Only with the SSL protocol.
     #[arg(long)]
     client_certificate: bool,
     /// SASL mechanism, as in the clients' setting `sasl.mechanism`; by default SCRAM-SHA-512.

@@ -28,10 +28,10 @@ Examples:
 pub(super) struct Arguments {
     /// Name of the share group.
     group: String,
-    /// Write at most this number of jobs a second.
+    /// Maximum number of jobs to write per second.
     #[arg(long, value_name = "N", default_value = "100")]
     rate: NonZeroU32,
-    /// End after this number of jobs.
+    /// Stop after this number of jobs.
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max_messages: Option<u64>,
     /// Only count the dead letters.

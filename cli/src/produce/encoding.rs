@@ -22,7 +22,7 @@ pub(super) struct SchemaOptions {
     /// The Protobuf message of the values. By default the first one of the file.
     #[arg(long, value_name = "NAME", requires = "value_schema")]
     value_message: Option<String>,
-    /// As --value-schema, for keys.
+    /// Like --value-schema, but for keys.
     #[arg(long, value_name = "latest|N|id:N")]
     key_schema: Option<SchemaChoice>,
     /// The subject of --key-schema. By default TOPIC-key.

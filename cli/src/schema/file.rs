@@ -19,13 +19,14 @@ pub(super) struct SchemaFile {
     pub(super) subject: String,
     /// The file with the schema.
     pub(super) file: PathBuf,
-    /// The format. By default the extension tells it: .avsc, .json (JSON Schema), .proto or .xsd.
+    /// The schema format. By default it is derived from the file extension: .avsc, .json (JSON Schema), .proto or .xsd.
     #[arg(short = 't', long = "type", value_parser = FORMATS.map(|(_, name)| name), ignore_case = true)]
     format: Option<String>,
     /// A registered schema that the file imports under this name, by default in its latest version; may be repeated.
     #[arg(short, long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = parse_reference)]
     references: Vec<Reference>,
-    /// Sort what has no order, so that another spelling is no new version.
+    /// Sort the parts of the schema whose order has no meaning, so that an equivalent schema does not create a new
+    /// version.
     #[arg(long)]
     pub(super) normalize: bool,
 }

@@ -14,7 +14,8 @@ use crate::connection::{Files, RELOAD_INTERVAL};
 
 #[derive(Debug, Args)]
 pub(crate) struct PeerOptions {
-    /// The authorities of the other instances' certificates, in PEM. By default those of the system and of --tls-cert-file.
+    /// CA certificates for verifying the other instances, in PEM. By default the system's CAs and the ones
+    /// in --tls-cert-file.
     #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
     peer_ca_file: Option<PathBuf>,
     /// The name in the other instances' certificates, if it is not the host by which they are reached.

@@ -24,7 +24,7 @@ pub(super) enum Command {
         /// The partition.
         #[arg(value_name = "TOPIC:N", value_parser = partition::parse)]
         partition: TopicPartition,
-        /// Ids of all brokers that have the partition afterwards, the preferred leader first.
+        /// Ids of all brokers that hold a replica after the move, with the preferred leader first.
         #[arg(long, value_name = "BROKER,...", required = true, value_delimiter = ',')]
         to: Vec<i32>,
         /// Only check the partition and the brokers.

@@ -23,7 +23,7 @@ pub(super) struct Arguments {
     /// A topic, or some of its partitions.
     #[arg(value_name = "TOPIC[:PARTITION,...]")]
     topic: Selection,
-    /// Position of the first record that stays.
+    /// Position of the first record to keep.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position::parse)]
     before: Position,
     /// Only print what would be deleted.

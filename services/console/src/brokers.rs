@@ -48,9 +48,9 @@ pub(crate) fn register(routes: &mut Routes) {
 struct BrokerList {
     /// The brokers, ordered by id.
     brokers: Vec<Broker>,
-    /// Partitions whose replicas move.
+    /// Partitions whose replicas are being moved.
     moves: Vec<MovingPartition>,
-    /// What this result lacks, and why.
+    /// The information that is missing from this result, and why.
     missing: Vec<String>,
 }
 

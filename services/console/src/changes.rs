@@ -62,7 +62,7 @@ pub(crate) fn register(routes: &mut Routes) {
     let start_move = change("/changes/move-replicas", "moveReplicas", "Starts to move the replicas of a partition.");
     add(routes, start_move.returns::<MovePlan>(), Change::MoveReplicas);
     add(routes, change("/changes/cancel-move", "cancelMove", "Cancels the move of a partition."), Change::CancelMove);
-    let preview = Operation::post("/reset-preview", "previewReset", "Finds the offsets of a reset. Changes nothing.");
+    let preview = Operation::post("/reset-preview", "previewReset", "Previews an offset reset. Changes nothing.");
     routes.api(preview.body::<ResetRequest>().returns::<ResetPlan>(), preview_reset);
     let summary = "Resets the offsets of a group. Explicit offsets are committed exactly, or not at all.";
     let reset = change("/changes/reset-offsets", "resetOffsets", summary);

@@ -38,7 +38,7 @@ pub(crate) fn register(routes: &mut Routes) {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 struct SearchQuery {
-    /// Words that the name must have.
+    /// Words that the name must contain.
     #[serde(default)]
     q: String,
 }

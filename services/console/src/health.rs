@@ -27,7 +27,7 @@ const SHOWN_GROUPS: usize = 5;
 
 pub(crate) fn register(routes: &mut Routes) {
     routes.page("/", page);
-    let operation = Operation::get("/health", "describeHealth", "Tells what is wrong with the cluster.");
+    let operation = Operation::get("/health", "describeHealth", "Reports the problems of the cluster.");
     routes.api(operation.returns::<Report>(), api);
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn register(routes: &mut Routes) {
 struct Report {
     #[serde(flatten)]
     health: Health,
-    /// Groups that were at least a minute behind in the last sample, the largest lag in time first.
+    /// Groups that were at least a minute behind in the last sample, sorted by time lag, largest first.
     lagging_groups: Vec<LaggingGroup>,
     /// Transactions that have held up consumers for at least 10 s, the oldest first.
     transactions: Vec<BlockingTransaction>,
@@ -52,7 +52,7 @@ struct Report {
 struct LaggingGroup {
     /// Its name.
     name: String,
-    /// Since when it has not caught up.
+    /// The time since which the group has been behind.
     since: Since,
     /// Its lag in records.
     lag: Option<i64>,

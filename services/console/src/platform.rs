@@ -42,9 +42,10 @@ pub struct ConnectorSummary {
     pub type_: Option<String>,
     /// Whether the connector and all tasks are in the state that the current spec asks for.
     pub ready: bool,
-    /// Why, as one word. `NotObserved` until the operator has reported on the current spec.
+    /// The reason for the value of `ready`, as one word. `NotObserved` until the operator has reported on the current
+    /// spec.
     pub reason: String,
-    /// The same as a sentence. Like all causes, the console has it only for accounts that may see all records.
+    /// The reason as a sentence. Like all failure causes, it is shown only to accounts that may see all records.
     pub message: Option<String>,
     /// Such as `Running`, `Stopped` or `Failed`. A running connector can have failed tasks.
     pub state: Option<String>,
@@ -56,7 +57,7 @@ pub struct ConnectorSummary {
     pub restarts: i64,
     /// Its tasks.
     pub tasks: Vec<ConnectorTask>,
-    /// The topics that it has used. The console has them only for accounts that may alter the cluster.
+    /// The topics that the connector has used. Shown only to accounts that may alter the cluster.
     pub topics: Vec<String>,
 }
 
@@ -70,7 +71,7 @@ impl ConnectorSummary {
 /// A task of a connector.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ConnectorTask {
-    /// From 0.
+    /// The task id, starting at 0.
     pub id: i64,
     /// Such as `Running` or `Failed`.
     pub state: String,
@@ -92,17 +93,17 @@ pub struct ClusterStatus {
     pub ready: Option<bool>,
     /// Why the Cluster is in this state, as one word.
     pub reason: String,
-    /// The same as a sentence, with the next step.
+    /// The reason as a sentence, including the next step.
     pub message: String,
-    /// Since when it is in this state, in milliseconds since 1970.
+    /// When the Cluster entered this state, in milliseconds since 1970.
     pub since_ms: Option<i64>,
     /// Version that all brokers run.
     pub version: Option<String>,
-    /// Id of the active controller, which Kafka's protocol does not tell.
+    /// Id of the active controller, which the Kafka protocol does not expose.
     pub controller: Option<i64>,
-    /// The progress of a rollout, as a sentence. Absent without one.
+    /// The progress of a rollout, as a sentence. Absent if there is no rollout.
     pub rollout: Option<String>,
-    /// The progress of a rebalance, as a sentence. Absent without one.
+    /// The progress of a rebalance, as a sentence. Absent if there is no rebalance.
     pub rebalance: Option<String>,
     /// All conditions.
     pub conditions: Vec<Condition>,
@@ -136,7 +137,7 @@ pub struct Owners {
     pub users: BTreeMap<String, Arc<Owner>>,
 }
 
-/// A `Topic` or `User` resource. The operator would undo a change that is not made there.
+/// A `Topic` or `User` resource. The operator reverts changes that are not made in this resource.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Owner {

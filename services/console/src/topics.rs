@@ -34,7 +34,7 @@ const SHOWN_GROUPS: usize = 2;
 pub(crate) fn register(routes: &mut Routes) {
     routes.page("/topics", list_page);
     routes.page("/topics/{name}/settings", settings_page);
-    let list = Operation::get("/topics", "listTopics", "Lists topics, 50 on a page.");
+    let list = Operation::get("/topics", "listTopics", "Lists topics, 50 per page.");
     routes.api(list.query::<ListQuery>().returns::<TopicList>(), list_api);
     let settings = Operation::get("/topics/{name}/settings", "listTopicSettings", "Lists the settings of a topic.");
     routes.api(settings.returns::<Vec<Setting>>(), settings_api);
@@ -43,10 +43,10 @@ pub(crate) fn register(routes: &mut Routes) {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 struct ListQuery {
-    /// Words that the name must have.
+    /// Words that the name must contain.
     #[serde(default)]
     q: String,
-    /// Number of the page, from 1.
+    /// Page number, starting at 1.
     page: Option<usize>,
     /// Which topics to list.
     show: Option<Show>,

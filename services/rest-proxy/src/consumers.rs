@@ -62,7 +62,7 @@ pub(crate) fn routes(table: &mut Table) {
     table.add(operation, |call| Box::pin(serve(call, |call| call.query().map(Command::Poll))));
 
     let path = "/consumers/{group}/instances/{instance}/offsets";
-    let operation = Operation::post(path, "commitOffsets", "Commits these offsets, or else all delivered records.")
+    let operation = Operation::post(path, "commitOffsets", "Commits the given offsets, by default all delivered ones.")
         .description(
             "In Confluent's dialect an offset names the last processed record, and the response is 200 with an empty \
              list. In Strimzi's it names the next record to read, and the response is 204.",
@@ -78,15 +78,15 @@ pub(crate) fn routes(table: &mut Table) {
     table.add(operation, |call| Box::pin(serve(call, |call| requests::partitions(call).map(Command::GetCommits))));
 
     let path = "/consumers/{group}/instances/{instance}/positions";
-    let operation = Operation::post(path, "seek", "Continues partitions at offsets or times.");
+    let operation = Operation::post(path, "seek", "Seeks to the given offsets or times.");
     table.add(operation.body::<ConsumerPositions>(), |call| Box::pin(serve(call, requests::seek)));
     let path = "/consumers/{group}/instances/{instance}/positions/beginning";
-    let operation = Operation::post(path, "seekToBeginning", "Continues partitions at their first record.")
+    let operation = Operation::post(path, "seekToBeginning", "Seeks to the beginning of the given partitions.")
         .body::<ConsumerPartitions>();
     table.add(operation, |call| Box::pin(serve(call, |call| requests::seek_to(call, Position::Beginning))));
     let path = "/consumers/{group}/instances/{instance}/positions/end";
-    let operation = Operation::post(path, "seekToEnd", "Continues partitions behind their last record.")
-        .body::<ConsumerPartitions>();
+    let operation =
+        Operation::post(path, "seekToEnd", "Seeks to the end of the given partitions.").body::<ConsumerPartitions>();
     table.add(operation, |call| Box::pin(serve(call, |call| requests::seek_to(call, Position::End))));
 }
 

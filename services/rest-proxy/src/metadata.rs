@@ -27,7 +27,7 @@ pub(crate) fn routes(table: &mut Table) {
     let operation = Operation::get("/topics/{topic}/partitions/{partition}", "getPartition", "Describes a partition.");
     table.add(operation.returns::<PartitionMetadata>(), |call| Box::pin(get_partition(call)));
     let path = "/topics/{topic}/partitions/{partition}/offsets";
-    let operation = Operation::get(path, "getOffsetRange", "Returns the first offset and the end of a partition.");
+    let operation = Operation::get(path, "getOffsetRange", "Returns the start and end offsets of a partition.");
     table.add(operation.returns::<OffsetRange>(), |call| Box::pin(get_offsets(call)));
 }
 
@@ -39,7 +39,7 @@ struct BrokerIds {
 #[derive(Serialize, JsonSchema)]
 struct TopicMetadata {
     name: String,
-    /// Empty unless the account has DescribeConfigs.
+    /// Empty unless the account has the DescribeConfigs permission.
     configs: BTreeMap<String, Option<String>>,
     partitions: Vec<PartitionMetadata>,
 }
@@ -47,7 +47,7 @@ struct TopicMetadata {
 #[derive(Serialize, JsonSchema)]
 struct PartitionMetadata {
     partition: i32,
-    /// -1 for none.
+    /// The broker id of the leader, or -1 if the partition has no leader.
     leader: i32,
     replicas: Vec<ReplicaMetadata>,
 }

@@ -36,8 +36,8 @@ pub(crate) fn routes(table: &mut Table) {
     ] {
         let operation = operation
             .description(
-                "Status 200 means that all in-sync replicas have each record. If the brokers refuse a record, the error \
-                 also has `offsets`, with `error_code` for each failed record.",
+                "Status 200 means that all in-sync replicas have stored every record. If the brokers reject a record, \
+                 the error also contains `offsets`, with an `error_code` for each failed record.",
             )
             .query::<v2::Parameters>()
             .accepts::<shapes::ProduceRequest>(&Format::MEDIA_TYPES)
@@ -53,8 +53,9 @@ pub(crate) fn routes(table: &mut Table) {
             "Writes a record, or a stream.",
         )
         .description(
-            "One record with `Content-Length` gets the status of its result. A chunked body, or one with several \
-                 concatenated records, gets the status 200 and a line for each record: check each `error_code`.",
+            "For a single record sent with `Content-Length`, the HTTP status reports the result. For a chunked body or \
+             several concatenated records, the status is 200 and the response contains one line per record: check the \
+             `error_code` of each line.",
         )
         .body::<shapes::ProduceRecord>()
         .returns::<shapes::ProduceReply>(),
@@ -63,7 +64,7 @@ pub(crate) fn routes(table: &mut Table) {
     table.add(
         Operation::post("/v3/clusters/{cluster}/topics/{topic}/records:batch", "produceBatch", "Writes records.")
             .description(
-                "With an invalid entry nothing is written. `failures` has the entries that the brokers refuse.",
+                "If any entry is invalid, nothing is written. `failures` lists the entries that the brokers reject.",
             )
             .body::<shapes::ProduceBatch>()
             .responds::<shapes::ProduceBatchReply>(207, &[]),
@@ -72,9 +73,9 @@ pub(crate) fn routes(table: &mut Table) {
     table.add(
         Operation::post("/api/v1/topics/{topic}/records", "writeRecords", "Writes the body as a value.")
             .description(
-                "NDJSON has a record on each line, and a batch of CloudEvents one for each event. Of the headers only \
-                 `content-type`, `traceparent`, `tracestate` and `ce-*` (as `ce_*`) are stored. If the brokers refuse a \
-                 record, the error also has `offsets`, with `status` and `detail` for each failed record.",
+                "Each line of NDJSON, and each event in a batch of CloudEvents, becomes one record. Only the headers \
+                 `content-type`, `traceparent`, `tracestate` and `ce-*` (as `ce_*`) are stored. If the brokers reject \
+                 a record, the error also contains `offsets`, with `status` and `detail` for each failed record.",
             )
             .query::<plain::Parameters>()
             .accepts_bytes(&["application/octet-stream", JSON, plain::LINES, plain::EVENT, plain::EVENT_BATCH, "*/*"])

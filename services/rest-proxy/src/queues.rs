@@ -27,11 +27,15 @@ pub(crate) fn routes(table: &mut Table) {
     table.add(operation.body::<receive::ReceiveJobs>().returns::<receive::ReceivedJobs>(), |call| {
         Box::pin(receive::handle(call))
     });
-    let operation = Operation::post("/api/v1/queues/{group}/acknowledge", "acknowledgeJobs", "Accepts, releases, rejects or renews jobs.")
-        .description(
-            "Any replica takes any receipt. The status is 200 only if each receipt has succeeded. Otherwise it is that of a \
-             failed receipt, and the error also has `results`.",
-        );
+    let operation = Operation::post(
+        "/api/v1/queues/{group}/acknowledge",
+        "acknowledgeJobs",
+        "Accepts, releases, rejects or renews jobs.",
+    )
+    .description(
+        "A receipt can be sent to any replica of the proxy. The status is 200 only if every receipt succeeded. \
+         Otherwise the response uses the status of a failed receipt, and the error also contains `results`.",
+    );
     let operation =
         operation.body::<acknowledge::AcknowledgeJobs>().optional_body().returns::<acknowledge::AcknowledgedJobs>();
     table.add(operation, |call| Box::pin(acknowledge::handle(call)));

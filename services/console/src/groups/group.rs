@@ -45,7 +45,7 @@ struct NameQuery {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 struct SpanQuery {
-    /// The time before now to cover. By default the shortest that has all samples.
+    /// How far back the history reaches. By default the shortest span that contains all samples.
     span: Option<Span>,
 }
 
@@ -84,19 +84,20 @@ impl SpanQuery {
 struct Report {
     #[serde(flatten)]
     group: Group,
-    /// What this result lacks, and why.
+    /// The information that is missing from this result, and why.
     missing: Vec<String>,
     /// Empty for a classic group.
     settings: Vec<Setting>,
 }
 
-/// The lag of a group over time, in the topics that the account may describe. A value has seven significant digits. It
-/// is the largest sample of 30 s, or for the span `24h` of five minutes.
+/// The lag of a group over time, in the topics that the account may describe.
+///
+/// Each value is the largest sample within 30 s (five minutes for the span `24h`), with seven significant digits.
 #[derive(Debug, Serialize, JsonSchema)]
 struct LagHistory {
     /// Pairs of a time in milliseconds since 1970 and the lag in records.
     records: Vec<(i64, f64)>,
-    /// Pairs of a time and the lag in time, in milliseconds.
+    /// Pairs of a timestamp and the time lag, both in milliseconds.
     milliseconds: Vec<(i64, f64)>,
 }
 

@@ -43,10 +43,10 @@ const SEARCH_TIMEOUT: Duration = Duration::from_mins(10);
 /// How much to return.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 pub(super) struct Sizes {
-    /// Maximum number of records. By default all that match, or the newest 100; at most the newest 1,000, and fewer
-    /// with a `preview` above 2,048.
+    /// Maximum number of records. By default all matching records, or 100 when listing the newest ones. A list of the
+    /// newest records is limited to 1,000, and to fewer if `preview` is above 2,048.
     limit: Option<u64>,
-    /// Bytes of each key, of each value, and of the headers of each record. By default 1,024, at most 16,384.
+    /// Maximum bytes to return of each key, each value, and each record's headers. By default 1,024, at most 16,384.
     preview: Option<usize>,
 }
 
@@ -56,18 +56,18 @@ pub(super) struct Sizes {
 #[schemars(rename = "RecordStreamLine")]
 #[expect(clippy::large_enum_variant, reason = "a line is encoded at once")]
 pub(super) enum Line {
-    /// Which partitions are left out. A tail has all records that are written after this line.
+    /// Reports which partitions are left out. A tail includes all records that are written after this line.
     Start(Scope),
-    /// A record that matches. The newest comes first, except in a tail, and with `from` but no `filter`.
+    /// A matching record. Records are sent newest first, except in a tail or when `from` is given without `filter`.
     Record(Record),
     /// Sent four times a second.
     Progress {
         #[serde(flatten)]
         progress: Progress,
-        /// Continues a search behind this line. Null in a tail, and if it is too long for a URL.
+        /// A token that resumes the search after this line. Null in a tail, or if the token is too long for a URL.
         unread: Option<String>,
     },
-    /// The receiver of a tail was too slow.
+    /// Records were dropped because the client read a tail too slowly.
     Dropped {
         /// Number of records that are missing at this place.
         records: u64,
@@ -76,9 +76,9 @@ pub(super) enum Line {
     End {
         #[serde(flatten)]
         progress: Progress,
-        /// Whether the whole range was read. False also if a partition had no leader at the start.
+        /// Whether the whole range was read. This is false, too, if a partition had no leader at the start.
         complete: bool,
-        /// Continues with the rest. Null if there is none, and if it is too long for a URL.
+        /// A token for reading the rest of the range. Null if nothing is left, or if the token is too long for a URL.
         unread: Option<String>,
     },
     /// The stream has failed.

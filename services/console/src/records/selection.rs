@@ -16,11 +16,11 @@ use crate::urls;
 /// head, also percent-encoded and repeated in `Referer`.
 const MAX_UNREAD_BYTES: usize = 20_000;
 
-/// Which records to read. An empty parameter is like a missing one.
+/// Which records to read. An empty parameter is treated as missing.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Selection {
-    /// Terms that all must match, as in `odradek consume --filter`.
+    /// Filter terms that a record must all match, as in `odradek consume --filter`.
     pub(super) filter: String,
     /// The first record, as in `odradek consume --from`.
     pub(super) from: String,
@@ -28,7 +28,7 @@ pub(super) struct Selection {
     pub(super) partition: String,
     /// Whether a search for an exact key reads all partitions, and not only the one that Kafka's Java client chooses.
     pub(super) all_partitions: bool,
-    /// Continues a request that had the same parameters: the field `unread` of its last line.
+    /// Resumes an earlier request with the same parameters. Pass the field `unread` from the last line of its response.
     pub(super) unread: String,
 }
 

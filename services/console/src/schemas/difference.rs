@@ -25,7 +25,7 @@ pub(super) enum LineChange {
 pub(super) struct SchemaLine {
     /// What has happened to the line.
     pub(super) change: LineChange,
-    /// The line, without its end.
+    /// The text of the line, without the line break.
     pub(super) text: String,
 }
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::html::Field;
 
-/// The order of topics. Except by name, the largest or the worst comes first, and an unknown value last.
+/// The sort order of topics. Unless sorted by name, the largest or worst value comes first and unknown values last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[schemars(inline)]

@@ -40,7 +40,7 @@ struct PartitionsQuery {
     /// Only partitions without a leader, or with a replica that is not in sync.
     #[serde(default)]
     problems: bool,
-    /// Number of the page, from 1.
+    /// Page number, starting at 1.
     page: Option<usize>,
 }
 

@@ -67,58 +67,77 @@ fn add_subject_operations(table: &mut Table) {
         .query::<Permanent>()
         .returns::<Vec<i32>>();
     add(table, operation, |call| Box::pin(subjects::delete(call)));
-    let operation =
-        Operation::get("/subjects/{subject}/metadata", "findByMetadata", "The latest version with these properties.")
-            .query::<Properties>()
-            .query::<Deleted>()
-            .query::<TextFormat>()
-            .returns::<Version>();
+    let operation = Operation::get(
+        "/subjects/{subject}/metadata",
+        "findByMetadata",
+        "Returns the latest version with these properties.",
+    )
+    .query::<Properties>()
+    .query::<Deleted>()
+    .query::<TextFormat>()
+    .returns::<Version>();
     add(table, operation, |call| Box::pin(subjects::find_by_metadata(call)));
     let operation = Operation::get("/subjects/{subject}/versions", "listVersions", "Lists the versions.")
         .query::<Deleted>()
         .query::<Page>()
         .returns::<Vec<i32>>();
     add(table, operation, |call| Box::pin(subjects::versions(call)));
-    let operation =
-        Operation::post("/subjects/{subject}/versions", "register", "Registers a schema, unless the subject has it.")
-            .query::<Normalize>()
-            .body::<NewSchema>()
-            .returns::<Registered>();
+    let operation = Operation::post(
+        "/subjects/{subject}/versions",
+        "register",
+        "Registers a schema, unless the subject already contains it.",
+    )
+    .query::<Normalize>()
+    .body::<NewSchema>()
+    .returns::<Registered>();
     add(table, operation, |call| Box::pin(subjects::register(call)));
 }
 
 fn add_version_operations(table: &mut Table) {
-    let operation =
-        Operation::get("/subjects/{subject}/versions/{version}", "getVersion", "A version: a number, or `latest`.")
-            .query::<Deleted>()
-            .query::<TextFormat>()
-            .returns::<Version>();
+    let operation = Operation::get(
+        "/subjects/{subject}/versions/{version}",
+        "getVersion",
+        "Returns a version, given as a number or `latest`.",
+    )
+    .query::<Deleted>()
+    .query::<TextFormat>()
+    .returns::<Version>();
     add(table, operation, |call| Box::pin(subjects::version(call)));
     let operation = Operation::delete("/subjects/{subject}/versions/{version}", "deleteVersion", "Deletes a version.")
         .query::<Permanent>()
         .returns::<i32>();
     add(table, operation, |call| Box::pin(subjects::delete(call)));
-    let operation = Operation::get("/subjects/{subject}/versions/{version}/schema", "getVersionText", "Only the text.")
-        .query::<Deleted>()
-        .query::<TextFormat>()
-        .returns::<Text>();
+    let operation = Operation::get(
+        "/subjects/{subject}/versions/{version}/schema",
+        "getVersionText",
+        "Returns only the schema text.",
+    )
+    .query::<Deleted>()
+    .query::<TextFormat>()
+    .returns::<Text>();
     add(table, operation, |call| Box::pin(subjects::text(call)));
-    let operation =
-        Operation::get("/subjects/{subject}/versions/{version}/referencedby", "listReferrers", "Ids that refer to it.")
-            .query::<Page>()
-            .returns::<Vec<i32>>();
+    let operation = Operation::get(
+        "/subjects/{subject}/versions/{version}/referencedby",
+        "listReferrers",
+        "Lists the ids of the schemas that refer to this version.",
+    )
+    .query::<Page>()
+    .returns::<Vec<i32>>();
     add(table, operation, |call| Box::pin(subjects::referenced_by(call)));
-    let operation =
-        Operation::post("/compatibility/subjects/{subject}/versions", "check", "Checks a schema as a new version.")
-            .query::<Normalize>()
-            .query::<Verbose>()
-            .body::<NewSchema>()
-            .returns::<Verdict>();
+    let operation = Operation::post(
+        "/compatibility/subjects/{subject}/versions",
+        "check",
+        "Checks whether a schema is compatible as a new version.",
+    )
+    .query::<Normalize>()
+    .query::<Verbose>()
+    .body::<NewSchema>()
+    .returns::<Verdict>();
     add(table, operation, |call| Box::pin(subjects::check(call)));
     let operation = Operation::post(
         "/compatibility/subjects/{subject}/versions/{version}",
         "compare",
-        "Compares with one version.",
+        "Checks whether a schema is compatible with one version.",
     )
     .query::<Normalize>()
     .query::<Verbose>()
@@ -135,39 +154,47 @@ fn add_schema_operations(table: &mut Table) {
         .query::<Page>()
         .returns::<Vec<Version>>();
     add(table, operation, |call| Box::pin(schemas::list(call)));
-    let operation = Operation::get("/schemas/types", "listTypes", "Lists the formats.").returns::<Vec<String>>();
+    let operation = Operation::get("/schemas/types", "listTypes", "Lists the schema formats.").returns::<Vec<String>>();
     add(table, operation, |_| Box::pin(ready(about::types())));
-    let operation = Operation::get("/schemas/ids/{id}", "getSchema", "The schema with this id.")
+    let operation = Operation::get("/schemas/ids/{id}", "getSchema", "Returns the schema with this id.")
         .query::<SubjectHint>()
         .query::<TextFormat>()
         .query::<MaxId>()
         .returns::<Schema>();
     add(table, operation, |call| Box::pin(schemas::get(call)));
-    let operation = Operation::get("/schemas/ids/{id}/schema", "getSchemaText", "Only the text.")
+    let operation = Operation::get("/schemas/ids/{id}/schema", "getSchemaText", "Returns only the schema text.")
         .query::<SubjectHint>()
         .query::<TextFormat>()
         .returns::<Text>();
     add(table, operation, |call| Box::pin(schemas::text(call)));
-    let operation = Operation::get("/schemas/ids/{id}/subjects", "listSubjectsOfSchema", "The subjects with this id.")
-        .query::<SubjectHint>()
-        .query::<Deleted>()
-        .query::<Page>()
-        .returns::<Vec<String>>();
+    let operation = Operation::get(
+        "/schemas/ids/{id}/subjects",
+        "listSubjectsOfSchema",
+        "Lists the subjects that use this schema id.",
+    )
+    .query::<SubjectHint>()
+    .query::<Deleted>()
+    .query::<Page>()
+    .returns::<Vec<String>>();
     add(table, operation, |call| Box::pin(schemas::subjects(call)));
-    let operation = Operation::get("/schemas/ids/{id}/versions", "listVersionsOfSchema", "The versions with this id.")
-        .query::<SubjectHint>()
-        .query::<Deleted>()
-        .query::<Page>()
-        .returns::<Vec<SubjectVersion>>();
+    let operation = Operation::get(
+        "/schemas/ids/{id}/versions",
+        "listVersionsOfSchema",
+        "Lists the versions that use this schema id.",
+    )
+    .query::<SubjectHint>()
+    .query::<Deleted>()
+    .query::<Page>()
+    .returns::<Vec<SubjectVersion>>();
     add(table, operation, |call| Box::pin(schemas::versions(call)));
-    let operation = Operation::get("/schemas/guids/{guid}", "getSchemaByGuid", "The schema with this GUID.")
+    let operation = Operation::get("/schemas/guids/{guid}", "getSchemaByGuid", "Returns the schema with this GUID.")
         .query::<TextFormat>()
         .returns::<Schema>();
     add(table, operation, |call| Box::pin(schemas::get(call)));
 }
 
 fn add_setting_operations(table: &mut Table) {
-    let operation = Operation::get("/config", "getGlobalConfig", "The global settings.").returns::<Config>();
+    let operation = Operation::get("/config", "getGlobalConfig", "Returns the global settings.").returns::<Config>();
     add(table, operation, |call| Box::pin(settings::config(call)));
     let operation = Operation::put("/config", "setGlobalConfig", "Changes the global settings.")
         .body::<NewConfig>()
@@ -176,7 +203,7 @@ fn add_setting_operations(table: &mut Table) {
     let operation =
         Operation::delete("/config", "deleteGlobalConfig", "Resets the global settings.").returns::<Config>();
     add(table, operation, |call| Box::pin(settings::delete_config(call)));
-    let operation = Operation::get("/config/{subject}", "getSubjectConfig", "The settings of a subject.")
+    let operation = Operation::get("/config/{subject}", "getSubjectConfig", "Returns the settings of a subject.")
         .query::<Inherit>()
         .returns::<Config>();
     add(table, operation, |call| Box::pin(settings::config(call)));
@@ -187,7 +214,7 @@ fn add_setting_operations(table: &mut Table) {
     let operation = Operation::delete("/config/{subject}", "deleteSubjectConfig", "Resets the settings of a subject.")
         .returns::<Config>();
     add(table, operation, |call| Box::pin(settings::delete_config(call)));
-    let operation = Operation::get("/mode", "getGlobalMode", "The global mode.").returns::<Mode>();
+    let operation = Operation::get("/mode", "getGlobalMode", "Returns the global mode.").returns::<Mode>();
     add(table, operation, |call| Box::pin(settings::mode(call)));
     let operation = Operation::put("/mode", "setGlobalMode", "Changes the global mode.")
         .query::<Force>()
@@ -196,7 +223,7 @@ fn add_setting_operations(table: &mut Table) {
     add(table, operation, |call| Box::pin(settings::set_mode(call)));
     let operation = Operation::delete("/mode", "deleteGlobalMode", "Resets the global mode.").returns::<Mode>();
     add(table, operation, |call| Box::pin(settings::delete_mode(call)));
-    let operation = Operation::get("/mode/{subject}", "getSubjectMode", "The mode of a subject.")
+    let operation = Operation::get("/mode/{subject}", "getSubjectMode", "Returns the mode of a subject.")
         .query::<Inherit>()
         .returns::<Mode>();
     add(table, operation, |call| Box::pin(settings::mode(call)));
@@ -212,15 +239,15 @@ fn add_setting_operations(table: &mut Table) {
 
 fn add_about_operations(table: &mut Table) {
     let operation =
-        Operation::get("/", "getRoot", "An empty object, for checks of the connection.").returns::<Object>();
+        Operation::get("/", "getRoot", "Returns an empty object, for connection checks.").returns::<Object>();
     add(table, operation, |_| Box::pin(ready(about::root())));
     let operation =
         Operation::get("/contexts", "listContexts", "Lists the contexts.").query::<Page>().returns::<Vec<String>>();
     add(table, operation, |call| Box::pin(about::contexts(call)));
     let operation =
-        Operation::get("/v1/metadata/id", "getClusterId", "The id of the Kafka cluster.").returns::<Object>();
+        Operation::get("/v1/metadata/id", "getClusterId", "Returns the id of the Kafka cluster.").returns::<Object>();
     add(table, operation, |call| Box::pin(about::cluster(call)));
-    let operation =
-        Operation::get("/v1/metadata/version", "getServerVersion", "The version of Odradek.").returns::<Object>();
+    let operation = Operation::get("/v1/metadata/version", "getServerVersion", "Returns the version of Odradek.")
+        .returns::<Object>();
     add(table, operation, |_| Box::pin(ready(about::version())));
 }

@@ -60,7 +60,7 @@ struct DeletedAcls {
     data: Vec<StoredAcl>,
 }
 
-/// An unknown parameter is an error: a misspelled one would delete more ACLs.
+/// An unknown parameter is rejected, because ignoring a misspelled filter would delete more ACLs than intended.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 struct AclQuery {

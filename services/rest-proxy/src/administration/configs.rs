@@ -16,7 +16,7 @@ pub(super) fn routes(table: &mut Table) {
     route!(table, get "/topics/{topic}/configs", list_topic_configs,
         "Lists the configs of a topic, or for `-` those of all topics.".returns::<List<Config>>());
     route!(table, post "/topics/{topic}/configs:alter", alter_topic_configs,
-        "Changes configs of a topic: all of them, or none.".body::<ConfigChanges>());
+        "Changes several configs of a topic atomically.".body::<ConfigChanges>());
     route!(table, get "/topics/{topic}/configs/{name}", get_topic_config,
         "Returns a config of a topic.".returns::<Config>());
     route!(table, put "/topics/{topic}/configs/{name}", set_topic_config,

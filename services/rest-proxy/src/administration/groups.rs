@@ -55,7 +55,7 @@ struct ConsumerGroup {
     lag_summary: Link,
 }
 
-/// The ids are empty for a partition without a member.
+/// The ids are empty if the partition is not assigned to a member.
 #[derive(Default, Serialize, JsonSchema)]
 struct MemberIds {
     #[serde(rename = "consumer_id")]

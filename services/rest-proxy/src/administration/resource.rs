@@ -32,7 +32,7 @@ pub(super) fn with_v3_codes(outcome: BoxFuture<'static, Outcome>) -> BoxFuture<'
     }))
 }
 
-/// The first fields of each resource.
+/// The fields that every resource begins with.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Resource {
     kind: &'static str,

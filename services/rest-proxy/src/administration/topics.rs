@@ -31,7 +31,7 @@ pub(super) fn routes(table: &mut Table) {
     route!(table, get "/topics/{topic}/partitions/{partition}", get_partition,
         "Describes a partition.".returns::<Partition>());
     route!(table, get "/topics/{topic}/partitions/{partition}/offset", get_offsets,
-        "Returns the first offset and the end of a partition.".returns::<PartitionOffsets>());
+        "Returns the start and end offsets of a partition.".returns::<PartitionOffsets>());
     route!(table, get "/topics/{topic}/partitions/{partition}/replicas", list_replicas,
         "Lists the replicas of a partition.".returns::<List<Replica>>());
     route!(table, get "/topics/{topic}/partitions/{partition}/replicas/{broker}", get_replica,
@@ -47,15 +47,15 @@ struct Topic {
     #[serde(rename = "topic_name")]
     name: String,
     is_internal: bool,
-    /// After a creation 0 if the brokers have chosen it, and the account may not see it.
+    /// In a create response, 0 if the brokers' default applied and the caller may not read it.
     replication_factor: usize,
-    /// 0 in the same case.
+    /// In a create response, 0 if the brokers' default applied and the caller may not read it.
     partitions_count: usize,
     partitions: Link,
     configs: Link,
     /// Clients require this link. The proxy does not serve it.
     partition_reassignments: Link,
-    /// Empty without `include_authorized_operations`.
+    /// Empty unless the request sets `include_authorized_operations`.
     authorized_operations: Vec<String>,
 }
 
@@ -68,9 +68,9 @@ struct TopicQuery {
 #[derive(Deserialize, JsonSchema)]
 struct TopicCreation {
     topic_name: String,
-    /// By default, and for -1, that of the brokers.
+    /// If omitted or -1, the brokers' default applies.
     partitions_count: Option<i32>,
-    /// By default, and for -1, that of the brokers.
+    /// If omitted or -1, the brokers' default applies.
     replication_factor: Option<i16>,
     #[schemars(skip)]
     replicas_assignments: Option<Value>,

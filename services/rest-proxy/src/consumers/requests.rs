@@ -40,9 +40,9 @@ pub(super) enum Command {
 /// The settings of a consumer instance. Booleans and numbers may be strings.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct NewConsumer {
-    /// Unique for the account and the group. Random by default.
+    /// The name of the instance, which must be unique within the account and the group. Random by default.
     name: Option<String>,
-    /// An older word for `name`.
+    /// An older alias of `name`.
     id: Option<String>,
     /// binary (default), json, text, avro, jsonschema or protobuf.
     format: Option<String>,
@@ -52,7 +52,7 @@ pub(super) struct NewConsumer {
     /// Whether each poll commits the records of the previous one. True by default.
     #[serde(rename = "auto.commit.enable")]
     confluent_commit: Option<Value>,
-    /// The same, and selects Strimzi's dialect.
+    /// Whether each poll commits the records of the previous one. Setting this field selects Strimzi's dialect.
     #[serde(rename = "enable.auto.commit")]
     strimzi_commit: Option<Value>,
     /// read_uncommitted (default) or read_committed.
@@ -66,15 +66,15 @@ pub(super) struct NewConsumer {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct CreatedConsumer {
     pub(super) instance_id: String,
-    /// The URL of the instance. Each replica serves its path.
+    /// The URL of the instance. Every replica of the proxy serves this path.
     pub(super) base_uri: String,
 }
 
-/// Has either topics or a pattern.
+/// Contains either a list of topics or a pattern.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct NewSubscription {
     topics: Option<Vec<String>>,
-    /// A regular expression for whole names, without lookaround and backreferences.
+    /// A regular expression that must match the whole topic name. Lookaround and backreferences are not supported.
     topic_pattern: Option<String>,
 }
 
@@ -127,9 +127,9 @@ struct ConsumerTimestamp {
 
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 pub(super) struct PollQuery {
-    /// Milliseconds to wait for a record. More than 30,000 count as 30,000.
+    /// Milliseconds to wait for a record. Values above 30,000 are treated as 30,000.
     pub(super) timeout: Option<i64>,
-    /// Size of the response. A larger first record is returned whole.
+    /// Maximum size of the response. If the first record is larger, it is still returned in full.
     pub(super) max_bytes: Option<i64>,
 }
 

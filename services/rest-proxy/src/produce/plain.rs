@@ -32,7 +32,7 @@ const STORED_HEADERS: [&str; 3] = ["content-type", "traceparent", "tracestate"];
 pub(super) struct Parameters {
     /// The key of each record. By default the `partitionkey` of a CloudEvent, or none.
     key: Option<String>,
-    /// By default the key decides.
+    /// The partition to write to. By default the key determines the partition.
     partition: Option<i32>,
     /// Encodes JSON with a schema of the subject TOPIC-value: `latest`, a version such as `2`, or an id such as `id:7`.
     value_schema: Option<String>,

@@ -30,13 +30,13 @@ described_type!(pub(super) ProduceRequest, {
         "records": {"type": "array", "minItems": 1, "items": {"type": "object", "properties": {
             "key": {"description": "In the format of the request."},
             "value": {"description": "In the format of the request. Null is a tombstone."},
-            "partition": integer("By default the key decides."),
+            "partition": integer("By default the key determines the partition."),
             "timestamp": integer("Milliseconds since the Unix epoch."),
             "headers": headers()
         }}},
-        "key_schema": {"description": "The text of a schema, which is registered unless TOPIC-key has it."},
+        "key_schema": {"description": "The text of a schema, which is registered unless TOPIC-key contains it."},
         "key_schema_id": integer("Instead of `key_schema`."),
-        "value_schema": {"description": "The text of a schema, which is registered unless TOPIC-value has it."},
+        "value_schema": {"description": "The text of a schema, which is registered unless TOPIC-value contains it."},
         "value_schema_id": integer("Instead of `value_schema`.")
     }
 });
@@ -69,20 +69,20 @@ described_type!(pub(super) WrittenRecords, {
 
 fn record_members() -> Value {
     let part = json!({"type": ["object", "null"], "properties": {
-        "type": text("BINARY, JSON, STRING, AVRO, JSONSCHEMA or PROTOBUF. By default that of the schema."),
+        "type": text("BINARY, JSON, STRING, AVRO, JSONSCHEMA or PROTOBUF. By default the schema's type."),
         "data": {"description": "Null is a tombstone."},
         "subject": text("By default TOPIC-key or TOPIC-value."),
         "subject_name_strategy": {"enum": ["TOPIC_NAME", "RECORD_NAME", "TOPIC_RECORD_NAME", null]},
-        "schema": {"description": "The text of a schema, which is registered unless the subject has it."},
+        "schema": {"description": "The text of a schema, which is registered unless the subject contains it."},
         "schema_id": integer("Instead of `schema`."),
         "schema_version": integer("Instead of `schema`. By default the latest.")
     }});
     json!({
-        "partition_id": integer("By default the key decides."),
+        "partition_id": integer("By default the key determines the partition."),
         "headers": headers(),
         "key": part,
         "value": part,
-        "timestamp": text("A time by RFC 3339.")
+        "timestamp": text("A time in RFC 3339 format.")
     })
 }
 

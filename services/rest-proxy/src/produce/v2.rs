@@ -21,7 +21,8 @@ use crate::options::Dialect;
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Parameters {
-    /// With `true`, as in Strimzi's Bridge, a success has the status 204 and no body. The proxy still waits for the brokers.
+    /// If `true`, a successful request returns status 204 and no body, as in Strimzi's Bridge. The proxy still waits
+    /// for the brokers.
     #[serde(default, rename = "async")]
     omits_offsets: String,
 }

@@ -27,23 +27,23 @@ const MAX_REPLICAS: usize = 32;
 /// Memory for the work on a receipt and for its result, without its text.
 const RESULT_BYTES: usize = 1024;
 
-/// At most 1,000 receipts in all.
+/// A request may contain at most 1,000 receipts in total.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AcknowledgeJobs {
     /// These jobs are done.
     accept: Option<Vec<String>>,
-    /// These jobs are delivered again, after the back-off of the group and while they have attempts left.
+    /// These jobs are delivered again after the group's back-off, provided that they have attempts left.
     release: Option<Vec<String>>,
     /// These jobs cannot be done. They go to the dead letter topic, if the group has one.
     reject: Option<Vec<String>>,
-    /// These jobs need more time. Their locks begin again, and their receipts stay valid.
+    /// These jobs need more time. Their lock timeouts restart, and their receipts stay valid.
     renew: Option<Vec<String>>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct AcknowledgedJobs {
-    /// One for each receipt, in the order accept, release, reject, renew.
+    /// One result for each receipt, in the order accept, release, reject, renew.
     results: Vec<ReceiptResult>,
 }
 
@@ -51,9 +51,10 @@ pub(super) struct AcknowledgedJobs {
 #[serde(rename_all = "camelCase")]
 struct ReceiptResult {
     receipt: String,
-    /// 200: stored. 410: the job is no longer locked for this receipt. 429, 503: repeat it. 400: not a receipt.
+    /// 200: the acknowledgement is stored. 410: the job is no longer locked for this receipt. 429 or 503: retry. 400:
+    /// the receipt is invalid.
     status: u16,
-    /// The reason of another status than 200.
+    /// The reason for the failure, if the status is not 200.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     /// After a renewal: milliseconds until the lock expires.

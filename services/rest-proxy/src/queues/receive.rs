@@ -43,7 +43,7 @@ pub(super) struct ReceiveJobs {
     /// The topic with the jobs.
     #[schemars(regex(pattern = "^[a-zA-Z0-9._-]{1,249}$"))]
     topic: String,
-    /// Most jobs to take; by default 1. The response can have fewer although more are waiting.
+    /// Maximum number of jobs to take, by default 1. The response may contain fewer even if more jobs are waiting.
     #[schemars(range(min = 1, max = MAX_JOBS))]
     max: Option<u32>,
     /// How long to wait for the first job, in milliseconds; by default 1000.
@@ -53,7 +53,7 @@ pub(super) struct ReceiveJobs {
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct ReceivedJobs {
-    /// Empty if no job came within the wait.
+    /// Empty if no job arrived within `wait_ms`.
     records: Vec<ReceivedJob>,
 }
 
@@ -62,9 +62,9 @@ pub(super) struct ReceivedJobs {
 struct ReceivedJob {
     #[serde(flatten)]
     record: Record,
-    /// An opaque name of this delivery, for `acknowledge`.
+    /// An opaque token that identifies this delivery. Pass it to `acknowledge`.
     receipt: String,
-    /// 1 at the first delivery.
+    /// How often the job has been delivered; 1 on the first delivery.
     delivery_count: i16,
     /// Milliseconds until the lock expires, unless it is renewed.
     lock_ms: u32,

@@ -45,7 +45,7 @@ struct FetchQuery {
     offset: Offset,
     /// Milliseconds to wait for a record: by default 1,000, at most 25,000.
     timeout: Option<u64>,
-    /// Size of the response, by default 1 MiB. A first record may exceed it.
+    /// Maximum size of the response, by default 1 MiB. The first record may exceed it.
     max_bytes: Option<usize>,
 }
 
@@ -54,11 +54,11 @@ struct FetchQuery {
 struct ReadQuery {
     /// `beginning` (the default), `end`, an offset, `-N` before the end, a time, or a duration such as `15m`.
     from: Option<String>,
-    /// Maximum number of records, by default 100. A page may have fewer although more follow.
+    /// Maximum number of records, by default 100. A page may contain fewer even if more records follow.
     limit: Option<std::num::NonZeroUsize>,
     /// Milliseconds to wait for a record: by default 0, at most 25,000.
     wait_ms: Option<u64>,
-    /// Terms that all must match, such as `key=alice value.total>100`.
+    /// Filter terms that a record must all match, such as `key=alice value.total>100`.
     filter: Option<String>,
 }
 

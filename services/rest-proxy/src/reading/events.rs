@@ -63,11 +63,12 @@ const PARTITION_BYTES: usize = 128;
 pub(super) fn routes(table: &mut Table) {
     let operation = Operation::get("/api/v1/topics/{topic}/events", "streamEvents", "Streams committed records.")
         .description(
-            "An event without a name is a record. `position` only has an id; it is the first event. `skipped` names \
-             offsets that cannot be read, `reset` follows a recreated topic, and `problem` ends the stream.",
+            "An event without a name is a record. The first event is `position`, which contains only an id. `skipped` \
+             lists offsets that cannot be read, `reset` is sent after the topic was recreated, and `problem` ends the \
+             stream.",
         )
         .query::<EventsQuery>()
-        .header("Last-Event-ID", "Continues behind the event with this id, on any replica. Overrides the query.")
+        .header("Last-Event-ID", "Resumes after the event with this id, on any replica. Overrides the query.")
         .responds_bytes(200, &[MEDIA_TYPE]);
     table.add(operation, |call| Box::pin(stream_events(call)));
 }
@@ -77,12 +78,12 @@ pub(super) fn routes(table: &mut Table) {
 struct EventsQuery {
     /// `end` (the default), `beginning`, an offset, `-N` before the end, a time, or a duration such as `15m`.
     from: Option<String>,
-    /// Terms that all must match, such as `key=alice value.total>100`.
+    /// Filter terms that a record must all match, such as `key=alice value.total>100`.
     filter: Option<String>,
     /// Reads only this partition.
     #[schemars(range(min = 0))]
     partition: Option<i32>,
-    /// As the header `Last-Event-ID`, which a page cannot set for a new `EventSource`. Overrides `from`.
+    /// Same as the header `Last-Event-ID`, which a web page cannot set on a new `EventSource`. Overrides `from`.
     last_event_id: Option<String>,
 }
 

@@ -33,7 +33,7 @@ macro_rules! shapes {
 }
 
 const SCHEMA: &[Field] = &[
-    ("schema", "string", "The text. Protobuf may also be a descriptor in base64."),
+    ("schema", "string", "The schema text. For Protobuf, this may also be a descriptor in base64."),
     ("schemaType", "string", "AVRO (the default), JSON, PROTOBUF or XSD."),
     ("references", "array", "The schemas that it uses, as objects with name, subject and version."),
     ("metadata", "object", "Tags and properties."),
@@ -41,9 +41,9 @@ const SCHEMA: &[Field] = &[
 ];
 const SETTINGS: &[Field] =
     &[("normalize", "boolean", "Normalise all schemas."), ("alias", "string", "The subject that this one stands for.")];
-const ID: Field = ("id", "integer", "The id in records. A request has it only in mode IMPORT.");
+const ID: Field = ("id", "integer", "The schema id used in records. A request sets it only in IMPORT mode.");
 const SUBJECT: Field = ("subject", "string", "The subject, with `:.CONTEXT:` outside of the default context.");
-const VERSION: Field = ("version", "integer", "Counts from 1 in each subject.");
+const VERSION: Field = ("version", "integer", "The version number, starting at 1 in each subject.");
 const LEVELS: &str = "NONE; or BACKWARD, FORWARD or FULL, each also with _TRANSITIVE.";
 
 shapes! {
@@ -51,14 +51,14 @@ shapes! {
         ("deleted", "boolean", "Include soft-deleted versions."),
         ("deletedOnly", "boolean", "Only soft-deleted versions."),
     ]]);
-    Force = object(&[&[("force", "boolean", "Allow IMPORT although schemas exist.")]]);
+    Force = object(&[&[("force", "boolean", "Allow IMPORT mode even if schemas exist.")]]);
     Inherit = object(&[&[("defaultToGlobal", "boolean", "Return the inherited value instead of 404.")]]);
     LatestOnly = object(&[&[("latestOnly", "boolean", "Only the latest version of each subject.")]]);
     MaxId = object(&[&[("fetchMaxId", "boolean", "Add `maxId`, the highest id of the context.")]]);
-    Normalize = object(&[&[("normalize", "boolean", "Sort all whose order has no meaning.")]]);
+    Normalize = object(&[&[("normalize", "boolean", "Sort the parts of the schema whose order has no meaning.")]]);
     Page = object(&[&[("offset", "integer", "Items to skip."), ("limit", "integer", "Items to return.")]]);
     Permanent = object(&[&[("permanent", "boolean", "Remove versions that are soft-deleted.")]]);
-    Prefix = object(&[&[("subjectPrefix", "string", "What the subjects begin with; `:*:` is any context.")]]);
+    Prefix = object(&[&[("subjectPrefix", "string", "Subject name prefix; `:*:` matches any context.")]]);
     Properties = object(&[&[("key", "string", "May be repeated."), ("value", "string", "One for each key.")]]);
     SubjectHint = object(&[&[("subject", "string", "A subject with this id; it selects the context.")]]);
     TextFormat = object(&[&[("format", "string", "`serialized` for Protobuf, `resolved` for Avro.")]]);
