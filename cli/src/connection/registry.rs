@@ -112,7 +112,7 @@ pub(crate) fn read_registry(url: &str, path: Option<&Path>) -> Result<Registry> 
 
 /// As [`read_registry`], for the registry in this process, whatever address it listens at.
 pub(crate) fn own_registry(url: &str, path: Option<&Path>) -> Result<Registry> {
-    build_client(url, path.map(CommandConfig::read).transpose()?.as_ref(), true)
+    build_client(url, path.map(CommandConfig::read).transpose()?.as_ref(), true).map(Registry::without_proxy)
 }
 
 fn settings(file: Option<&CommandConfig>) -> Result<RegistrySettings> {

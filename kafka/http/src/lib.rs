@@ -119,6 +119,21 @@ impl HttpClient {
         Self { connect_timeout, pool: Arc::default(), ..self }
     }
 
+    /// Turns this client into one that never uses a proxy.
+    #[must_use]
+    pub fn without_proxy(self) -> Self {
+        Self { uses_proxies: false, pool: Arc::default(), ..self }
+    }
+
+    /// Checks that this client can send a request to `uri`. A server that forwards its callers' URLs calls this first, so
+    /// that it does not take an unusable URL for a failure of the peer.
+    ///
+    /// # Errors
+    /// The reason why the URL is unusable.
+    pub fn check_url(&self, uri: &Uri) -> Result<(), String> {
+        self.check(uri).map(drop)
+    }
+
     /// Sends a request with an absolute URL, and reads a response of any status. Only a request with a safe method,
     /// such as GET, can arrive twice.
     ///
@@ -229,6 +244,8 @@ impl HttpClient {
         }
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         let url = Url::parse(&(printable(uri).replace('\\', "%5C") + &query)).map_err(|error| error.to_string())?;
+        // Escaping can make the URL longer than hyper allows.
+        url.as_str().parse::<Uri>().map_err(|error| error.to_string())?;
         if self.uses_proxies {
             proxy::from_environment(&url).map_err(|error| error.to_string())?;
         }

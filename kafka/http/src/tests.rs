@@ -96,6 +96,8 @@ async fn a_path_never_changes_its_meaning() {
         let error = client.send(request(Method::DELETE, &format!("http://{address}{path}")), 1).await.unwrap_err();
         assert!(!error.was_sent() && error.reason.contains("segment"), "{error}");
     }
+    let too_long_once_escaped = format!("http://{address}/?{}", "'".repeat(30_000));
+    assert!(client.check_url(&too_long_once_escaped.parse().unwrap()).is_err());
     client.send(request(Method::DELETE, &format!(r"http://{address}/a\..\b%2Fc/...?d=../e")), 1).await.unwrap();
     let head = server.await.unwrap().0;
     assert!(head.starts_with("DELETE /a%5C..%5Cb%2Fc/...?d=../e "), "{head}");

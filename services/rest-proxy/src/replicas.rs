@@ -141,7 +141,7 @@ impl Replicas {
             // Both replicas may wait for memory.
             _ = timeout(wait + 2 * PERMIT_TIMEOUT, silence) => Err(ForwardError::NoResponse),
         };
-        if outcome.is_err() {
+        if matches!(outcome, Err(ForwardError::Gone | ForwardError::NoResponse)) {
             self.directory.send_modify(|directory| drop(directory.replicas.remove(&to)));
         }
         outcome
@@ -156,6 +156,7 @@ async fn exchange(
     let url = format!("{}{}", located.url, request.uri()).parse();
     *request.uri_mut() = url.map_err(|_| ForwardError::Refused(ApiError::new(414, "the URL is too long")))?;
     let client = located.client.pooled();
+    client.check_url(request.uri()).map_err(|reason| ForwardError::Refused(ApiError::bad_request(reason)))?;
     // Also a GET is not repeatable: a poll moves the position.
     let pending = client.start(request, false).await;
     let pending =

@@ -86,6 +86,12 @@ impl Registry {
         })
     }
 
+    /// Never uses an HTTP proxy. That is for a registry in the same process, whose callers' passwords must not leave the machine.
+    #[must_use]
+    pub fn without_proxy(self) -> Self {
+        Self { http: self.http.without_proxy(), ..self }
+    }
+
     /// The URLs without credentials, separated by commas.
     pub fn urls(&self) -> String {
         self.urls.join(",")
@@ -187,6 +193,12 @@ fn refusal(response: &Response<Bytes>) -> Error {
     }
 }
 
+/// A subject as a segment of a path. URLs cannot contain the segments `.` and `..`, so these names are qualified with the
+/// default context.
+pub(crate) fn subject_segment(name: &str) -> String {
+    if matches!(name, "." | "..") { format!(":.:{name}") } else { percent_encode(name) }
+}
+
 /// A name as a segment of a path, or as the value of a parameter.
 pub(crate) fn percent_encode(name: &str) -> String {
     form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
@@ -212,5 +224,6 @@ mod tests {
             assert!(!parse(wrong).unwrap_err().to_string().contains("hunter2"));
         }
         assert_eq!(percent_encode("a/b c+?"), "a%2Fb%20c%2B%3F");
+        assert_eq!([".", "..", ".a/"].map(subject_segment), [":.:.", ":.:..", ".a%2F"]);
     }
 }

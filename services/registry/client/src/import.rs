@@ -8,7 +8,7 @@ use odradek_http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::connection::{Registry, percent_encode};
+use crate::connection::{Registry, percent_encode, subject_segment};
 use crate::error::{Error, if_found};
 use crate::subjects::{Reference, SubjectVersion, context_of};
 
@@ -56,7 +56,7 @@ struct Subject {
 }
 
 fn path(resource: &str, subject: &str) -> String {
-    format!("/{resource}/{}", percent_encode(subject))
+    format!("/{resource}/{}", subject_segment(subject))
 }
 
 impl Subject {

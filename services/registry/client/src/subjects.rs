@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::connection::{Registry, percent_encode};
+use crate::connection::{Registry, percent_encode, subject_segment};
 use crate::error::{Error, if_found};
 
 /// Confluent's codes for a subject and for a version that are already soft-deleted.
@@ -115,7 +115,7 @@ pub(crate) fn context_of(subject: &str) -> Option<&str> {
 }
 
 fn subject_path(subject: &str) -> String {
-    format!("/subjects/{}", percent_encode(subject))
+    format!("/subjects/{}", subject_segment(subject))
 }
 
 impl Registry {
@@ -180,7 +180,7 @@ impl Registry {
     /// A subject with a version; by default the latest.
     pub async fn describe(&self, subject: &str, version: Option<i32>) -> Result<SubjectDescription, Error> {
         let selected = self.version(subject, version).await?;
-        let config = match self.get(&format!("/config/{}?defaultToGlobal=true", percent_encode(subject))).await {
+        let config = match self.get(&format!("/config/{}?defaultToGlobal=true", subject_segment(subject))).await {
             Err(Error::Refused { status: 403 | 404, .. }) => Value::Null,
             config => config?,
         };

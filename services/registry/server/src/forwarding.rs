@@ -84,7 +84,7 @@ impl Forwarder {
             return Err(failed(true, &format!("{leader} has no TLS")));
         }
         // The HTTP client cannot send the segment `.`, and `:.:` is another name of the default context.
-        let url = match original.path_and_query.strip_prefix("/contexts/./") {
+        let url = match original.path_and_query.trim_start_matches('/').strip_prefix("contexts/./") {
             Some(rest) => format!("{leader}/contexts/:.:/{rest}"),
             None => format!("{leader}{}", original.path_and_query),
         };
@@ -97,6 +97,7 @@ impl Forwarder {
         let request = request.body(original.body.clone()).map_err(|error| failed(false, &error.to_string()))?;
         // A stopping leader closes idle connections, and a request that crosses the close has an unknown outcome.
         let client = if is_repeatable { self.client.pooled() } else { self.client.unconnected() };
+        client.check_url(request.uri()).map_err(|reason| Error::new(ErrorCode::InvalidSubject, reason))?;
         let mut announced = self.log.announced_leader.subscribe();
         let response = tokio::select! {
             biased;
