@@ -2,7 +2,7 @@
 //! One error enum per operation. Must not depend on Kafka's error codes: the server maps them.
 
 use crate::damage::LogDamage;
-use odradek_disk::{DiskError, DiskErrorKind};
+use odradek_disk::{DiskError, DiskErrorKind, DiskOperation};
 use odradek_model::{Offset, ProducerEpoch, ProducerId};
 use odradek_records::BatchError;
 use std::path::PathBuf;
@@ -68,6 +68,12 @@ impl LogError {
     /// [has failed](crate::Log::has_failed).
     pub fn is_retriable(&self) -> bool {
         matches!(self, Self::Disk(error) if matches!(error.kind, DiskErrorKind::NoSpace | DiskErrorKind::TooManyOpenFiles))
+    }
+
+    /// Whether a file could not be opened. That leaves the log as it was, unless the log
+    /// [has failed](crate::Log::has_failed).
+    pub fn is_failed_open(&self) -> bool {
+        matches!(self, Self::Disk(error) if error.operation == DiskOperation::Open)
     }
 }
 

@@ -311,6 +311,12 @@ impl Partition {
             self.raise_high_watermark(changes.committed, &mut effects);
         }
         match result {
+            // The log of a closed replica opens no files, so a job that was still running may fail. The log is intact.
+            Err(FollowError::Storage(error))
+                if self.is_closed() && error.is_failed_open() && !self.log.has_failed() =>
+            {
+                (effects, Err(error.into()))
+            }
             // A lack of space or of open files may end. After any other error the log is in doubt until a restart.
             Err(FollowError::Storage(error)) if !error.is_retriable() || self.log.has_failed() => {
                 let TopicPartition { topic, partition } = &self.id.topic_partition;

@@ -682,3 +682,23 @@ fn a_follower_gives_up_committed_records_after_an_unclean_election() {
         assert_eq!(replicas.end(1), kept as i64);
     }
 }
+
+#[test]
+fn an_append_that_overlaps_a_stop_does_not_prevent_a_clean_close() {
+    let mut replicas = Replicas::new(2, plain(1));
+    replicas.elect(0, 3, 1, &[0]);
+    replicas.append(0, 1);
+    replicas.catch_up(1);
+    // The second call closes the files that were not used since the first, so the append has to open its segment.
+    for _ in 0..2 {
+        replicas.cache.close_idle_files(&|| false).expect("no fsync fails");
+    }
+    let plan = replicas.plan(1);
+    let follower = replicas.on(1);
+    let append = follower.start_fetch_response(&plan, response(stored(1, 1, 3), 1)).expect("valid").expect("an append");
+    drop(follower.close());
+    let result = follower.complete_response(append.run(NOW)).1;
+    assert!(matches!(result, Err(FollowError::Storage(_))), "{result:?}");
+    follower.close_log().expect("the log is intact");
+    assert_eq!(follower.log_end_offset(), 1);
+}

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use odradek_disk::{Disk, SimulatedDisk};
-use odradek_log::{CompactionSettings, Log, LogOptions, LogSettings};
+use odradek_log::{CompactionSettings, Log, LogOptions, LogSettings, SegmentCache};
 use odradek_model::{
     BrokerId, LeaderEpoch, MonotonicTime, NamedPartition, Offset, Timestamp, TopicId, TopicName, TopicPartition,
 };
@@ -49,6 +49,8 @@ pub(crate) struct Replica {
 
 /// Replicas with the broker ids 0 and up.
 pub(crate) struct Replicas {
+    /// All logs share it.
+    pub(crate) cache: Arc<SegmentCache>,
     pub(crate) registered: Arc<Registered>,
     pub(crate) each: Vec<Replica>,
     pub(crate) now: MonotonicTime,
@@ -94,6 +96,10 @@ pub(crate) fn partition_id() -> NamedPartition {
 
 /// Opens the partition's log, as after a killed process.
 pub(crate) fn open_log(disk: &SimulatedDisk, settings: LogSettings) -> Log {
+    open_log_with_cache(disk, settings, Arc::default())
+}
+
+fn open_log_with_cache(disk: &SimulatedDisk, settings: LogSettings, cache: Arc<SegmentCache>) -> Log {
     disk.create_dir_all(Path::new("/data")).expect("created");
     let options = LogOptions {
         dir: LOG_DIR.into(),
@@ -105,7 +111,7 @@ pub(crate) fn open_log(disk: &SimulatedDisk, settings: LogSettings) -> Log {
         expected: None,
         reserve: None,
     };
-    Log::open(Arc::new(disk.clone()), Arc::default(), options, NOW, &mut |_| {}).expect("opened").0
+    Log::open(Arc::new(disk.clone()), cache, options, NOW, &mut |_| {}).expect("opened").0
 }
 
 impl Replicas {
@@ -121,8 +127,15 @@ impl Replicas {
         let status = |broker: i32| BrokerStatus { epoch: 10 + i64::from(broker), fenced: false, shutting_down: false };
         let registered = (0..count).map(|broker| (id(broker), status(broker))).collect();
         let registered = Arc::new(Registered(Mutex::new(registered)));
-        let mut replicas =
-            Self { registered, each: Vec::new(), now: MonotonicTime(0), settings, unclean_epoch: None, compaction };
+        let mut replicas = Self {
+            cache: Arc::default(),
+            registered,
+            each: Vec::new(),
+            now: MonotonicTime(0),
+            settings,
+            unclean_epoch: None,
+            compaction,
+        };
         for broker in 0..count {
             let disk = SimulatedDisk::new(1);
             let partition = replicas.open(broker, &disk, 0);
@@ -132,8 +145,8 @@ impl Replicas {
     }
 
     fn open(&self, broker: i32, disk: &SimulatedDisk, high_watermark: Offset) -> Partition {
-        let log =
-            open_log(disk, LogSettings { segment_bytes: 1_500, compaction: self.compaction, ..LogSettings::default() });
+        let settings = LogSettings { segment_bytes: 1_500, compaction: self.compaction, ..LogSettings::default() };
+        let log = open_log_with_cache(disk, settings, Arc::clone(&self.cache));
         let brokers = Arc::clone(&self.registered) as Arc<dyn Brokers>;
         let local = LocalBroker { id: id(broker), replica_lag_time_max_ms: LAG, brokers };
         Partition::new(partition_id(), local, self.settings, log, high_watermark)
