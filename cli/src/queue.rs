@@ -78,10 +78,16 @@ pub(crate) async fn run(Arguments { command: Command::Push(push), cluster }: Arg
     cluster.connect().await?.topics(Some(std::slice::from_ref(&topic))).await?;
     let mut stop = StopSignals::listen()?;
     output::note(&format!("odradek queue push is ready: group {}, topic {topic}", output::escaped(&group)));
+    // Without TLS, the error status of a proxy would look like the target's, and would use up the attempts of every job.
+    let http = if url.scheme_str() == Some("https") {
+        HttpClient::external(Some(system_tls().client_config()), timeout)
+    } else {
+        HttpClient::direct(None, timeout)
+    };
     let worker = Worker {
         consumer: ShareConsumer::new(cluster.config()?, ShareOptions::new(group, topic)),
         config: cluster.watch_config()?,
-        http: HttpClient::external((url.scheme_str() == Some("https")).then(|| system_tls().client_config()), timeout),
+        http,
         target: Target { url, headers },
         timeout,
         concurrency: concurrency.into(),

@@ -218,9 +218,10 @@ impl HttpClient {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
             .no_proxy();
-        // By default reqwest gives up on a server that reads nothing for 30 s, even if the request has more time.
+        // By default reqwest gives up on a server that reads nothing for 30 s, even if the request has more time. Without
+        // any limit, the connection would keep its socket and the unsent body after the request has timed out.
         #[cfg(target_os = "linux")]
-        let builder = builder.tcp_user_timeout(None);
+        let builder = builder.tcp_user_timeout(self.timeout.saturating_add(Duration::from_secs(1)));
         if self.uses_proxies {
             // `check` has rejected the request if the variable is invalid.
             builder.proxy(reqwest::Proxy::custom(|url| proxy::from_environment(url).ok().flatten()))

@@ -50,11 +50,17 @@ fn choose(url: &Url, environment: impl Fn(&str) -> Option<String>) -> Result<Opt
     Url::parse(&given).ok().filter(is_usable).filter(has_whole_account).map(Some).ok_or(InvalidProxy(name))
 }
 
-/// `no_proxy` lists hosts, domains, IP addresses, CIDR ranges or `*`. Names are not resolved to compare them with ranges.
+/// `no_proxy` lists hosts, domains, IP addresses, CIDR ranges or `*`, each with an optional port. Names are not resolved to
+/// compare them with ranges.
 fn is_exempt(url: &Url, no_proxy: &str) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']', '.']);
     let no_proxy = no_proxy.to_lowercase();
-    let mut entries = no_proxy.split([',', ' ']).filter(|entry| !entry.is_empty()).chain(LOCAL_DOMAINS);
+    let port = format!(":{}", url.port_or_known_default().unwrap_or_default());
+    // The last group of an IPv6 address without brackets is no port.
+    let listed = no_proxy.split([',', ' ']).map(|entry| {
+        entry.strip_suffix(&port).filter(|host| host.ends_with(']') || !host.contains(':')).unwrap_or(entry)
+    });
+    let mut entries = listed.filter(|entry| !entry.is_empty()).chain(LOCAL_DOMAINS);
     let Ok(address) = host.parse::<IpAddr>() else {
         let host = format!(".{host}");
         return entries.any(|entry| entry == "*" || host.ends_with(&format!(".{}", entry.trim_matches(['*', '.']))));
@@ -104,6 +110,14 @@ mod tests {
         for host in ["none.example", "a.svc.example", "11.0.0.1", "192.168.0.2", "[fe00::1]", "xn--bcher-kva.example"] {
             assert!(!is_direct(host, exempt) && is_direct(host, "*"), "{host}");
         }
+    }
+
+    #[test]
+    fn an_entry_with_a_port_exempts_only_that_port() {
+        let variables = [("HTTP_PROXY", "proxy:1"), ("NO_PROXY", "a.example:81,10.0.0.1:80,[fd00::1]:81,fd00::2:81")];
+        let is_direct = |server: &str| proxy(&format!("http://{server}/"), &variables) == Ok(None);
+        assert!(["a.example:81", "10.0.0.1", "[fd00::1]:81", "[fd00::2:81]:81"].into_iter().all(is_direct));
+        assert!(!["a.example", "10.0.0.1:81", "[fd00::1]:82", "[fd00::2]:81"].into_iter().any(is_direct));
     }
 
     #[test]

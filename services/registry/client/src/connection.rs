@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_client::{Sasl, Tls};
-use odradek_http::{HttpClient, Method, Request, Response, StatusCode, Uri, header};
+use odradek_http::{HttpClient, Method, Request, Response, StatusCode, Uri, Url, header, proxy_server};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
@@ -131,7 +131,7 @@ impl Registry {
             let limit = if is_read { READ_TIMEOUT } else { WRITE_TIMEOUT };
             let error = match timeout(limit, Box::pin(self.send_once(&method, &url, &body))).await {
                 Ok(Ok(response)) if response.status().is_success() => return Ok(response.into_body()),
-                Ok(Ok(response)) => refusal(&response),
+                Ok(Ok(response)) => error_of_proxy(&url, &response).unwrap_or_else(|| refusal(&response)),
                 Ok(Err(error)) => error,
                 Err(_) => Error::Unavailable(format!("{url} did not respond within {} s", limit.as_secs())),
             };
@@ -182,6 +182,16 @@ impl Registry {
         let body: Value = serde_json::from_slice(response.body()).ok()?;
         body["scope"]["clusters"]["kafka-cluster"].as_str().map(str::to_owned)
     }
+}
+
+/// Without TLS, a proxy can answer in place of the registry. Its 404 must not be taken for "no such subject". Unlike the
+/// registry's errors, it has no `error_code`.
+fn error_of_proxy(url: &str, response: &Response<Bytes>) -> Option<Error> {
+    let url = url.parse::<Url>().ok().filter(|url| url.scheme() == "http")?;
+    let (proxy, status) = (proxy_server(&url).ok()??, response.status());
+    let is_from_registry = status == StatusCode::UNAUTHORIZED
+        || serde_json::from_slice::<Value>(response.body()).is_ok_and(|body| body["error_code"].is_i64());
+    (!is_from_registry).then(|| Error::Unavailable(format!("the HTTP proxy {proxy} responded with status {status}")))
 }
 
 fn refusal(response: &Response<Bytes>) -> Error {

@@ -83,11 +83,7 @@ impl Forwarder {
         if self.own_url.as_ref().is_some_and(|own| own.starts_with("https:")) && !leader.starts_with("https:") {
             return Err(failed(true, &format!("{leader} has no TLS")));
         }
-        // The HTTP client cannot send the segment `.`, and `:.:` is another name of the default context.
-        let url = match original.path_and_query.trim_start_matches('/').strip_prefix("contexts/./") {
-            Some(rest) => format!("{leader}/contexts/:.:/{rest}"),
-            None => format!("{leader}{}", original.path_and_query),
-        };
+        let url = format!("{leader}{}", without_dot_segment(&original.path_and_query));
         let mut request = Request::builder().method(&original.method).uri(url).header(FORWARD_HEADER, "true");
         for name in [AUTHORIZATION.as_str(), NEW_FIELDS_HEADER] {
             if let Some(value) = original.headers.get(name) {
@@ -115,5 +111,37 @@ impl Forwarder {
         }
         self.forwarded.inc();
         Ok(response)
+    }
+}
+
+/// The HTTP client cannot send the segments `.` and `..`. This spells the default context, and the subjects with these
+/// names, with `:.:` instead.
+fn without_dot_segment(path_and_query: &str) -> String {
+    let Some((kind, rest)) = path_and_query.trim_start_matches('/').split_once('/') else {
+        return path_and_query.to_owned();
+    };
+    let (name, after) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    match (kind, name.to_ascii_lowercase().replace("%2e", ".").as_str()) {
+        ("contexts", ".") => format!("/contexts/:.:{after}"),
+        ("subjects" | "config" | "mode", name @ ("." | "..")) => format!("/{kind}/:.:{name}{after}"),
+        _ => path_and_query.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_context_or_subject_that_consists_of_dots_is_forwarded_under_its_qualified_name() {
+        for (path, forwarded) in [
+            ("/contexts/./subjects/a", "/contexts/:.:/subjects/a"),
+            ("/subjects/%2E/versions?normalize=true", "/subjects/:.:./versions?normalize=true"),
+            ("/config/..", "/config/:.:.."),
+            ("/subjects/a.b/versions", "/subjects/a.b/versions"),
+            ("/config", "/config"),
+        ] {
+            assert_eq!(without_dot_segment(path), forwarded);
+        }
     }
 }
