@@ -31,8 +31,8 @@ pub(crate) fn confirm_transactions(
         match find_first_batches(segment, from, (disk, cache), &mut unconfirmed, &mut replay) {
             Ok(()) if !unconfirmed.is_empty() => {}
             Ok(()) => break,
-            Err(error @ ReadError::Disk(_)) => return Err(error),
-            // The batches may be in the unreadable part.
+            Err(ReadError::Disk(error)) if !error.is_not_found() => return Err(error.into()),
+            // The batches may be in the unreadable part. A missing file is damage too, and must not keep the log offline.
             Err(error) => {
                 tracing::error!(%error, "cannot compare open transactions with the log; they stay open");
                 return Ok(replay.producers);
