@@ -278,6 +278,14 @@ pub fn read_latest_leader_epoch(disk: &dyn Disk, dir: &Path) -> Result<Option<Le
     Ok(LeaderEpochCache::load(disk, dir)?.and_then(|epochs| epochs.latest()))
 }
 
+/// The leader epoch of the record at `offset` in a log that is not open; `None` if its file does not tell.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn read_leader_epoch_at(disk: &dyn Disk, dir: &Path, offset: Offset) -> Result<Option<LeaderEpoch>, DiskError> {
+    Ok(LeaderEpochCache::load(disk, dir)?.and_then(|epochs| epochs.epoch_at(offset)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -62,6 +62,7 @@ mod read_guard;
 mod reader;
 mod recovery;
 mod recovery_report;
+mod removal_checkpoint;
 mod repair;
 mod reserved_disk;
 mod salvage;
@@ -87,7 +88,7 @@ pub use checkpoint::{
 };
 pub use cleaner::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, CleaningStats, CleaningStep};
 pub use damage::{DamageKind, ExpectedLog, LogDamage, remove_damage_marker};
-pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch};
+pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch, read_leader_epoch_at};
 pub use error::{AppendError, FlushError, LogError, ReadError};
 pub use flush::{CompletedFlush, FlushHandle};
 pub use last_batch::read_last_batch;

@@ -34,9 +34,10 @@ use crate::partition_files::{remove_indexes, remove_segment_files, write_aborted
 use crate::planted::{Planted, PlantedBug};
 use crate::producers::ProducerStateManager;
 use crate::recovery_report::{LogRecoveryReport, RecoveryProgress};
+use crate::removal_checkpoint::RemovalCheckpoint;
 use crate::seals::{SEALS, SegmentSeal, StoredSeals};
 use crate::segment::{ActiveParts, Segment};
-use crate::segment_check::{CheckContext, CheckedSegment, InvalidBatch, check_segment};
+use crate::segment_check::{CheckContext, CheckedSegment, InvalidBatch, KnownGaps, check_segment};
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
 use odradek_disk::{
     Disk, DiskFile, DiskOperation, OpenMode, clear_failed_sync, mark_failed_sync, remove_if_exists, rewrite_durably,
@@ -316,13 +317,15 @@ impl LogLoader<'_> {
     /// invalid batch or gap. Truncates nothing, but writes the indexes of complete segments.
     fn check_tail(
         &self,
-        ListedFiles { sizes, aborted, snapshots, newest_snapshot, seals, stored, .. }: &mut ListedFiles,
+        files: &mut ListedFiles,
         check_from: Offset,
         mut closed: Option<SegmentIndexes>,
         state: &mut ReplayedState,
         progress: &mut ProgressReporter<'_>,
         report: &mut LogRecoveryReport,
     ) -> Result<ValidLog, LogError> {
+        let known_gaps = self.known_gaps(files)?;
+        let ListedFiles { sizes, aborted, snapshots, newest_snapshot, seals, stored, .. } = files;
         let before = sizes.range(..check_from);
         let mut sealed: Vec<_> = before
             .map(|(base, size)| SealedSegment { base: *base, size: *size, has_aborted: aborted.contains(base) })
@@ -358,7 +361,10 @@ impl LogLoader<'_> {
             } else {
                 let next = to_check.get(at + 1).filter(|(_, size)| *size > 0);
                 let order = BatchOrder { next_offset: base, size, end_offset: next.map_or(Offset::MAX, |next| next.0) };
-                let checked = self.check_and_replay(&*file, order, state, &mut |bytes| progress.add(bytes))?;
+                // An empty segment after this one shows where it ends.
+                let compacted_end = known_gaps.compacted_end.max(to_check.get(at + 1).map_or(0, |(empty, _)| *empty));
+                let gaps = if next.is_some() { KnownGaps::ANYWHERE } else { KnownGaps { compacted_end, ..known_gaps } };
+                let checked = self.check_and_replay(&*file, (order, gaps), state, &mut |bytes| progress.add(bytes))?;
                 report.bytes_checked += checked.valid_bytes;
                 checked
             };
@@ -386,16 +392,29 @@ impl LogLoader<'_> {
         Ok(ValidLog { sealed, active_base, active_file, active })
     }
 
+    /// Where the log may have gaps. The other checkpoints count too, in case the removal checkpoint is lost: a batch that
+    /// has moved ends above them.
+    fn known_gaps(&self, files: &ListedFiles) -> Result<KnownGaps, LogError> {
+        let is_needed = files.has_removal_checkpoint && !self.had_clean_shutdown;
+        let stored =
+            if is_needed { RemovalCheckpoint::read(self.disk, self.dir)? } else { RemovalCheckpoint::default() };
+        let known_end = self.expected.map_or(0, |expected| expected.end_offset).max(self.recovery_point);
+        Ok(stored.compacted_end.map_or(KnownGaps::ANYWHERE, |end| KnownGaps {
+            compacted_end: end.max(known_end),
+            copied_end: stored.offset.unwrap_or(0),
+        }))
+    }
+
     /// Checks the batches of a segment, and replays the valid ones. Calls `count` with the size of each.
     fn check_and_replay(
         &self,
         file: &dyn DiskFile,
-        BatchOrder { next_offset: base, size, end_offset }: BatchOrder,
+        (BatchOrder { next_offset: base, size, end_offset }, known_gaps): (BatchOrder, KnownGaps),
         state: &mut ReplayedState,
         count: &mut dyn FnMut(u64),
     ) -> Result<CheckedSegment, LogError> {
-        let context =
-            CheckContext { recovery_point: self.recovery_point, epoch: state.epochs.epoch_at(base), end_offset };
+        let epoch = state.epochs.epoch_at(base);
+        let context = CheckContext { recovery_point: self.recovery_point, epoch, end_offset, known_gaps };
         check_segment(file, base, size, context, self.index_interval, count, &mut |header, control| {
             if header.base_offset >= self.recovery_point {
                 state.remove_stale_epochs(header);

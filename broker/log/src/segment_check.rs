@@ -44,6 +44,27 @@ pub(crate) struct CheckContext {
     pub(crate) epoch: Option<LeaderEpoch>,
     /// Base offset of the next segment, the end of the log at a clean shutdown, or `Offset::MAX`.
     pub(crate) end_offset: Offset,
+    pub(crate) known_gaps: KnownGaps,
+}
+
+/// Where a gap before the last batch of a log can be real. That batch has no successor that would reveal a base offset
+/// which is too high.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KnownGaps {
+    /// This log may have compacted the batches that end at or below this offset, or is known to have reached it.
+    pub(crate) compacted_end: Offset,
+    /// A gap that was copied from a leader ends at or below this offset, since the removal offset is stored first.
+    pub(crate) copied_end: Offset,
+}
+
+impl KnownGaps {
+    /// Accepts every gap.
+    pub(crate) const ANYWHERE: Self = Self { compacted_end: Offset::MAX, copied_end: Offset::MAX };
+
+    /// Whether the batch starts above `expected`, although no compaction can have removed the records in between.
+    fn contradict(self, header: &BatchHeader, expected: Offset) -> bool {
+        header.base_offset > expected.max(self.copied_end) && header.next_offset() > self.compacted_end
+    }
 }
 
 /// Whether a batch may follow at offset `expected`.
@@ -131,7 +152,8 @@ pub(crate) fn check_segment(
             let wrong =
                 next.as_ref().and_then(|(next, _)| find_misplaced(before, &header, next, context.recovery_point));
             let order = BatchOrder { next_offset: checked.end_offset, size, end_offset: context.end_offset };
-            if wrong == Some(Misplaced::First) || (next.is_none() && order.is_moved_out(&header)) {
+            let is_moved = order.is_moved_out(&header) || context.known_gaps.contradict(&header, checked.end_offset);
+            if wrong == Some(Misplaced::First) || (next.is_none() && is_moved) {
                 checked.invalid = Some(misplaced_batch(&header));
                 return Ok(checked);
             }

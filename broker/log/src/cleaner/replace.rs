@@ -42,6 +42,7 @@ impl Log {
         }
         match std::mem::replace(&mut pass.phase, Phase::Failed) {
             Phase::Replace(cleaned) => {
+                self.removals.extend_compacted(pass.filter.mapped_end.max(cleaned.end_offset));
                 self.record_removals(pass.filter.removal_offset)?;
                 let is_replaced = self.replace_segments(&cleaned)?;
                 pass.phase = Phase::Group(if is_replaced { cleaned.end_offset } else { cleaned.base_offset });

@@ -6,37 +6,18 @@
 //! from this log (docs/protocol/replication.md, "Tombstones and markers"). The offset is made durable before the
 //! tombstone or marker disappears from the log. This module must not depend on other replicas.
 
-use crate::checkpoint::{checkpoint_lines, checkpoint_text, checksum};
 use crate::error::LogError;
-use crate::file_names::REMOVAL_CHECKPOINT;
 use crate::log::Log;
 use crate::reader::LogReader;
-use odradek_disk::{Disk, DiskError, DiskErrorKind, read_small_file, write_file_durably};
+use crate::removal_checkpoint::RemovalCheckpoint;
+use odradek_disk::{Disk, DiskError};
 use odradek_model::Offset;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-/// Size limit of the checkpoint, which has four short lines and an offset.
-const MAX_FILE_BYTES: usize = 64;
-/// The entry after the offset while [`Removals::is_pending`] holds. Earlier versions read only the first entry.
-const PENDING: &str = "pending";
-/// The start of the last entry, with the checksum of the others. Earlier versions do not write it.
-const CHECKSUM: &str = "crc ";
-
-/// The entries of the checkpoint before its checksum; none if it is corrupt.
-fn verified_entries(bytes: &[u8]) -> Vec<&str> {
-    let mut entries: Vec<&str> = checkpoint_lines(bytes).into_iter().flatten().collect();
-    if let Some(stored) = entries.last().copied().and_then(|last| last.strip_prefix(CHECKSUM)) {
-        entries.pop();
-        if stored != checksum(entries.iter().copied()).to_string() {
-            entries.clear();
-        }
-    }
-    entries
-}
-
 /// What the writer of a log knows about the removal of tombstones and markers.
 #[derive(Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Removals {
     /// The offset in the checkpoint, which is at least the removal offset. `None` without a checkpoint.
     pub(crate) stored: Option<Offset>,
@@ -47,28 +28,24 @@ pub(crate) struct Removals {
     /// Whether the last pass has kept an expired tombstone or marker because removals were held. The checkpoint stores this,
     /// because an idle log would otherwise get no further pass after a restart.
     pub(crate) is_pending: bool,
+    /// See [`RemovalCheckpoint::compacted_end`]. Meaningful only if [`Self::has_unknown_passes`] is false.
+    compacted_end: Offset,
+    /// Whether the checkpoint was corrupt or came from an earlier version, and no pass has changed the log since.
+    has_unknown_passes: bool,
 }
 
 impl Removals {
     /// Reads the checkpoint. A corrupt one counts as missing.
     pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Self, DiskError> {
-        let bytes = match read_small_file(disk, &dir.join(REMOVAL_CHECKPOINT), MAX_FILE_BYTES) {
-            Ok(Some(bytes)) => bytes,
-            Ok(None) => return Ok(Self::default()),
-            Err(error) if error.kind == DiskErrorKind::TooLarge => Vec::new(),
-            Err(error) => return Err(error),
-        };
-        let entries = verified_entries(&bytes);
-        let stored = entries.first().and_then(|offset| offset.parse().ok());
-        let stored = stored.filter(|offset: &Offset| *offset >= 0);
-        if stored.is_none() {
-            tracing::warn!(
-                dir = %dir.display(),
-                "checkpoint of the removal offset is corrupt; using the first dirty offset instead"
-            );
-        }
-        let is_pending = entries.get(1) == Some(&PENDING);
-        Ok(Self { stored, is_pending, ..Self::default() })
+        let RemovalCheckpoint { offset: stored, is_pending, compacted_end } = RemovalCheckpoint::read(disk, dir)?;
+        let (has_unknown_passes, compacted_end) = (compacted_end.is_none(), compacted_end.unwrap_or(0));
+        Ok(Self { stored, is_pending, compacted_end, has_unknown_passes, ..Self::default() })
+    }
+
+    /// Notes that a pass is about to change the log below `end`. [`Log::record_removals`] has to follow, and stores it.
+    pub(crate) fn extend_compacted(&mut self, end: Offset) {
+        self.is_stale |= self.has_unknown_passes || end > self.compacted_end;
+        (self.compacted_end, self.has_unknown_passes) = (self.compacted_end.max(end), false);
     }
 
     /// Sets [`Self::is_pending`] at the end of a pass. [`Log::record_removals`] has to follow, and stores it.
@@ -157,13 +134,11 @@ impl Log {
     }
 
     fn store_removal_offset(&mut self, offset: Offset) -> Result<(), DiskError> {
-        let mut entries = vec![offset.to_string()];
-        entries.extend(self.removals.is_pending.then(|| PENDING.to_owned()));
-        entries.push(format!("{CHECKSUM}{}", checksum(entries.iter().map(String::as_str))));
-        let text = checkpoint_text(entries.into_iter());
         // After an error the file has either offset, so the next call writes it again.
         self.removals.is_stale = true;
-        write_file_durably(&*self.disk, &self.dir.join(REMOVAL_CHECKPOINT), text.as_bytes())?;
+        let Removals { is_pending, compacted_end, has_unknown_passes, .. } = self.removals;
+        let compacted_end = (!has_unknown_passes).then_some(compacted_end);
+        RemovalCheckpoint { offset: Some(offset), is_pending, compacted_end }.write(&*self.disk, &self.dir)?;
         (self.removals.stored, self.removals.is_stale) = (Some(offset), false);
         Ok(())
     }

@@ -11,7 +11,7 @@ use crate::recovery::replay::ReplayedState;
 use crate::recovery::{ListedFiles, LogLoader};
 use crate::recovery_report::LogRecoveryReport;
 use crate::scan::{BatchScanner, ScanError};
-use crate::segment_check::CheckedSegment;
+use crate::segment_check::{CheckedSegment, KnownGaps};
 use odradek_disk::{DiskFile, read_small_file};
 use odradek_model::Offset;
 
@@ -72,7 +72,7 @@ impl LogLoader<'_> {
             report.rebuilt.push(format!("{base:020}.index"));
         }
         if !is_valid {
-            let mut checked = self.check_and_replay(file, bounds, state, &mut |_| {})?;
+            let mut checked = self.check_and_replay(file, (bounds, KnownGaps::ANYWHERE), state, &mut |_| {})?;
             let mut aborted = indexes.aborted;
             aborted.retain(|aborted| aborted.last_offset < checked.end_offset);
             checked.indexes.indexes.aborted.splice(..0, aborted);

@@ -53,6 +53,7 @@ fn copy_batch(log: &mut Log, base: Offset) {
     leader.append(records(NOW_MS, &[b"a", b"b", b"c"], Compression::None), 0, NOW_MS).expect("appended");
     let mut bytes = leader.reader().read(0, 2000, RECORDS, true).expect("read").bytes.to_vec();
     bytes[..8].copy_from_slice(&base.to_be_bytes());
+    log.record_gaps(if base > log.log_end_offset() { base } else { 0 }, 0).expect("stored");
     log.append_replicated(&bytes, NOW_MS).expect("copied");
 }
 
@@ -167,9 +168,9 @@ fn a_corrupt_base_offset_never_gives_a_wrong_result() {
         [Then::Nothing, Then::Restart, Then::RestartWithoutIndexes, Then::RestartWithCorruptIndexes, Then::Crash]
     {
         for (batches, batch) in BATCHES.into_iter().flat_map(|all| (0..all).map(move |batch| (all, batch))) {
-            // After a crash, the last batch after a shift forward cannot be told from one after a gap.
-            let is_noticed = |shift: &i64| *shift < 0 || batch < batches - 1 || then != Then::Crash;
-            SHIFTS.into_iter().filter(is_noticed).for_each(|shift| check_case(batches, batch * RECORDS, shift, then));
+            for shift in SHIFTS {
+                check_case(batches, batch * RECORDS, shift, then);
+            }
         }
     }
 }
@@ -223,6 +224,19 @@ fn a_clean_start_keeps_batches_after_a_gap_with_any_recovery_point() {
         disk.restart(Outage::ProcessDeath);
         let (log, report) = open(&disk, options(settings(), true, recovery_point, 0));
         assert_eq!((log.log_end_offset(), report.truncation), (100 + copied * RECORDS, None), "{recovery_point}");
+    }
+}
+
+#[test]
+fn a_start_after_a_crash_tells_a_copied_gap_from_a_last_batch_that_has_moved() {
+    for (shift, end) in [(0, 100 + RECORDS), (1, 24 * RECORDS), (1000, 24 * RECORDS)] {
+        let (disk, mut log) = filled_log(24);
+        copy_batch(&mut log, 100);
+        drop(log);
+        change_base_offset(&disk, 100, 100 + shift);
+        disk.restart(Outage::ProcessDeath);
+        let (log, _) = open(&disk, options(settings(), false, 24 * RECORDS, 0));
+        assert_eq!(log.log_end_offset(), end, "moved by {shift}");
     }
 }
 

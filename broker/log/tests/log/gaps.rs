@@ -321,6 +321,7 @@ fn the_oldest_epoch_starts_with_the_log_although_its_first_batches_are_deleted()
     let header = BatchOptions { base_offset: 120, partition_leader_epoch: 5, ..BatchOptions::default() };
     let mut stored = BatchBuilder::new(header);
     stored.append(NOW_MS, Some(b"k"), Some(b"v"), &[]);
+    log.record_gaps(120, 0).expect("stored");
     log.append_replicated(&stored.build(), NOW_MS).expect("appended");
     // Otherwise a replica with records of epoch 4 from offset 100 on, which were never committed, would keep them.
     assert_eq!(log.epoch_end_offset(4), Some((4, 100)));

@@ -199,6 +199,7 @@ fn merged_segments_stay_within_the_offset_range_of_their_indexes() {
         let mut builder =
             BatchBuilder::new(BatchOptions { base_offset: base, partition_leader_epoch: 0, ..BatchOptions::default() });
         builder.append(NOW_MS, Some(format!("key {at}").as_bytes()), Some(&FILLER), &[]);
+        log.record_gaps(base, 0).expect("stored");
         log.append_replicated(&builder.build(), NOW_MS).expect("appended");
         base += 1 << 29;
     }

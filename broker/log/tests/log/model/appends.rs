@@ -182,7 +182,7 @@ impl History<'_> {
             }
         }
         self.model.retire_idle_producers(now_ms);
-        let mut bytes = Vec::new();
+        let (mut bytes, mut gap_end) = (Vec::new(), 0);
         for at in 0..self.random.between(1, 5) as usize {
             if self.random.one_in(6) {
                 self.epoch += 1;
@@ -192,6 +192,13 @@ impl History<'_> {
             self.model.may_lack_snapshot |= gap > 0;
             self.add_batch(epoch, gap);
             encode_stored(&self.model.batches[first + at], &mut bytes);
+            if gap > 0 {
+                gap_end = self.model.batches[first + at].base;
+            }
+        }
+        let recorded = self.log().record_gaps(gap_end, 0);
+        if self.tolerate(recorded)?.is_none() {
+            return self.drop_unwritten(first, end);
         }
         let appended = self.log().append_replicated(&bytes, now_ms);
         let reached = if self.tolerate(appended)?.is_some() { self.model.end } else { self.log().log_end_offset() };

@@ -33,6 +33,12 @@ fn path(name: &str) -> PathBuf {
     Path::new(DIR).join(name)
 }
 
+fn ends_after_gap(segment: &str, content: &[u8]) -> bool {
+    let mut expected: Offset = segment.trim_end_matches(".log").parse().expect("the base offset");
+    let headers = Batches::new(content).map_while(Result::ok).map(|batch| batch.header);
+    headers.fold(false, |_, header| header.base_offset > std::mem::replace(&mut expected, header.next_offset()))
+}
+
 fn is_segment(name: &str) -> bool {
     Path::new(name).extension().is_some_and(|extension| extension == "log")
 }
@@ -106,9 +112,16 @@ impl History<'_> {
         }
         // No surviving file reveals that.
         let may_lose_tail = segments.last() == Some(&name) && self.checkpoints.recovery_point < self.model.end;
+        // Without this file, a gap before the last batch looks like a corrupt base offset.
+        let is_gap_unexplained = name == "removal-offset-checkpoint"
+            && matches!(harm, Harm::Delete | Harm::OlderCopy)
+            && !is_clean
+            && self.checkpoints.recovery_point < self.model.end
+            && segments.last().is_some_and(|last| ends_after_gap(last, &files[*last]));
         // A wrong list of epochs can look like a wrong epoch in a batch.
-        let may_be_damaged =
-            is_segment(name) || (name == "leader-epoch-checkpoint" && matches!(harm, Harm::FlipBit | Harm::OlderCopy));
+        let may_be_damaged = is_segment(name)
+            || is_gap_unexplained
+            || (name == "leader-epoch-checkpoint" && matches!(harm, Harm::FlipBit | Harm::OlderCopy));
         let report = match self.reopen(is_clean) {
             Err(LogError::UnknownProducerState { .. }) if is_segment(name) => return Ok(()),
             // The data folder sets such a directory aside, and reports the replica as damaged.
