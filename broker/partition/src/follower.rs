@@ -139,13 +139,11 @@ pub(crate) struct Follower {
     /// Where the log will be truncated. The checkpoints have no higher offsets: if the process ended between the
     /// truncation and the checkpoints after it, the next start would take the log for damaged.
     pub(crate) planned_end: Option<Offset>,
-    /// Boxed, since it is rare and every idle replica would pay for its size.
-    pub(crate) refused: Option<Box<RefusedTruncation>>,
 }
 
 impl Follower {
     pub(crate) fn new(following: Followership) -> Self {
-        Self { following, phase: Phase::Fetching, pending: None, planned_end: None, refused: None }
+        Self { following, phase: Phase::Fetching, pending: None, planned_end: None }
     }
 }
 

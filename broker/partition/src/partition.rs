@@ -39,7 +39,7 @@ use self::transactions::Transactions;
 pub use self::transactions::{CheckVerdict, CompletedCheck, HeldProducer, TransactionCheck};
 use crate::brokers::LocalBroker;
 use crate::error::LeadershipError;
-use crate::follower::Follower;
+use crate::follower::{Follower, RefusedTruncation};
 use crate::isolation::Isolation;
 use crate::leader::{IsrChange, Leader};
 use crate::log_slot::LogSlot;
@@ -171,6 +171,10 @@ pub struct Partition {
     role: Role,
     /// Epochs of the last applied role change. Older ones are ignored.
     epochs: (LeaderEpoch, PartitionEpoch),
+    /// See [`Self::confirmed_epoch`].
+    confirmed_epoch: LeaderEpoch,
+    /// See [`Self::refused_truncation`]. Boxed, since it is rare and every idle replica would pay for its size.
+    refused: Option<Box<RefusedTruncation>>,
     /// The latest time that a call brought, for calls without one.
     now: MonotonicTime,
     high_watermark: Offset,
@@ -215,6 +219,8 @@ impl Partition {
             reader,
             role: Role::Idle,
             epochs: (-1, -1),
+            confirmed_epoch: -1,
+            refused: None,
             now: MonotonicTime(i64::MIN),
             high_watermark,
             flush_running: false,

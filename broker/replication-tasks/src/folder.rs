@@ -24,8 +24,8 @@ use odradek_log::{
 };
 use odradek_metadata::Image;
 use odradek_model::{
-    BrokerEpoch, BrokerId, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName, TopicPartition,
-    TopicSettings,
+    BrokerEpoch, BrokerId, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName,
+    TopicPartition, TopicSettings,
 };
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_platform::health::LogRecovery;
@@ -80,6 +80,8 @@ pub struct ReplicaFolder {
     unstored_boot_id: Mutex<Option<String>>,
     /// The checkpoints of the last run, the only known offsets of a replica that cannot be opened.
     previous: Mutex<Checkpoints>,
+    /// For each such replica, the leader epoch of its last committed record.
+    committed_epochs: Mutex<BTreeMap<TopicPartition, LeaderEpoch>>,
     /// The checkpoints on disk, so that an idle broker does not write them again.
     written: Mutex<Checkpoints>,
     /// Held while the folder of a partition is created.
@@ -88,6 +90,8 @@ pub struct ReplicaFolder {
     known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
     /// See [`Self::set_aside`].
     set_aside: Mutex<Arc<[SetAsideDirectory]>>,
+    /// See [`Self::take_moved`].
+    moved: Mutex<Vec<String>>,
     planted: Planted,
     #[cfg(feature = "planted-bugs")]
     planted_in_logs: Option<odradek_log::PlantedBug>,
@@ -224,10 +228,12 @@ impl ReplicaFolder {
             writes_survived,
             unstored_boot_id,
             previous,
+            committed_epochs: Mutex::default(),
             written,
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
             set_aside: Mutex::default(),
+            moved: Mutex::default(),
             planted: Planted::default(),
             #[cfg(feature = "planted-bugs")]
             planted_in_logs: None,
@@ -375,7 +381,9 @@ impl ReplicaFolder {
                 &self.reserve
             })),
         };
-        let (mut log, report) = self.open_log(options, is_identified, now_ms, recovery)?;
+        let opened = self.open_log(options, is_identified, now_ms, recovery);
+        let (mut log, report) = opened.inspect_err(|_| self.note_committed_epoch(spec, high_watermark))?;
+        self.committed_epochs.lock().remove(&at);
         if self.planted.has(PlantedBug::DamageForgotten) {
             self.clear_damage_marker(&at)?;
         }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The task that deletes the directories of replicas that moved away while the broker was down.
+//! The task that deletes the directories of replicas that moved away without a recent comparison with their leader.
 //!
 //! [`MovedReplica`] decides when a directory may be deleted, and this file sends the necessary requests to the leaders.
 use std::collections::BTreeSet;
@@ -9,33 +9,41 @@ use std::time::Duration;
 use odradek_model::BrokerId;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_wire::private::ReadReplicaRequest;
+use tokio::time::Instant;
 
 use crate::folder::{MovedReplica, MovedStep};
 use crate::replicas::Replicas;
 use crate::replication::Replication;
 
+/// How often the task checks for new directories.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after the first round of questions. It doubles after each round.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// The longest pause. The election or the repair of a leader can make a directory dispensable at any later time.
 const MAX_PAUSE: Duration = Duration::from_mins(10);
-/// The round after which the remaining directories are logged, about half a minute after the start. Until then a leader may just
+/// The round after which the remaining directories are logged, about half a minute after the last one was found. Until then a leader may just
 /// be starting.
 const ROUND_OF_WARNING: u32 = 6;
 
-/// Runs until all the directories with these names are deleted.
-pub(crate) async fn run(names: Vec<String>, replicas: Arc<Replicas>, replication: Arc<Replication>) {
+/// Runs until it is dropped.
+pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) {
     let mut pending = Vec::new();
-    for name in names {
-        let folder = Arc::clone(&replicas.folder);
-        match on_blocking_thread(move || folder.read_moved_replica(&name)).await {
-            Ok(moved) => pending.extend(moved),
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the directory of a moved replica; the next start retries");
+    let (mut round, mut pause, mut due) = (0, FIRST_PAUSE, Instant::now());
+    loop {
+        for name in replicas.folder.take_moved() {
+            let folder = Arc::clone(&replicas.folder);
+            match on_blocking_thread(move || folder.read_moved_replica(&name)).await {
+                Ok(moved) => pending.extend(moved),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read the directory of a moved replica; the next start retries");
+                }
             }
+            (round, pause, due) = (0, FIRST_PAUSE, Instant::now());
         }
-    }
-    let (mut round, mut pause) = (0, FIRST_PAUSE);
-    while !pending.is_empty() {
+        if pending.is_empty() || Instant::now() < due {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        }
         let mut silent = BTreeSet::new();
         for moved in std::mem::take(&mut pending) {
             if !(is_dispensable(&moved, &replicas, &replication, &mut silent).await && delete(&moved, &replicas).await)
@@ -50,7 +58,7 @@ pub(crate) async fn run(names: Vec<String>, replicas: Arc<Replicas>, replication
                  these records"
             );
         }
-        tokio::time::sleep(pause).await;
+        due = Instant::now() + pause;
         (round, pause) = (round + 1, (2 * pause).min(MAX_PAUSE));
     }
 }

@@ -35,8 +35,6 @@ pub(crate) struct RepairListState {
     pub(crate) found: BTreeMap<TopicIdPartition, String>,
     /// The replicas under repair, as of the last refresh.
     pub(crate) report: RepairReport,
-    /// The directories of moved replicas that the start has found, until their task takes them.
-    pub(crate) moved: Vec<String>,
 }
 
 impl RepairList {

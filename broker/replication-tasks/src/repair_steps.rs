@@ -25,8 +25,8 @@ pub fn patch(segment: &mut SegmentRepair, response: &ReadReplicaResponse) -> Res
 
 /// The outcome of [`RepairStep::VerifyLeader`](odradek_replication::RepairStep::VerifyLeader).
 pub fn verified(response: &ReadReplicaResponse) -> RepairOutcome {
-    let ReadReplicaResponse { next_offset, log_end, .. } = *response;
-    refusal(response).unwrap_or(RepairOutcome::Verified { next_offset, log_end })
+    let ReadReplicaResponse { next_offset, log_start, log_end, leader_epoch, .. } = *response;
+    refusal(response).unwrap_or(RepairOutcome::Verified { next_offset, log_start, log_end, leader_epoch })
 }
 
 fn refusal(response: &ReadReplicaResponse) -> Option<RepairOutcome> {

@@ -146,10 +146,8 @@ impl ReplicaManager {
         let (id, folder) = (self.replicas.id, &self.replicas.folder);
         // Shows that the start is not stuck: without the page cache, 100,000 folders take a while.
         let progress = || self.health.begin_step(VitalThread::MetadataPublisher);
-        let Strays { deleted, displaced, moved } =
-            folder.begin_recovery((image, id), progress, || self.random.uuid())?;
+        let Strays { deleted, displaced } = folder.begin_recovery((image, id), progress, || self.random.uuid())?;
         self.damaged.lock().extend(displaced);
-        self.repairs.lock().moved = moved;
         // The delay before their removal ended with the previous process.
         self.remove_folders_later(deleted, Duration::ZERO);
         let logs = image.partitions_on(id).inspect(|_| self.health.begin_step(VitalThread::MetadataPublisher));

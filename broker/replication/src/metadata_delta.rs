@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use odradek_disk::DiskError;
 use odradek_metadata::{Image, PartitionImage, TopicImage, effective_min_isr};
-use odradek_model::{BrokerId, CleanupPolicy, ThrottledReplicas, TopicDefaults, TopicIdPartition, TopicSettings};
+use odradek_model::{
+    BrokerId, CleanupPolicy, LeaderEpoch, ThrottledReplicas, TopicDefaults, TopicIdPartition, TopicSettings,
+};
 use odradek_partition::{Followership, Leadership, RoleChange};
 
 use crate::planted::{Planted, PlantedBug};
@@ -197,6 +199,9 @@ pub trait MetadataApplier {
     /// Whether the replica is open, and keeps committed records that its leader has told it to truncate.
     fn refuses_truncation(&self, key: TopicIdPartition) -> bool;
 
+    /// [`odradek_partition::Partition::confirmed_epoch`] of the replica, or `None` if it is not open.
+    fn confirmed_epoch(&self, key: TopicIdPartition) -> Option<LeaderEpoch>;
+
     /// Closes the replicas of deleted topics and the reassigned ones. Requests no longer find them.
     fn close_replicas(
         &mut self,
@@ -209,6 +214,9 @@ pub trait MetadataApplier {
 
     /// Keeps the directory of a closed replica under another name, until an administrator deletes it.
     fn set_aside_folder(&mut self, closed: Self::Closed);
+
+    /// Keeps the directories of closed replicas under other names, until their leaders have shown that they have the records.
+    fn keep_as_moved(&mut self, closed: Vec<Self::Closed>);
 
     /// Deletes the folders of closed replicas.
     fn delete_folders(&mut self, closed: Vec<Self::Closed>);
@@ -257,17 +265,28 @@ impl MetadataDelta<'_> {
         // Such a replica has committed records that the leader lacks, so its directory may be their last copy.
         let last_copies: BTreeSet<_> =
             reassigned.iter().map(|change| change.key).filter(|key| broker.refuses_truncation(*key)).collect();
+        // The move itself starts one leader epoch. In any other epoch in which this log was not compared with the leader's, a
+        // restored leader may have won the election.
+        let is_unconfirmed = |change: &&&PartitionDelta<'_>| {
+            broker.confirmed_epoch(change.key).is_some_and(|epoch| epoch < change.partition.leader_epoch - 1)
+        };
+        let unconfirmed: BTreeSet<_> = reassigned.iter().filter(is_unconfirmed).map(|change| change.key).collect();
         let closed = broker.close_replicas(&self.deleted_topics, &reassigned);
         if !closed.is_empty() {
             // A start takes a log that is only in the checkpoints for lost.
             broker.write_checkpoints(CheckpointReason::ClosedReplicas);
-            let mut deleted = Vec::new();
+            let (mut moved, mut deleted) = (Vec::new(), Vec::new());
             for (key, replica) in closed {
                 if last_copies.contains(&key) {
                     broker.set_aside_folder(replica);
+                } else if unconfirmed.contains(&key) {
+                    moved.push(replica);
                 } else {
                     deleted.push(replica);
                 }
+            }
+            if !moved.is_empty() {
+                broker.keep_as_moved(moved);
             }
             broker.delete_folders(deleted);
         }

@@ -78,6 +78,9 @@ pub struct RepairFacts<'a> {
     pub damaged_ranges: usize,
     /// The last known high watermark of the replica.
     pub high_watermark: Offset,
+    /// The leader epoch of the record below the high watermark. `None` if it is unknown, or if the topic allows the loss
+    /// of committed records.
+    pub committed_epoch: Option<LeaderEpoch>,
     /// The highest leader epoch in which this process has fetched for the partition; -1 if there is none.
     pub last_fetch_epoch: LeaderEpoch,
 }
@@ -89,6 +92,12 @@ impl RepairFacts<'_> {
 
     fn is_lost(&self) -> bool {
         self.partition.lost_logs.contains(&self.local)
+    }
+
+    /// The leader epoch that every leader must have below this replica's high watermark. An unclean election since then
+    /// has given these records up.
+    fn required_epoch(&self) -> Option<LeaderEpoch> {
+        self.committed_epoch.filter(|epoch| *epoch >= self.partition.unclean_epoch)
     }
 
     fn other_leader(&self) -> Option<BrokerId> {
@@ -160,8 +169,12 @@ pub enum RepairOutcome {
     Verified {
         /// Where the next part starts.
         next_offset: Offset,
+        /// The leader's log start offset.
+        log_start: Offset,
         /// The leader's log end offset.
         log_end: Offset,
+        /// The leader epoch of the leader's record at the requested offset; -1 if it has none.
+        leader_epoch: LeaderEpoch,
     },
     /// The other broker did not respond, or a local operation failed.
     Failed,
@@ -177,6 +190,12 @@ enum Phase {
         offset: Offset,
         segment_end: Offset,
         sources: Vec<BrokerId>,
+    },
+    /// Asks whether the leader has this replica's last committed record, which is at `offset` and has this leader epoch.
+    Comparing {
+        leader: BrokerId,
+        offset: Offset,
+        epoch: LeaderEpoch,
     },
     /// `end` is the leader's log end offset at the first response.
     Verifying {
@@ -303,14 +322,20 @@ impl ReplicaRepair {
             Phase::Replacing { leader, until } if now >= *until || facts.other_leader() != Some(*leader) => {
                 self.back_off(RepairState::Waiting, facts, now);
             }
-            Phase::Rewriting | Phase::Fetching { .. } | Phase::Verifying { .. } | Phase::Replacing { .. } => {}
+            Phase::Rewriting
+            | Phase::Fetching { .. }
+            | Phase::Comparing { .. }
+            | Phase::Verifying { .. }
+            | Phase::Replacing { .. } => {}
         }
         match &self.phase {
             Phase::Rewriting => RepairStep::Rewrite { from: self.attempt.from },
             Phase::Fetching { offset, sources, .. } => {
                 sources.last().map_or(RepairStep::Wait, |source| RepairStep::Fetch { source: *source, offset: *offset })
             }
-            Phase::Verifying { leader, offset, .. } => RepairStep::VerifyLeader { leader: *leader, offset: *offset },
+            Phase::Comparing { leader, offset, .. } | Phase::Verifying { leader, offset, .. } => {
+                RepairStep::VerifyLeader { leader: *leader, offset: *offset }
+            }
             // Within its epoch, a leader assumes that a follower's log only grows. It would take the empty log for the old one.
             Phase::Replacing { .. } if facts.is_lost() && facts.partition.leader_epoch > facts.last_fetch_epoch => {
                 RepairStep::ReplaceLog
@@ -374,6 +399,17 @@ impl ReplicaRepair {
                 }
                 self.ask(offset, segment_end, sources);
             }
+            (Phase::Comparing { leader, offset, epoch }, RepairOutcome::Verified { log_start, leader_epoch, .. }) => {
+                // A restored leader may have given the same offsets to other records. Then this log is their last copy.
+                if leader_epoch == epoch || log_start > offset {
+                    self.phase = Phase::Verifying { leader, offset: 0, end: None };
+                } else {
+                    self.give_up(facts, now);
+                }
+            }
+            (Phase::Comparing { leader, offset, .. }, outcome) => {
+                self.continue_verification((leader, offset, None), outcome, facts, now);
+            }
             (Phase::Verifying { leader, offset, end }, outcome) => {
                 self.continue_verification((leader, offset, end), outcome, facts, now);
             }
@@ -397,7 +433,10 @@ impl ReplicaRepair {
     fn end_patching(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) {
         match facts.other_leader() {
             Some(leader) if self.attempt.has_other_copy => {
-                self.phase = Phase::Verifying { leader, offset: 0, end: None };
+                self.phase = match facts.required_epoch() {
+                    Some(epoch) => Phase::Comparing { leader, offset: facts.high_watermark - 1, epoch },
+                    None => Phase::Verifying { leader, offset: 0, end: None },
+                };
             }
             // This replica leads. It leaves the ISR as soon as the intact one has joined.
             _ if self.attempt.has_other_copy => self.back_off(RepairState::Waiting, facts, now),
@@ -417,7 +456,7 @@ impl ReplicaRepair {
         match outcome {
             // A leader that lacks committed records of this replica may be an older copy. Its own high watermark says
             // nothing, since it stands still while the ISR is too small.
-            RepairOutcome::Verified { next_offset, log_end } if log_end >= facts.high_watermark => {
+            RepairOutcome::Verified { next_offset, log_end, .. } if log_end >= facts.high_watermark => {
                 let end = end.unwrap_or(log_end);
                 if next_offset >= end {
                     (self.phase, self.state) = (replacing, state);

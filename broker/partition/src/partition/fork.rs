@@ -36,6 +36,8 @@ impl Partition {
             closed: self.closed,
             settings: self.settings,
             epochs: self.epochs,
+            confirmed_epoch: self.confirmed_epoch,
+            refused: self.refused.clone(),
             now: self.now,
             high_watermark: self.high_watermark,
             flush_running: self.flush_running,

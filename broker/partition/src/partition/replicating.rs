@@ -132,8 +132,9 @@ impl Partition {
         follower.pending = None;
         let work = match response {
             LeaderFetchResponse::Records { records, high_watermark, log_start_offset } => {
-                follower.refused = None;
+                self.check_leader_start(log_start_offset)?;
                 let leader_epoch = plan.leader_epoch;
+                (self.confirmed_epoch, self.refused) = (leader_epoch, None);
                 FollowerWork::Append { leader_epoch, records, high_watermark, log_start_offset }
             }
             LeaderFetchResponse::Diverging { epoch, end_offset } => {
@@ -193,6 +194,7 @@ impl Partition {
         if log_end > leader.log_end {
             self.check_truncation(leader.log_end)?;
         }
+        self.check_leader_start(leader.log_start)?;
         let TopicPartition { topic, partition } = &self.id.topic_partition;
         let work = if log_end > leader.log_end {
             tracing::warn!(
@@ -244,23 +246,16 @@ impl Partition {
     /// them is not older than the latest unclean election, and the topic does not allow the loss of committed records.
     fn keeps_records_from(&self, offset: Offset) -> bool {
         let Role::Follower(follower) = &self.role else { return false };
-        let is_after_unclean_election = |epoch| epoch >= follower.following.unclean_epoch;
-        offset.max(self.log.log_start_offset()) < self.high_watermark
-            && self.log.epoch_at(self.high_watermark - 1).is_some_and(is_after_unclean_election)
-            && !self.settings.unclean_leader_election
+        offset < self.high_watermark
+            && self.committed_epoch().is_some_and(|epoch| epoch >= follower.following.unclean_epoch)
     }
 
     /// The last defence against a leader whose loss of records was not noticed: this log may have the only copy of them.
     fn check_truncation(&mut self, to: Offset) -> Result<(), FollowError> {
-        let is_refused = self.keeps_records_from(to);
-        let Role::Follower(follower) = &mut self.role else { return Ok(()) };
-        if !is_refused {
-            follower.refused = None;
-            return Ok(());
-        }
+        let Some(following) = self.following().filter(|_| self.keeps_records_from(to)) else { return Ok(()) };
         let offsets = to.max(self.log.log_start_offset())..self.high_watermark;
-        let refused = RefusedTruncation { leader: follower.following.leader, offsets };
-        if follower.refused.replace(Box::new(refused.clone())).is_none() {
+        let refused = RefusedTruncation { leader: following.leader, offsets };
+        if self.refused.replace(Box::new(refused.clone())).is_none() {
             let TopicPartition { topic, partition } = &self.id.topic_partition;
             tracing::error!(
                 %topic, partition, leader = %refused.leader, offsets = ?refused.offsets,
@@ -271,12 +266,34 @@ impl Partition {
         Err(FollowError::CommittedRecords(refused))
     }
 
-    /// The committed records that this follower keeps although its leader has told it to truncate them, if any.
-    pub fn refused_truncation(&self) -> Option<&RefusedTruncation> {
-        match &self.role {
-            Role::Follower(follower) => follower.refused.as_deref(),
-            Role::Idle | Role::Leader(_) => None,
+    /// Keeps up a refusal once the leader has deleted the disputed offsets. It can then no longer see that the logs differ,
+    /// and the records that it has deleted were not the ones that this replica keeps.
+    fn check_leader_start(&self, leader_start: Offset) -> Result<(), FollowError> {
+        match self.refused.as_deref() {
+            Some(refused) if leader_start >= self.high_watermark && self.keeps_records_from(refused.offsets.start) => {
+                Err(FollowError::CommittedRecords(refused.clone()))
+            }
+            _ => Ok(()),
         }
+    }
+
+    /// The committed records that this replica keeps although a leader has told it to truncate them, if any. The refusal
+    /// outlasts elections. It ends when this replica leads, or accepts records from a leader again.
+    pub fn refused_truncation(&self) -> Option<&RefusedTruncation> {
+        self.refused.as_deref()
+    }
+
+    /// The latest leader epoch in which this replica has led, or in which the leader has answered a fetch without finding a
+    /// divergence; -1 if that has not happened since the log was opened. `None` if the log has no records.
+    pub fn confirmed_epoch(&self) -> Option<LeaderEpoch> {
+        (self.log.log_start_offset() < self.log.log_end_offset()).then_some(self.confirmed_epoch)
+    }
+
+    /// The leader epoch of the last committed record. `None` if there is none, or if the topic allows the loss of
+    /// committed records.
+    pub fn committed_epoch(&self) -> Option<LeaderEpoch> {
+        let is_kept = self.log.log_start_offset() < self.high_watermark && !self.settings.unclean_leader_election;
+        self.log.epoch_at(self.high_watermark - 1).filter(|_| is_kept)
     }
 
     fn follower_job(&mut self, work: FollowerWork) -> FollowerJob {

@@ -132,7 +132,7 @@ impl Partition {
             let is_first = is_first || self.planted.has(PlantedBug::OldLeadersRefusalsIgnored);
             self.refusals.start_epoch(!is_first, self.log.get(), self.now);
         }
-        self.epochs = epochs;
+        (self.epochs, self.confirmed_epoch, self.refused) = (epochs, epochs.0, None);
         if self.checkpoint_due {
             effects.push(PartitionEffect::Checkpoint);
         }

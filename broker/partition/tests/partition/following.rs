@@ -6,8 +6,8 @@ use crate::harness::{NOW, Replicas, plain, sequenced};
 use bytes::Bytes;
 use odradek_disk::{DiskOperation, Fault, Outage, Resource, Shortage};
 use odradek_partition::{
-    Acks, AppendError, FollowError, FollowerStep, Isolation, IsrChangeOutcome, LeaderFetchResponse, LeadershipError,
-    PartitionEffect, PartitionSettings, ProduceOutcome, WaitToken, Waiting,
+    Acks, AppendError, FollowError, FollowerStep, Isolation, IsrChangeOutcome, LeaderFetchResponse, LeaderOffsets,
+    LeadershipError, PartitionEffect, PartitionSettings, ProduceOutcome, WaitToken, Waiting,
 };
 use odradek_records::{BatchBuilder, BatchOptions};
 
@@ -522,12 +522,12 @@ fn invalid_responses_truncate_nothing() {
         let FollowerStep::ListOffsets(plan) = replicas.on(1).next_step() else {
             panic!("expected a ListOffsets request")
         };
-        let offsets = odradek_partition::LeaderOffsets { log_start, start_epoch: None, log_end };
+        let offsets = LeaderOffsets { log_start, start_epoch: None, log_end };
         let (_, result) = replicas.on(1).handle_offsets_response(&plan, offsets, NOW);
         assert!(matches!(result, Err(FollowError::InvalidResponse { .. })), "{log_start} {log_end}");
         // Requested again, and this time in range.
         if let FollowerStep::ListOffsets(plan) = replicas.on(1).next_step() {
-            let offsets = odradek_partition::LeaderOffsets { log_start: 0, start_epoch: None, log_end: 3 };
+            let offsets = LeaderOffsets { log_start: 0, start_epoch: None, log_end: 3 };
             let (_, result) = replicas.on(1).handle_offsets_response(&plan, offsets, NOW);
             assert!(matches!(result, Err(FollowError::InvalidResponse { .. })), "backs off before the next request");
         }
@@ -671,6 +671,36 @@ fn a_follower_keeps_committed_records_that_its_leader_has_lost() {
         replicas.catch_up(1);
         assert_eq!(replicas.batches(1), replicas.batches(0), "the administrator has given the records up");
         assert_eq!(replicas.on(1).refused_truncation(), None);
+    }
+}
+
+#[test]
+fn a_refusal_outlasts_an_election_and_the_deletion_of_its_offsets_on_the_leader() {
+    // The follower's log ends at offset 4.
+    for leader_start in [4, 5] {
+        let mut replicas = after_unnoticed_loss(1, 0);
+        replicas.append(0, 5);
+        assert!(matches!(replicas.round(1).result, Err(FollowError::CommittedRecords(_))));
+        drop(replicas.on(1).become_leaderless());
+        replicas.elect(0, 2, 200, &[0]);
+        assert!(replicas.on(1).refused_truncation().is_some());
+        assert_eq!(replicas.on(1).confirmed_epoch(), Some(0));
+
+        let plan = replicas.plan(1);
+        let follower = replicas.on(1);
+        let result = if leader_start == 4 {
+            let records = stored(4, 1, 1).into();
+            let response = LeaderFetchResponse::Records { records, high_watermark: 6, log_start_offset: 4 };
+            follower.handle_fetch_response(&plan, response, NOW).1
+        } else {
+            follower.handle_fetch_response(&plan, LeaderFetchResponse::OutOfRange, NOW).1.expect("noted");
+            let FollowerStep::ListOffsets(plan) = follower.next_step() else { panic!("it asks for the offsets") };
+            follower
+                .handle_offsets_response(&plan, LeaderOffsets { log_start: 5, log_end: 6, start_epoch: Some(1) }, NOW)
+                .1
+        };
+        assert!(matches!(result, Err(FollowError::CommittedRecords(_))), "{leader_start}: {result:?}");
+        assert_eq!(replicas.batches(1).len(), 4);
     }
 }
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Handles the directories of replicas that moved to other brokers while this broker was down
-//! (docs/decisions/0029-only-proof-deletes-a-directory.md).
+//! Handles the directories of replicas that moved to other brokers while this broker was down, or did not follow their
+//! leader (docs/decisions/0029-only-proof-deletes-a-directory.md).
 //!
 //! The metadata proves that the new replicas once held all records, but not that they still do: their volumes may have
-//! been restored from snapshots that are older than the move. So when the broker starts, it only renames such a
+//! been restored from snapshots that are older than the move. So the broker only renames such a
 //! directory to `<former name>.<unique>-moved`. It deletes the directory once the partition's leader has shown that its
 //! log contains the directory's last record.
 use odradek_disk::DiskError;
@@ -77,7 +77,12 @@ fn is_same_batch(own: &BatchHeader, other: &BatchHeader) -> bool {
 }
 
 impl ReplicaFolder {
-    /// Reads the end of a directory from [`Strays::moved`](super::Strays::moved). `None` if it has no topic id.
+    /// The names of the directories of moved replicas that were found or renamed since the last call. Does no I/O.
+    pub fn take_moved(&self) -> Vec<String> {
+        std::mem::take(&mut self.moved.lock())
+    }
+
+    /// Reads the end of a directory from [`Self::take_moved`]. `None` if it has no topic id.
     ///
     /// # Errors
     /// The directory cannot be read.

@@ -7,12 +7,13 @@
 use std::path::PathBuf;
 
 use odradek_disk::{DiskError, read_small_file, remove_if_exists, write_file_durably};
+use odradek_log::read_leader_epoch_at;
 use odradek_metadata::Image;
 use odradek_model::{LeaderEpoch, Offset, PartitionEpoch, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use odradek_replication::ScrubPosition;
 use uuid::Uuid;
 
-use super::ReplicaFolder;
+use super::{ReplicaFolder, ReplicaSpec};
 
 /// Contains topic id, partition and offset. A wrong position only makes one round of the scrubber longer or shorter.
 const SCRUBBER_POSITION_FILE: &str = "scrubber-position";
@@ -45,9 +46,21 @@ impl ReplicaFolder {
         write_file_durably(disk, &path, text.as_bytes())
     }
 
-    /// The high watermark that the last run has stored for a log that could not be opened; 0 if it is unknown.
-    pub fn previous_high_watermark(&self, at: &TopicPartition) -> Offset {
-        self.previous.lock().offsets(at).0
+    /// The high watermark that the last run has stored for a log that could not be opened; 0 if it is unknown. It comes with
+    /// the leader epoch of the record below it, unless that is unknown or the topic allows the loss of committed records.
+    pub fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<LeaderEpoch>) {
+        let high_watermark = self.previous.lock().offsets(at).0;
+        (high_watermark, self.committed_epochs.lock().get(at).copied().filter(|_| high_watermark > 0))
+    }
+
+    /// Reads that leader epoch after a log could not be opened.
+    pub(super) fn note_committed_epoch(&self, spec: &ReplicaSpec<'_>, high_watermark: Offset) {
+        let dir = self.dir(spec.topic, spec.index);
+        let epoch = read_leader_epoch_at(self.disk.as_ref(), &dir, high_watermark - 1).ok().flatten();
+        if let Some(epoch) = epoch.filter(|_| !spec.settings.unclean_leader_election) {
+            let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
+            self.committed_epochs.lock().insert(at, epoch);
+        }
     }
 
     /// Calls `close_replica` and keeps the directory of the damaged log under another name, so that an empty log can copy the

@@ -31,8 +31,6 @@ pub struct Strays {
     /// The replicas of this broker whose directories were set aside for another topic id. They may have lost their records,
     /// so they count as damaged.
     pub displaced: Vec<TopicIdPartition>,
-    /// The new names of the directories whose replicas have moved away, for [`ReplicaFolder::read_moved_replica`].
-    pub moved: Vec<String>,
 }
 
 /// What happens to a directory with the name of a partition.
@@ -130,7 +128,7 @@ impl ReplicaFolder {
         }
         let is_moved = |directory: &SetAsideDirectory| directory.name.ends_with(MOVED_SUFFIX);
         let (moved, kept): (Vec<_>, Vec<_>) = self.note_set_aside(kept)?.into_iter().partition(is_moved);
-        strays.moved = moved.into_iter().map(|directory| directory.name).collect();
+        self.moved.lock().extend(moved.into_iter().map(|directory| directory.name));
         if !kept.is_empty() {
             tracing::warn!(
                 directories = kept.len(),
@@ -158,7 +156,7 @@ impl ReplicaFolder {
     }
 
     /// Frees the name of a replica that is new on this broker. Returns a renamed directory that is to be removed: one of a
-    /// deleted topic, of an earlier assignment of this replica, or without records. Any other one is set aside.
+    /// deleted topic, or without records. One of an earlier assignment counts as moved, and any other one is set aside.
     pub fn free_name(
         &self,
         image: &Image,
@@ -170,17 +168,35 @@ impl ReplicaFolder {
             return Ok(None);
         }
         let dir = self.dir(&topic.name, index);
-        let is_obsolete = match read_topic_id(self.disk.as_ref(), &dir)? {
-            Some(id) => id == topic.id || image.deleted_topic_ids().any(|deleted| deleted == id),
+        let id = read_topic_id(self.disk.as_ref(), &dir)?;
+        let is_obsolete = match id.filter(|id| *id != topic.id) {
+            Some(id) => image.deleted_topic_ids().any(|deleted| deleted == id),
             None => !self.has_records(&dir)?,
         };
         if is_obsolete {
             return self.rename_deleted(&topic.name, index, unique).map(Some);
         }
         let at = TopicPartition { topic: topic.name.clone(), partition: index };
+        if id == Some(topic.id) {
+            return self.keep_as_moved([(at, unique)]).map(|()| None);
+        }
         let name = self.rename_to_set_aside(&at, "a new topic has its name, and its own topic is unknown", unique)?;
         self.sync()?;
         self.note_set_aside(vec![name]).map(|_| None)
+    }
+
+    /// Renames the directories of closed replicas that have moved away, each with a unique id, and passes them to
+    /// [`Self::take_moved`].
+    ///
+    /// # Errors
+    /// A directory cannot be renamed, or the data folder cannot be fsynced. The next start finds these directories.
+    pub fn keep_as_moved(&self, closed: impl IntoIterator<Item = (TopicPartition, Uuid)>) -> Result<(), DiskError> {
+        let renamed = closed.into_iter().map(|(at, unique)| self.rename_with_suffix(&at, unique, MOVED_SUFFIX));
+        let renamed = renamed.collect::<Result<Vec<_>, _>>()?;
+        self.sync()?;
+        let moved = self.note_set_aside(renamed)?;
+        self.moved.lock().extend(moved.into_iter().map(|directory| directory.name));
+        Ok(())
     }
 
     /// Sets the directory of a closed replica aside that was reassigned while it refused to truncate its log.

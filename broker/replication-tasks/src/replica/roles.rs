@@ -261,6 +261,11 @@ impl Replica {
         self.status().refuses_truncation.then(|| self.lock().refused_truncation().cloned()).flatten()
     }
 
+    /// See [`odradek_partition::Partition::confirmed_epoch`].
+    pub(crate) fn confirmed_epoch(&self) -> Option<LeaderEpoch> {
+        self.lock().confirmed_epoch()
+    }
+
     /// Applies a response to the log without the partition's lock.
     fn run_response(self: &Arc<Self>, job: Result<Option<FollowerJob>, FollowError>) -> Result<(), FollowError> {
         let Some(job) = job? else { return Ok(()) };

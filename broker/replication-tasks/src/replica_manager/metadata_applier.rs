@@ -7,7 +7,7 @@ use std::time::Duration;
 use odradek_disk::DiskError;
 use odradek_log::LogError;
 use odradek_metadata::{Image, PartitionImage, TopicImage};
-use odradek_model::{TopicIdPartition, TopicPartition, TopicSettings};
+use odradek_model::{LeaderEpoch, TopicIdPartition, TopicPartition, TopicSettings};
 use odradek_platform::health::VitalThread;
 use odradek_replication::{
     CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, role_change,
@@ -79,6 +79,10 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
         self.manager.replicas.replica(key).is_some_and(|replica| replica.status().refuses_truncation)
     }
 
+    fn confirmed_epoch(&self, key: TopicIdPartition) -> Option<LeaderEpoch> {
+        self.manager.replicas.replica(key)?.confirmed_epoch()
+    }
+
     fn close_replicas(
         &mut self,
         deleted_topics: &[&Arc<TopicImage>],
@@ -124,8 +128,19 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
             tracing::warn!(
                 partition = %at, %error,
                 "cannot set aside a directory with committed records that the leader lacks; copy it now, because the next \
-                 start decides again whether to keep it, and it is deleted if the partition returns to this broker"
+                 start decides again whether to keep it"
             );
+        }
+    }
+
+    fn keep_as_moved(&mut self, closed: Vec<Arc<Replica>>) {
+        let manager = self.manager;
+        let partitions = closed.iter().map(|replica| {
+            manager.health.begin_step(VitalThread::MetadataPublisher);
+            (TopicPartition { topic: replica.topic.clone(), partition: replica.index }, manager.random.uuid())
+        });
+        if let Err(error) = manager.replicas.folder.keep_as_moved(partitions) {
+            tracing::warn!(%error, "cannot rename the directory of a replica that has moved away; the next start retries");
         }
     }
 

@@ -41,13 +41,10 @@ impl ReplicaManager {
         let failure = &self.replica_context.failure;
         failure.spawn(&self.runtime, "scrubber", tasks.track_future(scrubber::run(scrubber, stopping.clone())));
         failure.spawn(&self.runtime, "repair of replicas", tasks.track_future(repair::run(repair, stopping.clone())));
-        let moved = std::mem::take(&mut self.repairs.lock().moved);
-        if !moved.is_empty() {
-            let removal = moved_replicas::run(moved, Arc::clone(&self.replicas), Arc::clone(&self.replication));
-            let stopping = stopping.clone();
-            let removal = async move { stopping.run_until_cancelled(removal).await.unwrap_or_default() };
-            failure.spawn(&self.runtime, "removal of moved replicas", tasks.track_future(removal));
-        }
+        let removal = moved_replicas::run(Arc::clone(&self.replicas), Arc::clone(&self.replication));
+        let stopping = stopping.clone();
+        let removal = async move { stopping.run_until_cancelled(removal).await.unwrap_or_default() };
+        failure.spawn(&self.runtime, "removal of moved replicas", tasks.track_future(removal));
     }
 
     /// The replicas that are damaged or under repair, as of the last second. Does no I/O.

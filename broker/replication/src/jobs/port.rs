@@ -102,8 +102,9 @@ pub trait LocalReplicas {
     /// A counter that rises whenever a log of this broker finds or suspects damage.
     fn damage_events(&self) -> u64;
 
-    /// The high watermark that the previous process stored for a replica that could not be opened, or 0.
-    fn previous_high_watermark(&self, at: &TopicPartition) -> Offset;
+    /// The high watermark that the previous process stored for a replica that could not be opened, or 0. It comes with
+    /// what [`Partition::committed_epoch`] would return for that replica, if its directory tells.
+    fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<LeaderEpoch>);
 
     /// Whether the handle still belongs to the open replica of its partition.
     fn is_current(&self, replica: &Arc<Self::Replica>) -> bool {

@@ -81,16 +81,26 @@ struct ReplicaSnapshot {
     condition: LogCondition,
     damaged_ranges: usize,
     high_watermark: Offset,
+    committed_epoch: Option<LeaderEpoch>,
     last_fetch_epoch: LeaderEpoch,
 }
 
 impl ReplicaSnapshot {
     /// `None` if the partition was deleted, or no longer has a replica on this broker.
     fn facts(&self) -> Option<RepairFacts<'_>> {
-        let Self { local, condition, damaged_ranges, high_watermark, last_fetch_epoch, .. } = *self;
+        let Self { local, condition, damaged_ranges, high_watermark, committed_epoch, last_fetch_epoch, .. } = *self;
         let partition = self.image.partition(self.key).filter(|partition| partition.replicas.contains(&local))?;
         let image = &*self.image;
-        Some(RepairFacts { local, image, partition, condition, damaged_ranges, high_watermark, last_fetch_epoch })
+        Some(RepairFacts {
+            local,
+            image,
+            partition,
+            condition,
+            damaged_ranges,
+            high_watermark,
+            committed_epoch,
+            last_fetch_epoch,
+        })
     }
 }
 
@@ -107,10 +117,12 @@ struct RepairEntry {
 impl RepairEntry {
     fn snapshot(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition) -> ReplicaSnapshot {
         let image = broker.applied_image();
-        let (condition, damaged_ranges, high_watermark) = if let Some(replica) = broker.find_replica(key) {
-            let (last_fetch_epoch, is_offline, high_watermark) = broker.inspect(&replica, |partition| {
+        let (condition, damaged_ranges, (high_watermark, committed_epoch)) = if let Some(replica) =
+            broker.find_replica(key)
+        {
+            let (last_fetch_epoch, is_offline, committed) = broker.inspect(&replica, |partition| {
                 let last_fetch_epoch = replica.fetch_epochs().last.load(Ordering::Relaxed);
-                (last_fetch_epoch, partition.is_offline(), partition.high_watermark())
+                (last_fetch_epoch, partition.is_offline(), (partition.high_watermark(), partition.committed_epoch()))
             });
             self.last_fetch_epoch = self.last_fetch_epoch.max(last_fetch_epoch);
             let condition = if is_offline {
@@ -120,13 +132,22 @@ impl RepairEntry {
             } else {
                 LogCondition::Intact
             };
-            (condition, replica.reader().damage().len(), high_watermark)
+            (condition, replica.reader().damage().len(), committed)
         } else {
             let at = TopicPartition { topic: self.shown.topic.clone(), partition: key.partition };
             (LogCondition::Offline, 0, broker.previous_high_watermark(&at))
         };
         let (local, last_fetch_epoch) = (broker.broker_id(), self.last_fetch_epoch);
-        ReplicaSnapshot { local, key, image, condition, damaged_ranges, high_watermark, last_fetch_epoch }
+        ReplicaSnapshot {
+            local,
+            key,
+            image,
+            condition,
+            damaged_ranges,
+            high_watermark,
+            committed_epoch,
+            last_fetch_epoch,
+        }
     }
 }
 

@@ -10,8 +10,8 @@ use odradek_log::{CleanerOptions, CompletedFlush, FlushHandle, Log, LogError, Lo
 use odradek_metadata::records::{PartitionRecord, TopicRecord};
 use odradek_metadata::{Image, Record, apply};
 use odradek_model::{
-    BrokerEpoch, BrokerId, CleanupPolicy, MonotonicTime, NamedPartition, Offset, Timestamp, TopicIdPartition,
-    TopicName, TopicPartition, TopicSettings,
+    BrokerEpoch, BrokerId, CleanupPolicy, LeaderEpoch, MonotonicTime, NamedPartition, Offset, Timestamp,
+    TopicIdPartition, TopicName, TopicPartition, TopicSettings,
 };
 use odradek_partition::{
     Acks, BrokerStatus, Brokers, LocalBroker, MaintenanceJob, Partition, PartitionEffect, PartitionSettings, WaitToken,
@@ -201,8 +201,8 @@ impl LocalReplicas for TestBroker {
         self.replica.2.is_damaged().into()
     }
 
-    fn previous_high_watermark(&self, _: &TopicPartition) -> Offset {
-        0
+    fn previous_high_watermark(&self, _: &TopicPartition) -> (Offset, Option<LeaderEpoch>) {
+        (0, None)
     }
 }
 

@@ -207,6 +207,7 @@ fn retention_never_applies_to_an_internal_topic() {
 /// A broker with all replicas open, which records what happens to their directories.
 struct Directories {
     refusing: i32,
+    confirmed_epoch: LeaderEpoch,
     steps: Vec<String>,
 }
 
@@ -219,6 +220,14 @@ impl MetadataApplier for Directories {
 
     fn refuses_truncation(&self, key: TopicIdPartition) -> bool {
         key.partition == self.refusing && self.steps.is_empty()
+    }
+
+    fn confirmed_epoch(&self, _: TopicIdPartition) -> Option<LeaderEpoch> {
+        Some(self.confirmed_epoch)
+    }
+
+    fn keep_as_moved(&mut self, closed: Vec<i32>) {
+        self.steps.push(format!("ask the leader {closed:?}"));
     }
 
     fn close_replicas(
@@ -257,26 +266,32 @@ impl MetadataApplier for Directories {
 }
 
 #[test]
-fn a_replica_that_refuses_a_truncation_keeps_its_directory_unless_its_topic_is_deleted() {
+fn a_replica_that_may_be_the_last_copy_keeps_its_directory_unless_its_topic_is_deleted() {
     let on_brokers = |replicas: &[i32]| {
-        let partitions = [0, 1].map(|index| Record::from(partition(7, index, replicas, 2, 0)));
+        let partitions = [0, 1].map(|index| Record::from(partition(7, index, replicas, 2, 5)));
         changed(&changed(&Image::empty(), [topic(7, "orders")]), partitions)
     };
     let before = on_brokers(&[1, 2]);
-    let steps = |delta: MetadataDelta<'_>| {
-        let mut broker = Directories { refusing: 0, steps: Vec::new() };
+    let steps_since = |confirmed_epoch, delta: MetadataDelta<'_>| {
+        let mut broker = Directories { refusing: 0, confirmed_epoch, steps: Vec::new() };
         delta.apply(&mut broker);
         broker.steps
     };
+    let steps = |delta: MetadataDelta<'_>| steps_since(4, delta);
     let moved = on_brokers(&[2, 3]);
     let keys: Vec<_> = before.partitions_on(LOCAL).map(|(key, ..)| key).collect();
     assert_eq!(
         steps(MetadataDelta::repeat(LOCAL, &moved, &keys, &defaults())),
         ["close", "checkpoints", "set aside 0", "delete [1]"]
     );
+    assert_eq!(
+        steps_since(3, MetadataDelta::repeat(LOCAL, &moved, &keys, &defaults())),
+        ["close", "checkpoints", "set aside 0", "ask the leader [1]", "delete []"],
+        "the leader of epoch 4 has not seen the logs"
+    );
     let deleted = changed(&before, [Record::from(RemoveTopicRecord { id: topic_id(7) })]);
     assert_eq!(
-        steps(MetadataDelta::new(LOCAL, &before, &deleted, &defaults())),
+        steps_since(-1, MetadataDelta::new(LOCAL, &before, &deleted, &defaults())),
         ["close", "checkpoints", "delete [0]"]
     );
 }

@@ -14,6 +14,7 @@ struct Test {
     partition: PartitionImage,
     condition: LogCondition,
     high_watermark: Offset,
+    committed_epoch: Option<LeaderEpoch>,
     repair: ReplicaRepair,
     now: MonotonicTime,
 }
@@ -41,13 +42,14 @@ impl Test {
             partition,
             condition: LogCondition::Damaged,
             high_watermark: 100,
+            committed_epoch: None,
             repair: ReplicaRepair::new(now),
             now,
         }
     }
 
     fn with<T>(&mut self, call: impl FnOnce(&mut ReplicaRepair, &RepairFacts<'_>, MonotonicTime) -> T) -> T {
-        let Self { image, partition, condition, high_watermark, repair, now } = self;
+        let Self { image, partition, condition, high_watermark, committed_epoch, repair, now } = self;
         let (condition, high_watermark) = (*condition, *high_watermark);
         call(
             repair,
@@ -58,6 +60,7 @@ impl Test {
                 condition,
                 damaged_ranges: 1,
                 high_watermark,
+                committed_epoch: *committed_epoch,
                 last_fetch_epoch: 0,
             },
             *now,
@@ -100,6 +103,26 @@ fn verify(offset: Offset) -> RepairStep {
     RepairStep::VerifyLeader { leader: BrokerId(2), offset }
 }
 
+fn verified(next_offset: Offset, log_end: Offset) -> RepairOutcome {
+    Verified { next_offset, log_start: 0, log_end, leader_epoch: 0 }
+}
+
+#[test]
+fn a_log_is_not_replaced_if_the_leader_has_other_records_at_its_committed_offsets() {
+    for (log_start, leader_epoch, is_replaced) in [(0, 3, true), (0, 4, false), (99, 4, false), (100, -1, true)] {
+        let mut test = Test::new(2, &[2, 3]);
+        test.committed_epoch = Some(3);
+        test.patch_in_vain([SourceDiffers, SourceDiffers]);
+        test.run(&[(verify(99), Verified { next_offset: 200, log_start, log_end: 200, leader_epoch })]);
+        let expected = if is_replaced { verify(0) } else { RepairStep::Wait };
+        assert_eq!((test.next(), test.repair.state() == RepairState::NoIntactCopy), (expected, !is_replaced));
+    }
+    let mut test = Test::new(2, &[2, 3]);
+    (test.committed_epoch, test.partition.unclean_epoch) = (Some(3), 4);
+    test.patch_in_vain([SourceDiffers, SourceDiffers]);
+    assert_eq!(test.next(), verify(0), "an unclean election has given the records up");
+}
+
 #[test]
 fn a_follower_fetches_until_it_has_left_the_isr_and_again_once_it_is_intact() {
     let mut test = Test::new(2, &[1, 2, 3]);
@@ -114,13 +137,13 @@ fn a_follower_fetches_until_it_has_left_the_isr_and_again_once_it_is_intact() {
 fn a_log_is_replaced_only_after_the_leader_is_verified_and_in_a_new_epoch() {
     let mut test = Test::new(2, &[2, 3]);
     test.patch_in_vain([SourceDiffers, SourceDiffers]);
-    test.run(&[(verify(0), Verified { next_offset: 99, log_end: 99 })]);
+    test.run(&[(verify(0), verified(99, 99))]);
     assert_eq!((test.next(), test.repair.state()), (RepairStep::Wait, RepairState::Waiting), "the leader is behind");
 
     test.now.0 += MIN_BACKOFF_MS;
     test.patch_in_vain([SourceDiffers, Failed]);
-    test.run(&[(verify(0), Verified { next_offset: 60, log_end: 100 })]);
-    test.run(&[(verify(60), Verified { next_offset: 100, log_end: 200 })]);
+    test.run(&[(verify(0), verified(60, 100))]);
+    test.run(&[(verify(60), verified(100, 200))]);
     assert_eq!((test.next(), test.exclusion()), (RepairStep::Wait, (true, -1)));
     test.mark_lost();
     assert_eq!(test.next(), RepairStep::Wait, "the leader still knows the old log end");

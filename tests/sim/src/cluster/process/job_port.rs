@@ -7,7 +7,9 @@ use std::sync::Arc;
 use odradek_disk::DiskError;
 use odradek_log::{CompletedFlush, FlushHandle, LogError};
 use odradek_metadata::Image;
-use odradek_model::{BrokerEpoch, BrokerId, MonotonicTime, Offset, Timestamp, TopicIdPartition, TopicPartition};
+use odradek_model::{
+    BrokerEpoch, BrokerId, LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicIdPartition, TopicPartition,
+};
 use odradek_partition::{MaintenanceJob, Partition, PartitionEffect};
 use odradek_replication::jobs::{Checkpoint, ClosingReplicas, LocalReplicas};
 
@@ -93,7 +95,7 @@ impl LocalReplicas for Process {
         self.folder.cache().damage_events()
     }
 
-    fn previous_high_watermark(&self, at: &TopicPartition) -> Offset {
+    fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<LeaderEpoch>) {
         self.folder.previous_high_watermark(at)
     }
 }

@@ -81,6 +81,9 @@ impl Process {
     }
 
     fn ask_about_moved_replica(&mut self) {
+        for name in self.folder.take_moved() {
+            self.repairs.moved.extend(self.folder.read_moved_replica(&name).ok().flatten());
+        }
         let Some(moved) = self.repairs.moved.pop_front() else { return };
         let key = moved.key;
         match moved.next_step(&self.applied) {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use odradek_log::{FlushHandle, LogReader, LogSettings};
 use odradek_metadata::{Image, TopicImage};
 use odradek_model::{
-    MonotonicTime, PartitionEpoch, TopicDefaults, TopicIdPartition, TopicName, TopicOverrides, TopicPartition,
-    TopicSettings,
+    LeaderEpoch, MonotonicTime, PartitionEpoch, TopicDefaults, TopicIdPartition, TopicName, TopicOverrides,
+    TopicPartition, TopicSettings,
 };
 use odradek_partition::{FollowerStep, Partition, PartitionEffect, RoleChange};
 use odradek_platform::health::Health;
@@ -128,6 +128,10 @@ impl MetadataApplier for Applier<'_> {
         self.process.replicas.get(&key).is_some_and(|replica| replica.partition.refused_truncation().is_some())
     }
 
+    fn confirmed_epoch(&self, key: TopicIdPartition) -> Option<LeaderEpoch> {
+        self.process.replicas.get(&key)?.partition.confirmed_epoch()
+    }
+
     fn close_replicas(
         &mut self,
         deleted_topics: &[&Arc<TopicImage>],
@@ -157,6 +161,12 @@ impl MetadataApplier for Applier<'_> {
         let unique = Uuid::from_u128(self.process.random.number().into());
         let set_aside = self.process.folder.set_aside_last_copy(&at, unique);
         self.process.remove_renamed(set_aside.map(|()| None));
+    }
+
+    fn keep_as_moved(&mut self, closed: Vec<TopicPartition>) {
+        let Process { folder, random, .. } = &mut *self.process;
+        let kept = folder.keep_as_moved(closed.into_iter().map(|at| (at, Uuid::from_u128(random.number().into()))));
+        self.process.remove_renamed(kept.map(|()| None));
     }
 
     fn delete_folders(&mut self, closed: Vec<TopicPartition>) {
@@ -214,8 +224,6 @@ impl Process {
         let strays = self.folder.begin_recovery((image, id), || {}, || Uuid::from_u128(random.number().into()));
         let removed = strays.and_then(|strays| {
             self.damaged.extend(strays.displaced);
-            let moved = strays.moved.iter().filter_map(|name| self.folder.read_moved_replica(name).ok().flatten());
-            self.repairs.moved = moved.collect();
             strays.deleted.iter().try_for_each(|stray| self.folder.remove(stray))
         });
         if let Err(error) = removed {
