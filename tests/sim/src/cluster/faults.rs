@@ -47,6 +47,8 @@ pub(super) enum Fault {
     Start(usize),
     /// Ends a clean shutdown that takes too long: kills the process of that incarnation.
     Kill(usize, u64),
+    /// Kills the process of that incarnation, which has just found a damaged log and has not reported it yet.
+    KillBeforeReport(usize, u64),
     /// The disk is not full any more.
     FreeDisk(usize),
     LoseLease(u32),
@@ -113,7 +115,8 @@ impl World {
         if self.sim.is_healed() && !matches!(fault, Fault::Start(_)) {
             return;
         }
-        if self.sim.now < self.quiet_until && !is_repair && !matches!(fault, Fault::Restore(_)) {
+        let is_part_of_data_loss = matches!(fault, Fault::Restore(_) | Fault::KillBeforeReport(..));
+        if self.sim.now < self.quiet_until && !is_repair && !is_part_of_data_loss {
             self.sim.schedule(self.quiet_until - self.sim.now, Event::Fault(fault));
             return;
         }
@@ -126,7 +129,7 @@ impl World {
                 self.restarting.remove(&id);
                 self.start(id);
             }
-            Fault::Kill(id, incarnation) => {
+            Fault::Kill(id, incarnation) | Fault::KillBeforeReport(id, incarnation) => {
                 if self.sim.process(id).incarnation == incarnation && self.sim.is_running(id) {
                     self.kill_for_a_while(id, Outage::ProcessDeath);
                 }

@@ -348,6 +348,7 @@ impl World {
             ProcessObservation::Recovered { opened, damaged } => {
                 self.check_recovery(id, opened, damaged);
                 self.check_recovered_log_starts(id, opened);
+                self.interrupt_damage_report(id);
             }
             other => self.check_compaction(id, other),
         }

@@ -23,6 +23,8 @@ use crate::{Happening, Random};
 /// Where the checksum of a batch begins, and then the bytes that it covers. Recovery checks the fields before it
 /// (base offset, length, leader epoch and magic) against the neighbouring batches.
 const CHECKED_FROM: u64 = 17;
+/// The lowest byte of the base offset. A flipped bit moves the batch only a little.
+const LOWEST_BASE_OFFSET: u64 = 7;
 /// The three lower bytes of the leader epoch. A flipped bit may give an epoch between those of the neighbours.
 const LOWER_EPOCH: std::ops::Range<u64> = 13..16;
 
@@ -64,6 +66,8 @@ struct Target {
     log_start: Offset,
     /// Whether another replica can supply batches from the middle of the log.
     is_repairable: bool,
+    /// Whether the log was never compacted, and has copied no gap.
+    is_gapless: bool,
 }
 
 impl World {
@@ -94,6 +98,16 @@ impl World {
         }
         if !is_survived || self.newest_image.partition(key).is_some_and(|partition| is_sole_replica(partition)) {
             self.may_stay_leaderless.insert(key);
+        }
+    }
+
+    /// Sometimes kills a process that has just found damage. Recovery has made the log valid again, so only the damage
+    /// marker tells the next start that the controller does not know yet. A crash at a random disk call rarely hits
+    /// this moment.
+    pub(in crate::cluster) fn interrupt_damage_report(&mut self, id: usize) {
+        if self.has_any_unreported_damage(id) && self.sim.random.per_mille(250) {
+            let incarnation = self.sim.process(id).incarnation;
+            self.schedule_fault((0, 1), Fault::KillBeforeReport(id, incarnation));
         }
     }
 
@@ -149,6 +163,7 @@ impl Target {
         let recovery_point = checkpointed(RECOVERY_POINT_CHECKPOINT);
         let is_segment = |name: &str| Path::new(name).extension().is_some_and(|extension| extension == "log");
         let listed = disk.list(&dir).expect("it is there");
+        let is_gapless = listed.iter().all(|entry| entry.name != "removal-offset-checkpoint");
         let segments: Vec<_> = listed.into_iter().filter(|entry| is_segment(&entry.name)).collect();
         let mut batches = Vec::new();
         for (segment, entry) in segments.iter().enumerate() {
@@ -174,6 +189,7 @@ impl Target {
             recovery_point: recovery_point.unwrap_or(0),
             log_start: log_start.unwrap_or(0),
             is_repairable,
+            is_gapless,
         }
     }
 
@@ -195,6 +211,8 @@ impl Target {
                 let has_neighbours = others.clone().any(|other| other.position < batch.position)
                     && others.any(|other| other.position > batch.position);
                 let byte = random.between(if has_neighbours { 0 } else { CHECKED_FROM }, batch.size - 1);
+                // Without gaps, recovery also finds a wrong base offset in a batch that has no neighbours.
+                let byte = if self.is_gapless && random.per_mille(300) { LOWEST_BASE_OFFSET } else { byte };
                 let byte = if LOWER_EPOCH.contains(&byte) { LOWER_EPOCH.start - 1 } else { byte };
                 let mask = 1 << random.between(0, 7);
                 disk.corrupt(&dir.join(&self.segments[batch.segment]), batch.position + byte, mask);
