@@ -240,6 +240,65 @@ fn a_start_after_a_crash_tells_a_copied_gap_from_a_last_batch_that_has_moved() {
     }
 }
 
+/// A log with one record of a transaction at offset 0, and its abort marker at offset 1.
+fn log_of_one_aborted_record() -> (SimulatedDisk, Log) {
+    let (disk, mut log) = new_log(settings());
+    append_to_transaction(&mut log, 1);
+    let producer = ProducerIdAndEpoch { id: 1, epoch: 1 };
+    let marker =
+        TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version: TransactionVersion::V2 };
+    log.append(BatchBuilder::marker(marker, NOW_MS), 0, NOW_MS).expect("appended");
+    (disk, log)
+}
+
+fn append_to_transaction(log: &mut Log, producer_id: i64) {
+    let options = BatchOptions {
+        producer_id,
+        producer_epoch: 0,
+        base_sequence: 0,
+        transactional: true,
+        ..BatchOptions::default()
+    };
+    let mut builder = BatchBuilder::new(options);
+    builder.append(NOW_MS, None, Some(b"in a transaction"), &[]);
+    log.append(builder.build_validated(), 0, NOW_MS).expect("appended");
+}
+
+#[test]
+fn an_fsynced_marker_with_a_zeroed_end_is_not_taken_for_data() {
+    for from in MAGIC_AT + 1..70 {
+        let (disk, mut log) = log_of_one_aborted_record();
+        log.flush().expect("flushed");
+        drop(log);
+        let (path, position) = find_batch(&disk, 1);
+        disk.restart(Outage::ProcessDeath);
+        let file = disk.open(&path, OpenMode::ReadWrite).expect("opened");
+        let zeros = vec![0; (file.len().expect("a size") - position - from) as usize];
+        file.write_at(&zeros, position + from).expect("written");
+        let (log, _) = open(&disk, options(settings(), false, 2, 0));
+        let is_aborted = log.reader().aborted_transactions(0, 1).is_ok_and(|aborted| aborted.len() == 1);
+        assert!(is_aborted || log.log_end_offset() == 1, "zeroed from byte {from}");
+    }
+}
+
+#[test]
+fn a_log_opens_although_an_open_transaction_began_in_its_lost_first_segment() {
+    let (disk, mut log) = log_of_one_aborted_record();
+    append_to_transaction(&mut log, 2);
+    while log.segment_count() == 1 {
+        log.append(records(NOW_MS, &[b"plain"], Compression::None), 0, NOW_MS).expect("appended");
+    }
+    // The gap may have contained the marker, so recovery searches for the transaction's first batch.
+    copy_batch(&mut log, 100);
+    log.flush().expect("flushed");
+    drop(log);
+    disk.restart(Outage::ProcessDeath);
+    disk.remove_file(&find_batch(&disk, 0).0).expect("removed");
+    let (log, _) = open(&disk, options(settings(), false, 100 + RECORDS, 0));
+    assert!(log.reader().is_damaged());
+    assert_eq!(log.unstable_transactions().last_stable_offset(100), 2);
+}
+
 /// A closed log with a batch at each offset. Transactions of two producers overlap, span segments, and are all aborted.
 fn log_of_aborted_transactions() -> (SimulatedDisk, Log) {
     log_of_transactions(None)
