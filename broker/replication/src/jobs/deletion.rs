@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use odradek_log::LogError;
 use odradek_model::{Offset, Timestamp};
-use odradek_partition::{DeleteRecordsError, WaitToken};
+use odradek_partition::{DeleteRecordsError, PartitionEffect, WaitToken};
 
 use super::port::{Checkpoint, LocalReplicas};
 
@@ -26,6 +26,11 @@ pub fn apply_retention<B: LocalReplicas>(
         let Some((deleted, due_ms)) = applied else { return Ok(None) };
         if !deleted.as_ref().is_ok_and(|deleted| deleted.count == 0) {
             broker.mark_changed(replica);
+            // A follower reports its log start only once that is stored, and an idle one gets no response that would request
+            // this. Its leader would keep sending consumers to it for the deleted records.
+            if broker.inspect(replica, |partition| partition.following().is_some()) {
+                broker.execute(replica, vec![PartitionEffect::Checkpoint]);
+            }
         }
         if !deleted?.is_incomplete {
             return Ok(due_ms);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use odradek_disk::{Disk, DiskError, OpenMode, SimulatedDisk};
 use odradek_log::{CleanerOptions, CompletedFlush, FlushHandle, Log, LogError, LogOptions, LogReader, LogSettings};
 use odradek_metadata::records::{PartitionRecord, TopicRecord};
-use odradek_metadata::{Image, Record, apply};
+use odradek_metadata::{Image, PartitionImage, Record, apply};
 use odradek_model::{
     BrokerEpoch, BrokerId, CleanupPolicy, LeaderEpoch, MonotonicTime, NamedPartition, Offset, Timestamp,
     TopicIdPartition, TopicName, TopicPartition, TopicSettings,
@@ -168,7 +168,9 @@ impl LocalReplicas for TestBroker {
         change(&mut self.partition)
     }
 
-    fn execute(&mut self, _: &Arc<Handle>, _: Vec<PartitionEffect>) {}
+    fn execute(&mut self, _: &Arc<Handle>, effects: Vec<PartitionEffect>) {
+        self.steps.extend(effects.contains(&PartitionEffect::Checkpoint).then_some("request checkpoints"));
+    }
 
     fn borrow_log<T>(&mut self, _: &Arc<Handle>, work: impl FnOnce(&mut MaintenanceJob) -> T) -> Option<T> {
         let mut job = self.partition.start_maintenance()?;
@@ -286,6 +288,17 @@ fn retention_marks_a_replica_as_changed_only_if_it_deletes_a_segment() {
     assert!(broker.steps.is_empty());
     apply_retention(&mut broker, &replica, 2 * NOW_MS).unwrap();
     assert_eq!((broker.partition.log_start_offset(), broker.steps[0]), (RECORDS, "changed"));
+}
+
+#[test]
+fn a_follower_stores_the_log_start_that_its_own_retention_has_raised() {
+    let mut broker = TestBroker::plain();
+    let replica = Arc::clone(&broker.replica);
+    let mut assigned = PartitionImage::clone(broker.image.partition(replica.key()).unwrap());
+    (assigned.replicas, assigned.leader, assigned.leader_epoch) = (vec![LOCAL, BrokerId(2)], Some(BrokerId(2)), 1);
+    broker.partition.change_role(role_change(LOCAL, &assigned), None, MonotonicTime(0)).1.unwrap();
+    apply_retention(&mut broker, &replica, 2 * NOW_MS).unwrap();
+    assert_eq!(broker.steps[..2], ["changed", "request checkpoints"]);
 }
 
 #[test]
