@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Whichever batch has a corrupt base offset, and in whichever direction: each read returns the right records, or an error.
 
-use crate::harness::{DIR, NOW_MS, new_log, open, options, produced, records, try_open};
+use crate::harness::{DIR, NOW_MS, abort, new_log, open, options, produced, records, transactional, try_open};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{Log, LogError, LogReader, LogSettings, ReadError};
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
@@ -243,25 +243,9 @@ fn a_start_after_a_crash_tells_a_copied_gap_from_a_last_batch_that_has_moved() {
 /// A log with one record of a transaction at offset 0, and its abort marker at offset 1.
 fn log_of_one_aborted_record() -> (SimulatedDisk, Log) {
     let (disk, mut log) = new_log(settings());
-    append_to_transaction(&mut log, 1);
-    let producer = ProducerIdAndEpoch { id: 1, epoch: 1 };
-    let marker =
-        TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version: TransactionVersion::V2 };
-    log.append(BatchBuilder::marker(marker, NOW_MS), 0, NOW_MS).expect("appended");
+    log.append(transactional(1, 1), 0, NOW_MS).expect("appended");
+    log.append(abort(1), 0, NOW_MS).expect("appended");
     (disk, log)
-}
-
-fn append_to_transaction(log: &mut Log, producer_id: i64) {
-    let options = BatchOptions {
-        producer_id,
-        producer_epoch: 0,
-        base_sequence: 0,
-        transactional: true,
-        ..BatchOptions::default()
-    };
-    let mut builder = BatchBuilder::new(options);
-    builder.append(NOW_MS, None, Some(b"in a transaction"), &[]);
-    log.append(builder.build_validated(), 0, NOW_MS).expect("appended");
 }
 
 #[test]
@@ -284,7 +268,7 @@ fn an_fsynced_marker_with_a_zeroed_end_is_not_taken_for_data() {
 #[test]
 fn a_log_opens_although_an_open_transaction_began_in_its_lost_first_segment() {
     let (disk, mut log) = log_of_one_aborted_record();
-    append_to_transaction(&mut log, 2);
+    log.append(transactional(2, 1), 0, NOW_MS).expect("appended");
     while log.segment_count() == 1 {
         log.append(records(NOW_MS, &[b"plain"], Compression::None), 0, NOW_MS).expect("appended");
     }

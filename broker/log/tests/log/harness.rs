@@ -3,8 +3,8 @@
 
 use odradek_disk::{Disk, SimulatedDisk};
 use odradek_log::{Log, LogError, LogOptions, LogReader, LogRecoveryReport, LogSettings, SegmentCache};
-use odradek_model::{Offset, TopicId};
-use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression, ValidatedBatch};
+use odradek_model::{Offset, ProducerIdAndEpoch, TopicId, TransactionVersion};
+use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression, TransactionMarker, ValidatedBatch};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -120,4 +120,26 @@ pub(crate) fn read_all(reader: &LogReader) -> Vec<(Offset, Vec<u8>)> {
         from = slice.next_offset;
     }
     all
+}
+
+/// The first batch of a transaction, in producer epoch 0.
+pub(crate) fn transactional(producer_id: i64, records: usize) -> ValidatedBatch {
+    let options = BatchOptions {
+        producer_id,
+        producer_epoch: 0,
+        base_sequence: 0,
+        transactional: true,
+        ..BatchOptions::default()
+    };
+    let mut builder = BatchBuilder::new(options);
+    for _ in 0..records {
+        builder.append(NOW_MS, Some(b"t"), Some(b"value"), &[]);
+    }
+    builder.build_validated()
+}
+
+/// The marker that aborts such a transaction.
+pub(crate) fn abort(id: i64) -> ValidatedBatch {
+    let (producer, version) = (ProducerIdAndEpoch { id, epoch: 1 }, TransactionVersion::V2);
+    BatchBuilder::marker(TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version }, NOW_MS)
 }

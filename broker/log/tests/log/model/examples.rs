@@ -9,10 +9,12 @@ use odradek_log::{
     AppendError, CleanerOptions, CleaningState, CleaningStep, CompactionSettings, ExpectedLog, Log, LogOptions,
     LogRecoveryReport, LogSettings,
 };
-use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
-use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
+use odradek_model::Offset;
+use odradek_records::{BatchBuilder, BatchOptions, ValidatedBatch};
 
-use crate::harness::{DIR, NOW_MS, batch, cache, new_disk, new_log, open, options, read_all, small_settings};
+use crate::harness::{
+    DIR, NOW_MS, abort, batch, cache, new_disk, new_log, open, options, read_all, small_settings, transactional,
+};
 
 /// More than half of a segment.
 const LARGE: [u8; 900] = [b'x'; 900];
@@ -23,26 +25,6 @@ fn path(base: Offset, kind: &str) -> PathBuf {
 
 fn append(log: &mut Log, batch: ValidatedBatch) {
     log.append(batch, 0, NOW_MS).expect("appended");
-}
-
-fn transactional(producer_id: i64, records: usize) -> ValidatedBatch {
-    let options = BatchOptions {
-        producer_id,
-        producer_epoch: 0,
-        base_sequence: 0,
-        transactional: true,
-        ..BatchOptions::default()
-    };
-    let mut builder = BatchBuilder::new(options);
-    for _ in 0..records {
-        builder.append(NOW_MS, Some(b"t"), Some(b"value"), &[]);
-    }
-    builder.build_validated()
-}
-
-fn abort(id: i64) -> ValidatedBatch {
-    let (producer, version) = (ProducerIdAndEpoch { id, epoch: 1 }, TransactionVersion::V2);
-    BatchBuilder::marker(TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version }, NOW_MS)
 }
 
 /// Producer, first offset and marker of each aborted transaction.
