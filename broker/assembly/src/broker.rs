@@ -52,7 +52,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Starts a broker; returns when it serves clients.
 ///
 /// # Errors
-/// [`StartError`]
+/// Fails if the configuration is invalid, a listener cannot be bound, the data directory cannot be opened, the
+/// controller rejects the registration, or a thread or task of the broker fails during the start.
 pub async fn start(config: Config, resources: HostResources) -> Result<RunningBroker, StartError> {
     start_process(config, resources, CancellationToken::new()).await
 }
@@ -61,7 +62,7 @@ pub async fn start(config: Config, resources: HostResources) -> Result<RunningBr
 /// otherwise the next process would wait until it expires.
 ///
 /// # Errors
-/// [`StartError`]; [`StartError::Stopped`] after `stop`.
+/// Returns [`StartError::Stopped`] if `stop` completes first. Otherwise fails in the same cases as [`start`].
 pub async fn start_until(
     config: Config,
     resources: HostResources,

@@ -267,6 +267,10 @@ enum Scalar {
 
 impl Config {
     /// Reads a configuration from a file of at most [`MAX_FILE_BYTES`] bytes. `version` is that of the program.
+    ///
+    /// # Errors
+    /// Returns [`ConfigError::Syntax`] if the file is missing, unreadable, too large or not UTF-8. Also fails if
+    /// [`Self::parse`] rejects its content.
     pub fn load(path: &Path, version: &'static str) -> Result<Self, ConfigError> {
         let bytes = odradek_disk::read_small_file(&odradek_disk::RealDisk, path, MAX_FILE_BYTES)
             .map_err(|error| ConfigError::Syntax(error.to_string()))?
@@ -276,6 +280,10 @@ impl Config {
     }
 
     /// Reads a configuration from YAML text, without a version.
+    ///
+    /// # Errors
+    /// Returns [`ConfigError::Syntax`] if the text is not YAML of the expected structure. Also fails if a value is
+    /// invalid or conflicts with another one.
     pub fn parse(yaml: &str) -> Result<Self, ConfigError> {
         let file: File = serde_yaml::from_str(yaml)
             .map_err(|error| ConfigError::Syntax(error.to_string().lines().next().unwrap_or_default().to_owned()))?;
@@ -370,6 +378,9 @@ impl Scalar {
 }
 
 /// Parses Kafka's broker settings, as under `config:`.
+///
+/// # Errors
+/// Fails if a setting is unknown, has an invalid value, or conflicts with another setting.
 pub fn settings(given: impl IntoIterator<Item = (String, String)>) -> Result<BrokerSettings, ConfigError> {
     Ok(BrokerSettings::parse(given.into_iter().collect())?)
 }
@@ -386,6 +397,10 @@ fn address(key: &str, text: &str) -> Result<SocketAddr, ConfigError> {
 }
 
 /// Parses `host:port`; `key` is named in the error.
+///
+/// # Errors
+/// Returns [`ConfigError::Value`] unless the text consists of a host of 1 to 253 bytes, a colon, and a port other than
+/// 0.
 pub fn host_and_port(key: &str, text: &str) -> Result<(String, u16), ConfigError> {
     let invalid = || ConfigError::Value {
         key: key.to_owned(),

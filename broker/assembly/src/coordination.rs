@@ -58,7 +58,7 @@ impl<'a> ConfiguredLease<'a> {
 /// Reads the controller Lease once, without taking part in the quorum; `None` if it does not exist.
 ///
 /// # Errors
-/// [`LeaseError`]
+/// Fails if the Lease cannot be read, is malformed, or belongs to another cluster.
 pub(crate) async fn read_lease(
     config: &Config,
     disk: &Arc<dyn Disk>,

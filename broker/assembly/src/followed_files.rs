@@ -12,7 +12,7 @@ use crate::config::ConfigError;
 /// The content of a file of at most `max_bytes`.
 ///
 /// # Errors
-/// Why it cannot be read.
+/// Returns the reason as text if the file is missing, unreadable or too large.
 pub(crate) fn read(path: &Path, max_bytes: usize, disk: &dyn Disk) -> Result<Vec<u8>, String> {
     let bytes = odradek_disk::read_small_file(disk, path, max_bytes).map_err(|error| error.to_string())?;
     bytes.ok_or_else(|| "no such file".to_owned())

@@ -22,7 +22,7 @@ use crate::storage::StorageError;
 /// Reads the controller Lease once; `None` if it does not exist.
 ///
 /// # Errors
-/// [`LeaseError`]
+/// Fails if the Lease cannot be read, is malformed, or belongs to another cluster.
 pub(crate) async fn read_controller_lease(
     cluster_name: &str,
     cluster_id: &ClusterId,
@@ -47,7 +47,7 @@ impl KubernetesLeases {
     /// Uses the pod's service account.
     ///
     /// # Errors
-    /// [`LeaseError`] outside of a pod.
+    /// Fails if the process does not run in a pod.
     pub(crate) fn new(
         cluster_name: &str,
         cluster_id: &ClusterId,

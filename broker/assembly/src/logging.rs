@@ -43,6 +43,10 @@ pub enum LoggingError {
 }
 
 /// Sets up logging for the process. RUST_LOG takes precedence over the configured level.
+///
+/// # Errors
+/// Returns [`LoggingError::Filter`] if the level is not a valid filter, and [`LoggingError::Taken`] if the process
+/// already has a tracing subscriber.
 pub fn start(config: &LogConfig) -> Result<(), LoggingError> {
     let level = match std::env::var("RUST_LOG") {
         Ok(level) if !level.is_empty() => level,

@@ -38,7 +38,7 @@ fn list(data: &Path) -> Result<Vec<SetAsideDirectory>, SetAsideError> {
 /// Prints the directories that are set aside in a broker's data directory, with their sizes.
 ///
 /// # Errors
-/// [`SetAsideError`]
+/// Fails if `data` is not a broker's data directory, if it cannot be listed, or if writing to `out` fails.
 pub fn print_set_aside(data: &Path, out: &mut dyn Write) -> Result<(), SetAsideError> {
     let directories = list(data)?;
     if directories.is_empty() {
@@ -54,7 +54,8 @@ pub fn print_set_aside(data: &Path, out: &mut dyn Write) -> Result<(), SetAsideE
 /// Deletes the set-aside directories with these names, or all of them for `None`, and prints each.
 ///
 /// # Errors
-/// [`SetAsideError`]
+/// Returns [`SetAsideError::NotSetAside`], before deleting anything, if a name is not a set-aside directory. Also fails
+/// if `data` is not a broker's data directory, or on an I/O error.
 pub fn delete_set_aside(data: &Path, names: Option<&[String]>, out: &mut dyn Write) -> Result<(), SetAsideError> {
     let mut directories = list(data)?;
     if let Some(names) = names {

@@ -31,7 +31,8 @@ impl SharedCluster {
     /// that is safe. Blocks.
     ///
     /// # Errors
-    /// [`StorageError`]
+    /// Fails if the Lease file cannot be read or created, another process is still creating it, or the identity in
+    /// `first_broker` cannot be read.
     pub fn open(folder: &Path, first_broker: &Path) -> Result<Self, StorageError> {
         let (disk, random): (Arc<dyn Disk>, _) = (Arc::new(RealDisk), SystemRandom);
         disk.create_dir_all(folder)?;

@@ -19,6 +19,9 @@ pub struct StopSignals {
 
 impl StopSignals {
     /// Installs handlers for the signals, so that they no longer kill the process.
+    ///
+    /// # Errors
+    /// Fails if the operating system does not allow a signal handler to be registered.
     pub fn listen() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,

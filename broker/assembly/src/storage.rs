@@ -106,7 +106,8 @@ impl From<QuorumLogError> for StorageError {
 /// To which cluster and broker a data folder belongs, as JSON. The folder may be in use.
 ///
 /// # Errors
-/// [`DataFolderError`]
+/// Returns [`DataFolderError::NotFormatted`] if the directory is missing, empty or incompletely formatted. Also fails
+/// if its identity cannot be read.
 pub fn data_folder_identity(folder: &Path) -> Result<String, DataFolderError> {
     let identity = DataFolder::identity_at(&RealDisk, folder)?;
     let identity = identity.ok_or_else(|| DataFolderError::NotFormatted(folder.to_owned()))?;

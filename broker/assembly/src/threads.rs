@@ -5,6 +5,9 @@ use std::io;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 /// Builds a runtime with `workers` threads, by default one per core that the process may use.
+///
+/// # Errors
+/// Fails if the operating system cannot provide the runtime's resources, such as file descriptors.
 pub fn runtime(workers: Option<usize>) -> io::Result<tokio::runtime::Runtime> {
     builder(workers).build()
 }

@@ -50,7 +50,7 @@ impl VolumeCheck {
     /// `odradek dev` creates them.
     ///
     /// # Errors
-    /// There is no data directory, or one cannot be listed.
+    /// Fails if there is no data directory, or one cannot be listed.
     pub fn new(path: &Path) -> Result<Self, VolumeCheckError> {
         let mut paths = vec![path.to_owned()];
         if !is_data_directory(path) {

@@ -100,7 +100,8 @@ impl VoterExclusionPlan {
     /// `<broker id>:<directory id>`.
     ///
     /// # Errors
-    /// [`VoterExclusionError`]
+    /// Fails if a voter in `without` is malformed, the data directory is empty or belongs to another broker, or the
+    /// stored voters or the Lease cannot be read. Also fails if the exclusion is not needed, or names this broker.
     pub async fn prepare(config: &Config, without: &[String]) -> Result<Self, VoterExclusionError> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let parse = |text: &String| text.parse::<Voter>().map_err(|error| unreadable("--without", &error));
@@ -122,7 +123,7 @@ impl VoterExclusionPlan {
     /// Writes and fsyncs the file.
     ///
     /// # Errors
-    /// [`VoterExclusionError::Disk`]
+    /// Returns [`VoterExclusionError::Disk`] if the file cannot be written or fsynced.
     pub fn write(&self) -> Result<(), VoterExclusionError> {
         Ok(self.request.write()?)
     }

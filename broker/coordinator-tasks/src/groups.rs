@@ -124,6 +124,9 @@ impl<R> GroupResponseFuture<R> {
 
     /// Returns the response.
     ///
+    /// # Errors
+    /// Returns [`GroupError::NotCoordinator`] if this broker does not coordinate the group.
+    ///
     /// # Panics
     /// Unless [`Self::is_ready`].
     pub fn take_ready(self) -> Result<R, GroupError> {
@@ -134,6 +137,11 @@ impl<R> GroupResponseFuture<R> {
     }
 
     /// Waits for the response.
+    ///
+    /// # Errors
+    /// Returns [`GroupError::CoordinatorNotAvailable`] if the request's deadline passes, and
+    /// [`GroupError::NotCoordinator`] if this broker does not coordinate the group or stops doing so before it
+    /// responds.
     pub async fn wait(self) -> Result<R, GroupError> {
         match self {
             Self::Ready(outcome) => *outcome,
@@ -170,7 +178,8 @@ impl GroupCoordinators {
     /// Ends a producer's transaction in one partition of `__consumer_offsets`, and returns once its offsets are applied.
     ///
     /// # Errors
-    /// The sender repeats the marker, unless it is fenced.
+    /// Fails if this broker is not the group coordinator, or if the marker is rejected or not committed. The sender
+    /// repeats the marker, unless it is fenced.
     pub async fn end_transaction(
         self: &Arc<Self>,
         partition: i32,
@@ -241,8 +250,8 @@ impl GroupCoordinators {
     /// Describes one classic group.
     ///
     /// # Errors
-    /// As `GroupCoordinator::describe`, and [`GroupError::NotCoordinator`] if this broker does not coordinate the
-    /// group.
+    /// Returns [`GroupError::NotCoordinator`] if this broker does not coordinate the group. Also fails if the
+    /// coordinator is still loading, or no classic group has this id.
     pub fn describe(&self, group_id: &str) -> Result<GroupDescription, GroupError> {
         let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
         hosted.lock().coordinator.machine().describe(group_id)
@@ -251,7 +260,8 @@ impl GroupCoordinators {
     /// Describes one consumer group.
     ///
     /// # Errors
-    /// As [`Self::describe`].
+    /// Fails if this broker does not coordinate the group, the coordinator is still loading, or no group of this type
+    /// has the id.
     pub fn describe_consumer_group(&self, group_id: &str) -> Result<ConsumerGroupDescription, Refusal> {
         let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
         hosted.lock().coordinator.machine().describe_consumer_group(group_id)
@@ -260,7 +270,8 @@ impl GroupCoordinators {
     /// Describes one streams group.
     ///
     /// # Errors
-    /// As [`Self::describe`].
+    /// Fails if this broker does not coordinate the group, the coordinator is still loading, or no group of this type
+    /// has the id.
     pub fn describe_streams_group(&self, group_id: &str) -> Result<StreamsGroupDescription, Refusal> {
         let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
         hosted.lock().coordinator.machine().describe_streams_group(group_id)
@@ -269,7 +280,8 @@ impl GroupCoordinators {
     /// Describes one share group.
     ///
     /// # Errors
-    /// As [`Self::describe`].
+    /// Fails if this broker does not coordinate the group, the coordinator is still loading, or no group of this type
+    /// has the id.
     pub fn describe_share_group(&self, group_id: &str) -> Result<ShareGroupDescription, Refusal> {
         let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
         hosted.lock().coordinator.machine().describe_share_group(group_id)

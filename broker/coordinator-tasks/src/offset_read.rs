@@ -47,6 +47,9 @@ impl OffsetRead {
 
     /// Returns the response.
     ///
+    /// # Errors
+    /// Returns [`GroupError::NotCoordinator`] if this broker does not coordinate the group.
+    ///
     /// # Panics
     /// Unless [`Self::is_ready`].
     pub fn take_ready(self) -> Result<OffsetFetchResponse, GroupError> {
@@ -59,7 +62,8 @@ impl OffsetRead {
     /// Waits for the response.
     ///
     /// # Errors
-    /// [`LeadershipUnconfirmed`]: there is no response.
+    /// The outer error means that this broker could not confirm its leadership, so there is no response. The inner
+    /// error means that the group's coordinator is not on this broker, or did not respond in time.
     pub async fn wait(self) -> Result<Result<OffsetFetchResponse, GroupError>, LeadershipUnconfirmed> {
         let mut read = self;
         loop {

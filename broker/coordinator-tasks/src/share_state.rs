@@ -13,7 +13,8 @@ impl ShareCoordinators {
     /// Handles an operation. Waits until the journal commits or refuses it, so the caller needs a deadline.
     ///
     /// # Errors
-    /// [`StateError`]; `Unavailable` also if this broker is not the coordinator.
+    /// Returns [`StateError::Unavailable`] if this broker is not the coordinator or cannot serve the operation now. The
+    /// other variants say why the coordinator rejected the operation, for example because of a fenced epoch.
     pub async fn execute(self: &Arc<Self>, key: ShareKey, operation: Operation) -> StateResult {
         let response = self.request(&key.coordinator_key(), (key, operation)).ok_or(StateError::Unavailable)?;
         response.await.unwrap_or(Err(StateError::Unavailable))

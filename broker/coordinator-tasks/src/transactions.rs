@@ -83,7 +83,8 @@ impl TransactionCoordinators {
     /// Describes a transactional id.
     ///
     /// # Errors
-    /// As [`TransactionCoordinator::describe`], and [`TransactionError::NotCoordinator`].
+    /// Returns [`TransactionError::NotCoordinator`] if this broker does not coordinate the id. Also fails if the
+    /// coordinator is still loading, or does not know the id.
     pub fn describe(&self, transactional_id: &str) -> Result<TransactionDescription, TransactionError> {
         let hosted = self.coordinator_of(transactional_id).ok_or(TransactionError::NotCoordinator)?;
         hosted.lock().coordinator.machine().describe(transactional_id)

@@ -65,7 +65,8 @@ impl From<&odradek_partition::AppendError> for AppendError {
 /// The outcome of an append that was written to the journal.
 ///
 /// # Errors
-/// It is not committed.
+/// Returns [`AppendError::NotLeader`] if the leadership was lost before the commit, and [`AppendError::Storage`] if the
+/// log failed.
 pub fn append_outcome(outcome: ProduceOutcome) -> Result<(), AppendError> {
     match outcome {
         // The append is committed in both cases. If the ISR is too small, the next append fails.

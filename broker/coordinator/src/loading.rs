@@ -76,7 +76,8 @@ impl<E> LoadError<E> {
 /// Replays all committed records of the journal. Blocks on the disk.
 ///
 /// # Errors
-/// A record cannot be read, or causes a panic: it must not stop broker after broker.
+/// Fails if a record cannot be read or replayed. A panic during the replay becomes [`LoadError::Panic`], so that one
+/// bad record does not stop each broker that takes over the partition.
 pub fn load<M: CoordinatorMachine>(
     view: &PartitionView,
     settings: M::Settings,

@@ -36,7 +36,7 @@ pub trait CoordinatorMachine: Debug + Sized + Send + 'static {
     /// record belongs to its transaction, whose end [`Self::replay_marker`] reports.
     ///
     /// # Errors
-    /// The record is malformed, or of a newer version.
+    /// Fails if the record is malformed, or of a newer version.
     fn replay(
         &mut self,
         producer: Option<ProducerId>,

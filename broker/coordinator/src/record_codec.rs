@@ -37,6 +37,9 @@ impl<'a> RecordReader<'a> {
     }
 
     /// Bytes without a length.
+    ///
+    /// # Errors
+    /// Fails if fewer than `len` bytes remain.
     pub fn take(&mut self, len: usize) -> Result<&'a [u8], MalformedRecord> {
         let end = self.position.checked_add(len).ok_or_else(|| self.malformed())?;
         let taken = self.bytes.get(self.position..end).ok_or_else(|| self.malformed())?;
@@ -49,26 +52,41 @@ impl<'a> RecordReader<'a> {
     }
 
     /// An int8.
+    ///
+    /// # Errors
+    /// Fails if no byte remains.
     pub fn i8(&mut self) -> Result<i8, MalformedRecord> {
         self.array().map(i8::from_be_bytes)
     }
 
     /// An int16.
+    ///
+    /// # Errors
+    /// Fails if fewer than 2 bytes remain.
     pub fn i16(&mut self) -> Result<i16, MalformedRecord> {
         self.array().map(i16::from_be_bytes)
     }
 
     /// An int32.
+    ///
+    /// # Errors
+    /// Fails if fewer than 4 bytes remain.
     pub fn i32(&mut self) -> Result<i32, MalformedRecord> {
         self.array().map(i32::from_be_bytes)
     }
 
     /// An int64.
+    ///
+    /// # Errors
+    /// Fails if fewer than 8 bytes remain.
     pub fn i64(&mut self) -> Result<i64, MalformedRecord> {
         self.array().map(i64::from_be_bytes)
     }
 
     /// The bytes of a UUID.
+    ///
+    /// # Errors
+    /// Fails if fewer than 16 bytes remain.
     pub fn uuid(&mut self) -> Result<[u8; 16], MalformedRecord> {
         self.array()
     }
@@ -100,6 +118,9 @@ impl<'a> RecordReader<'a> {
     }
 
     /// A string or null.
+    ///
+    /// # Errors
+    /// Fails if the length is malformed or exceeds the remaining bytes, or if the string is not UTF-8.
     pub fn nullable_text(&mut self, flexible: bool) -> Result<Option<&'a str>, MalformedRecord> {
         let Some(len) = self.length(flexible, |reader| reader.i16().map(i32::from))? else { return Ok(None) };
         let bytes = self.take(len)?;
@@ -107,17 +128,26 @@ impl<'a> RecordReader<'a> {
     }
 
     /// A string.
+    ///
+    /// # Errors
+    /// Fails if the string is null or not UTF-8, or if its length is malformed or exceeds the remaining bytes.
     pub fn text(&mut self, flexible: bool) -> Result<&'a str, MalformedRecord> {
         self.nullable_text(flexible)?.ok_or_else(|| self.malformed())
     }
 
     /// A byte array.
+    ///
+    /// # Errors
+    /// Fails if the array is null, or if its length is malformed or exceeds the remaining bytes.
     pub fn byte_string(&mut self, flexible: bool) -> Result<Bytes, MalformedRecord> {
         let len = self.length(flexible, Self::i32)?.ok_or_else(|| self.malformed())?;
         self.take(len).map(Bytes::copy_from_slice)
     }
 
     /// Number of elements of an array; `None` is null. Never above the number of remaining bytes.
+    ///
+    /// # Errors
+    /// Fails if the count is malformed or exceeds the number of remaining bytes.
     pub fn nullable_count(&mut self, flexible: bool) -> LengthResult {
         let count = self.length(flexible, Self::i32)?;
         if count.is_some_and(|count| count > self.bytes.len() - self.position) {
@@ -127,11 +157,17 @@ impl<'a> RecordReader<'a> {
     }
 
     /// Number of elements of an array that is not null. Never above the number of remaining bytes.
+    ///
+    /// # Errors
+    /// Fails if the array is null, or if its length is malformed or exceeds the remaining bytes.
     pub fn count(&mut self, flexible: bool) -> Result<usize, MalformedRecord> {
         self.nullable_count(flexible)?.ok_or_else(|| self.malformed())
     }
 
     /// Reads tagged fields: calls `field` for each, which ignores unknown tags.
+    ///
+    /// # Errors
+    /// Fails if the tagged fields are truncated or malformed, or if `field` returns an error.
     pub fn tags(
         &mut self,
         mut field: impl FnMut(u32, &mut RecordReader<'a>) -> Result<(), MalformedRecord>,

@@ -93,8 +93,10 @@ pub trait DiskVolume: Send + Sync + Debug {
     /// An upper bound of the bytes that [`Self::sync`] would wait for, also those of other processes. `None` if unknown.
     fn unwritten_bytes(&self) -> Option<u64>;
 
-    /// Makes all files and names durable (`syncfs`). Fails if any write to the device has failed since the handle was
-    /// opened, but only once: never retry it.
+    /// Makes all files and names durable (`syncfs`).
+    ///
+    /// # Errors
+    /// Fails if any write to the device has failed since the handle was opened, but only once: never retry it.
     fn sync(&self) -> Result<(), DiskError>;
 }
 
@@ -102,31 +104,58 @@ pub trait DiskVolume: Send + Sync + Debug {
 pub trait Disk: Send + Sync + Debug {
     /// Creates a directory and its missing parents, if it does not exist, closed to other users. Durable after a sync of
     /// the parents.
+    ///
+    /// # Errors
+    /// Fails if a directory cannot be created, for example because the volume is full or a file has its name.
     fn create_dir_all(&self, path: &Path) -> Result<(), DiskError>;
 
     /// Closes an existing directory to other users of the machine. If it is a mount point, or its mode cannot be changed,
     /// closes its entries instead. Does nothing on a disk without users.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be inspected, or if access to it cannot be restricted in either way.
     fn restrict_access(&self, _dir: &Path) -> Result<(), DiskError> {
         Ok(())
     }
 
-    /// The entries of a directory, sorted by name. [`DiskErrorKind::NotFound`] if it does not exist.
+    /// The entries of a directory, sorted by name.
+    ///
+    /// # Errors
+    /// Returns [`DiskErrorKind::NotFound`] if the directory does not exist, and another kind if it cannot be read.
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, DiskError>;
 
     /// Opens a file, or creates it closed to other users, see [`OpenMode`].
+    ///
+    /// # Errors
+    /// Fails if the file is missing or already exists and `mode` does not allow that, or if the system cannot open it,
+    /// for example for lack of file descriptors.
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn DiskFile>, DiskError>;
 
     /// Atomically renames a file or directory, replacing an existing file. Both paths must be in the same file
     /// system. Durable after a sync of the directories.
+    ///
+    /// # Errors
+    /// Fails if `from` does not exist, `to` is a directory that is not empty, or the file system cannot make the
+    /// change.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError>;
 
-    /// Deletes a file. Open handles can still read it. [`DiskErrorKind::NotFound`] if it does not exist.
+    /// Deletes a file. Open handles can still read it.
+    ///
+    /// # Errors
+    /// Returns [`DiskErrorKind::NotFound`] if the file does not exist, and another kind if it cannot be deleted.
     fn remove_file(&self, path: &Path) -> Result<(), DiskError>;
 
-    /// Deletes a directory and its content. [`DiskErrorKind::NotFound`] if it does not exist.
+    /// Deletes a directory and its content.
+    ///
+    /// # Errors
+    /// Returns [`DiskErrorKind::NotFound`] if the directory does not exist, and another kind if an entry cannot be
+    /// deleted.
     fn remove_dir_all(&self, path: &Path) -> Result<(), DiskError>;
 
     /// Makes the entries of a directory durable: created, renamed and deleted names.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be opened, or if the device reports an error for the fsync.
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError>;
 
     /// The file system of a directory. `None` unless its sync is known to be as reliable as that of each file.
@@ -135,46 +164,76 @@ pub trait Disk: Send + Sync + Debug {
     }
 
     /// Size of a file in bytes; `None` if it does not exist or is a directory.
+    ///
+    /// # Errors
+    /// Fails if the path cannot be inspected, for example for lack of permission.
     fn file_len(&self, path: &Path) -> Result<Option<u64>, DiskError>;
 
     /// Whether a file or directory exists.
+    ///
+    /// # Errors
+    /// Fails if the path cannot be inspected, for example for lack of permission.
     fn exists(&self, path: &Path) -> Result<bool, DiskError>;
 
     /// Available bytes in the file system of `path`, which must exist.
+    ///
+    /// # Errors
+    /// Fails if `path` does not exist, or if its file system cannot be queried.
     fn free_bytes(&self, path: &Path) -> Result<u64, DiskError>;
 
     /// Size in bytes of the file system of `path`, which must exist.
+    ///
+    /// # Errors
+    /// Fails if `path` does not exist, or if its file system cannot be queried.
     fn total_bytes(&self, path: &Path) -> Result<u64, DiskError>;
 
     /// The inodes of the file system of `path`, which must exist. `None` if it has no limit or reports none, like btrfs and
     /// many network file systems.
+    ///
+    /// # Errors
+    /// Fails if `path` does not exist, or if its file system cannot be queried.
     fn inodes(&self, _path: &Path) -> Result<Option<Inodes>, DiskError> {
         Ok(None)
     }
 
-    /// Locks a file exclusively, without waiting. Creates it if it does not exist. [`DiskErrorKind::Locked`] if it
-    /// is already locked. The kernel releases the lock when the process ends.
+    /// Locks a file exclusively, without waiting. Creates it if it does not exist. The kernel releases the lock when
+    /// the process ends.
+    ///
+    /// # Errors
+    /// Returns [`DiskErrorKind::Locked`] if the file is already locked. Also fails if it cannot be opened or created.
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, DiskError>;
 }
 
 /// An open file. Reads and writes have explicit offsets, so a writer and many readers can share it.
 pub trait DiskFile: Send + Sync + Debug {
     /// Reads at `offset` until `buffer` is full or the file ends. Returns the number of bytes read.
+    ///
+    /// # Errors
+    /// Fails if the device cannot read the bytes. Reaching the end of the file is not an error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize, DiskError>;
 
     /// Appends up to `len` bytes from `offset` to `buffer`; fewer only at the end of the file. Returns the number
     /// of bytes read. For large reads, since it does not zero the buffer first as [`read_at`](Self::read_at)
     /// needs.
+    ///
+    /// # Errors
+    /// Fails if the device cannot read the bytes. Reaching the end of the file is not an error.
     fn read_append(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<usize, DiskError>;
 
     /// Like [`read_append`](Self::read_append), but never blocks on the device. Returns `None`, and leaves
     /// `buffer` unchanged, if the data is not in the page cache or the system does not support this.
+    ///
+    /// # Errors
+    /// Fails if the system reports an I/O error. Data that is not cached is not an error.
     fn read_cached(&self, _buffer: &mut Vec<u8>, _len: usize, _offset: u64) -> Result<Option<usize>, DiskError> {
         Ok(None)
     }
 
     /// Like [`read_append`](Self::read_append), for bytes that are read only once: those that were not in the page cache
     /// do not stay there, so a long scan does not displace hot data. Turns off read-ahead for this handle.
+    ///
+    /// # Errors
+    /// Fails if the device cannot read the bytes. Reaching the end of the file is not an error.
     fn read_without_caching(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<usize, DiskError> {
         self.read_append(buffer, len, offset)
     }
@@ -186,17 +245,26 @@ pub trait DiskFile: Send + Sync + Debug {
     }
 
     /// Sends up to `len` bytes from `offset` to a socket without copying (`sendfile`). Returns the number of bytes
-    /// sent, 0 only at the end of the file. `Unsupported` if the file or the system does not support this.
+    /// sent, 0 only at the end of the file.
+    ///
+    /// # Errors
+    /// Returns `Unsupported` if the file or the system does not support `sendfile`. Other errors come from the file or
+    /// the socket, such as `WouldBlock` if the socket's buffer is full.
     fn send(&self, _socket: BorrowedFd<'_>, _offset: u64, _len: usize) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Writes all of `bytes` at `offset`. Extends the file if necessary; gaps read as zeros. After an error, some
-    /// of the bytes may have been written.
+    /// Writes all of `bytes` at `offset`. Extends the file if necessary; gaps read as zeros.
+    ///
+    /// # Errors
+    /// Fails if the volume is full or the device reports an error. Some of the bytes may have been written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError>;
 
     /// Like [`write_at`](Self::write_at), but writes several buffers in sequence, with as few system calls as
     /// possible.
+    ///
+    /// # Errors
+    /// Fails if the volume is full or the device reports an error. Some of the bytes may have been written.
     fn write_pieces_at(&self, pieces: &[&[u8]], offset: u64) -> Result<(), DiskError> {
         let mut at = offset;
         for piece in pieces {
@@ -207,15 +275,27 @@ pub trait DiskFile: Send + Sync + Debug {
     }
 
     /// Sets the size of the file. Extends it with zeros.
+    ///
+    /// # Errors
+    /// Fails if the file is not open for writing, or if the file system cannot change its size.
     fn truncate(&self, len: u64) -> Result<(), DiskError>;
 
-    /// Makes content and size durable (`fdatasync`). Never retry it after an error.
+    /// Makes content and size durable (`fdatasync`).
+    ///
+    /// # Errors
+    /// Fails if the device could not store earlier writes. Never retry the call after an error.
     fn sync(&self) -> Result<(), DiskError>;
 
     /// Size of the file in bytes.
+    ///
+    /// # Errors
+    /// Fails if the file's metadata cannot be read.
     fn len(&self) -> Result<u64, DiskError>;
 
     /// Whether the file is empty.
+    ///
+    /// # Errors
+    /// Fails if the file's metadata cannot be read.
     fn is_empty(&self) -> Result<bool, DiskError> {
         Ok(self.len()? == 0)
     }

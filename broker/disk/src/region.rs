@@ -63,7 +63,8 @@ impl FileRegion {
     /// Sends up to `max` bytes to `socket` (see [`DiskFile::send`]) and advances.
     ///
     /// # Errors
-    /// `UnexpectedEof` if the file has been truncated or the region revoked; errors of the socket.
+    /// Returns `UnexpectedEof` if the file has been truncated or the region revoked. Also fails if writing to the
+    /// socket fails.
     pub fn send(&mut self, socket: BorrowedFd<'_>, max: usize) -> io::Result<()> {
         let sent = if self.is_revoked() { 0 } else { self.file.send(socket, self.offset, max.min(self.len))? };
         if (sent == 0 || self.is_revoked()) && !self.is_empty() {
@@ -77,7 +78,7 @@ impl FileRegion {
     /// if the region is revoked.
     ///
     /// # Errors
-    /// I/O errors.
+    /// Fails if the device cannot read the bytes. Reaching the end of the file is not an error.
     pub fn read(&mut self, max: usize) -> Result<Vec<u8>, DiskError> {
         let mut bytes = Vec::new();
         let read = self.file.read_append(&mut bytes, max.min(self.len), self.offset)?;

@@ -64,7 +64,8 @@ impl Topology {
     /// Takes up to a few milliseconds. The caller has checked the names of the topics.
     ///
     /// # Errors
-    /// [`GroupError::StreamsInvalidTopology`], with the reason.
+    /// Returns [`GroupError::StreamsInvalidTopology`], with the reason, if the topology is too large, a subtopology is
+    /// invalid, or the subtopologies do not fit together.
     pub fn new(epoch: i32, mut subtopologies: Vec<Subtopology>) -> Result<Self, Refusal> {
         let invalid = |message| Refusal::new(GroupError::StreamsInvalidTopology, message);
         let bytes = subtopologies.iter().map(Subtopology::bytes).sum();

@@ -90,7 +90,7 @@ impl SegmentCache {
     /// periodically. Visits no idle log. Blocks, but starts no fsync once `is_stopping` returns true.
     ///
     /// # Errors
-    /// An fsync has failed, and its log is read-only.
+    /// Fails if an fsync fails. The affected log is then read-only.
     pub fn close_idle_files(&self, is_stopping: &dyn Fn() -> bool) -> Result<(), FlushError> {
         let idle = self.state.lock().take_idle();
         drop(idle);

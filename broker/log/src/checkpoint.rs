@@ -65,6 +65,9 @@ pub type PartitionOffsets = BTreeMap<TopicPartition, Offset>;
 
 /// Reads a checkpoint. A missing or corrupt one returns no offsets, and true if it is corrupt: that only makes
 /// recovery longer.
+///
+/// # Errors
+/// Fails if the file exists but an I/O error prevents reading it.
 pub fn read_offset_checkpoint(disk: &dyn Disk, path: &Path) -> Result<(PartitionOffsets, bool), DiskError> {
     let bytes = match read_small_file(disk, path, MAX_FILE_BYTES) {
         Ok(Some(bytes)) => bytes,
@@ -101,6 +104,9 @@ fn parse(bytes: &[u8]) -> Option<PartitionOffsets> {
 }
 
 /// Replaces a checkpoint atomically and durably.
+///
+/// # Errors
+/// Fails if the file cannot be written or fsynced, for example because the volume is full.
 pub fn write_offset_checkpoint(disk: &dyn Disk, path: &Path, offsets: &PartitionOffsets) -> Result<(), DiskError> {
     write_file_durably(disk, path, encode(offsets).as_bytes())
 }

@@ -163,6 +163,9 @@ struct GroupCopy {
 impl Log {
     /// Starts a pass over the part of the log that [`Log::cleanable`] describes; `None` if there is nothing to clean.
     /// At most one pass of a log may run.
+    ///
+    /// # Errors
+    /// Fails if a segment's timestamps or a producer snapshot cannot be read.
     pub fn start_cleaning(
         &self,
         now_ms: Timestamp,
@@ -238,7 +241,7 @@ impl CleaningPass {
     /// Reads and copies the next part of the log. Blocks.
     ///
     /// # Errors
-    /// I/O errors, or a corrupt batch. The log has not changed, and the pass must be dropped.
+    /// Fails on an I/O error or a corrupt batch. The log has not changed then, and the pass must be dropped.
     pub fn run_step(&mut self) -> Result<CleaningStep, LogError> {
         self.replaced = None;
         let step = match std::mem::replace(&mut self.phase, Phase::Failed) {

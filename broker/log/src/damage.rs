@@ -97,7 +97,7 @@ pub(crate) fn write_marker(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError>
 /// again. Durable on return. Does nothing without a marker or directory.
 ///
 /// # Errors
-/// I/O errors. The marker may then reappear.
+/// Fails if the marker cannot be removed or the directory cannot be fsynced. The marker may then reappear.
 pub fn remove_damage_marker(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
     match disk.remove_file(&dir.join(MARKER)) {
         Ok(()) => disk.sync_dir(dir),

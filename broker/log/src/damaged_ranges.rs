@@ -108,7 +108,7 @@ impl DamagedRanges {
     /// Lowers the end of a read to the start of the next range.
     ///
     /// # Errors
-    /// The read starts in a range.
+    /// Returns [`ReadError::Damaged`] if `from` is inside a damaged range.
     pub(crate) fn limit_read(&self, from: Offset, up_to: Offset) -> Result<Offset, ReadError> {
         if !self.has_any_from(from) || from >= up_to {
             return Ok(up_to);

@@ -274,6 +274,9 @@ fn only_appends_lines(old: &str, new: &str) -> bool {
 }
 
 /// The newest leader epoch of a log that is not open; `None` if it has none, or its file is missing or corrupt.
+///
+/// # Errors
+/// Fails if the file exists but an I/O error prevents reading it.
 pub fn read_latest_leader_epoch(disk: &dyn Disk, dir: &Path) -> Result<Option<LeaderEpoch>, DiskError> {
     Ok(LeaderEpochCache::load(disk, dir)?.and_then(|epochs| epochs.latest()))
 }
@@ -281,7 +284,7 @@ pub fn read_latest_leader_epoch(disk: &dyn Disk, dir: &Path) -> Result<Option<Le
 /// The leader epoch of the record at `offset` in a log that is not open; `None` if its file does not tell.
 ///
 /// # Errors
-/// The file cannot be read.
+/// Fails if the file cannot be read.
 pub fn read_leader_epoch_at(disk: &dyn Disk, dir: &Path, offset: Offset) -> Result<Option<LeaderEpoch>, DiskError> {
     Ok(LeaderEpochCache::load(disk, dir)?.and_then(|epochs| epochs.epoch_at(offset)))
 }

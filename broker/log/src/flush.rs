@@ -77,7 +77,8 @@ impl FlushHandle {
     /// Runs fsync on the files, and on the epoch checkpoint and the directory if they have changed. Blocks.
     ///
     /// # Errors
-    /// The log is read-only after an error. Never retry, unless it [is retriable](FlushError::is_retriable).
+    /// Fails if a file or the directory cannot be opened or fsynced. Unless the error [is
+    /// retriable](FlushError::is_retriable), the log is read-only afterwards, and the flush must not be retried.
     pub fn run(self) -> Result<CompletedFlush, FlushError> {
         let flushed = self.directory.run_background_sync(|| self.sync())?;
         // The flush of a deleted log covers nothing.

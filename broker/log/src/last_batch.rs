@@ -13,7 +13,7 @@ use std::path::Path;
 /// ends. Usually reads the headers of one segment.
 ///
 /// # Errors
-/// The directory or a segment cannot be read.
+/// Fails if the directory or a segment cannot be read.
 pub fn read_last_batch(disk: &dyn Disk, dir: &Path) -> Result<Option<BatchHeader>, DiskError> {
     let segment = |name: &str| FileKind::parse(name).filter(|(kind, _)| *kind == FileKind::Log);
     let files = disk.list(dir)?;

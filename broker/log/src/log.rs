@@ -178,8 +178,8 @@ impl Log {
     /// and is in [`LogReader::damage`] instead of the report.
     ///
     /// # Errors
-    /// I/O errors, or a directory with another topic id. Damage is an error only if it hides the outcome of transactions
-    /// ([`LogError::UnknownProducerState`]).
+    /// Fails on an I/O error, or if the directory belongs to another topic id. Damage is an error only if it hides the
+    /// outcome of transactions ([`LogError::UnknownProducerState`]).
     pub fn open(
         disk: Arc<dyn Disk>,
         cache: Arc<SegmentCache>,
@@ -192,6 +192,9 @@ impl Log {
 
     /// Like [`Self::open`], if the directory is known to have the topic id durably: from
     /// [`read_topic_id`](crate::read_topic_id) at the start, or from [`LogVolume::create_logs`](crate::LogVolume::create_logs).
+    ///
+    /// # Errors
+    /// Fails on an I/O error, or if damage hides the outcome of transactions ([`LogError::UnknownProducerState`]).
     pub fn open_identified(
         disk: Arc<dyn Disk>,
         cache: Arc<SegmentCache>,
@@ -203,6 +206,9 @@ impl Log {
     }
 
     /// Like [`Self::open`], with a bug that recovery has too. For tests of checks.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Self::open`].
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn open_with_bug(
         disk: Arc<dyn Disk>,
@@ -513,7 +519,7 @@ impl Log {
     /// Flushes all records on this thread.
     ///
     /// # Errors
-    /// The log is read-only after a failed fsync.
+    /// Fails if a file or the directory cannot be opened or fsynced. The log is read-only after a failed fsync.
     pub fn flush(&mut self) -> Result<(), FlushError> {
         let flushed = self.shared.directory.run_sync(|| self.flush_handle().sync())?;
         self.record_flush(flushed);
@@ -531,6 +537,10 @@ impl Log {
     /// that a broker with thousands of logs stops within seconds: producer state and indexes have checksums instead. If
     /// a loss of power destroys them, the next start rebuilds them from the batch headers of the active segment. It also
     /// does so if the volume is too full for them, which is no error.
+    ///
+    /// # Errors
+    /// Returns [`LogError::Failed`] if the log is read-only. Also fails if the flush fails, or if indexes or producer
+    /// state cannot be written for a reason other than a full volume.
     pub fn close_clean(&mut self) -> Result<(), LogError> {
         self.check_writable()?;
         if self.needs_flush_to_close() {

@@ -12,6 +12,9 @@ use std::path::Path;
 const MAX_FILE_BYTES: usize = 1024;
 
 /// Topic id of a partition directory; `None` if the file is missing or corrupt.
+///
+/// # Errors
+/// Fails if the file exists but an I/O error prevents reading it.
 pub fn read_topic_id(disk: &dyn Disk, dir: &Path) -> Result<Option<TopicId>, DiskError> {
     let bytes = match read_small_file(disk, &dir.join(PARTITION_METADATA), MAX_FILE_BYTES) {
         Ok(Some(bytes)) => bytes,
@@ -35,7 +38,7 @@ fn parse(bytes: &[u8]) -> Option<TopicId> {
 /// Whether the directory has this topic id. `false` if it has none.
 ///
 /// # Errors
-/// I/O errors, or another topic id.
+/// Returns [`LogError::TopicIdMismatch`] if the directory belongs to another topic id. Also fails on an I/O error.
 pub(crate) fn has_topic_id(disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> Result<bool, LogError> {
     match read_topic_id(disk, dir)? {
         Some(found) if found != topic_id => Err(LogError::TopicIdMismatch {

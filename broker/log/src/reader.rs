@@ -259,8 +259,8 @@ impl LogReader {
     /// The aborted transactions with records in `from..to`, in the order of their markers. May block on the disk.
     ///
     /// # Errors
-    /// An index cannot be read, or `OffsetOutOfRange` if it may have been deleted. Without it aborted records would look
-    /// committed.
+    /// Fails if an index of aborted transactions cannot be read, since aborted records would otherwise look committed.
+    /// Returns `OffsetOutOfRange` if the index may have been deleted.
     pub fn aborted_transactions(&self, from: Offset, to: Offset) -> Result<Vec<AbortedTransaction>, ReadError> {
         self.with_segments(|list| {
             let from = from.max(list.start);
@@ -519,6 +519,9 @@ impl LogReader {
 
     /// The record with the largest timestamp below `up_to`, the first one if there are several. Unlike in Kafka, never a
     /// deleted one.
+    ///
+    /// # Errors
+    /// Fails if a segment cannot be read or is corrupt, or if the log is truncated or closed during the search.
     pub fn max_timestamp(&self, up_to: Offset) -> Result<Option<TimestampAndOffset>, ReadError> {
         self.search(up_to, |segments, start| self.max_timestamp_from(segments, start, up_to))
     }

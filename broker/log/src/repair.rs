@@ -94,8 +94,8 @@ impl LogReader {
     /// Reads batches as [`Self::read`] does up to the log end, and verifies their checksums. For another replica's repair.
     ///
     /// # Errors
-    /// Also if the first batch is corrupt. The slice ends before a later corrupt one. Either makes the segment a
-    /// [suspect](Self::take_suspected_offset).
+    /// Fails if the offset is out of range, the log cannot be read, or the first batch is corrupt. A later corrupt
+    /// batch only ends the slice. Any corrupt batch makes the segment a [suspect](Self::take_suspected_offset).
     pub fn read_verified(&self, from: Offset, max_bytes: usize) -> Result<LogSlice, ReadError> {
         let mut slice = self.read(from, max_bytes, Offset::MAX, true)?;
         let (mut valid, mut next_offset) = (0, from);
@@ -124,7 +124,8 @@ impl Log {
     /// sealed first. The log has to be flushed before [`Self::commit_repair`]. At most one repair of a log may run.
     ///
     /// # Errors
-    /// I/O errors, for example a lack of space.
+    /// Fails if the log is read-only, or on an I/O error, for example because the volume has no space for the new
+    /// segment.
     pub fn start_repair(&mut self, from: Offset, now_ms: Timestamp) -> Result<Option<SegmentRepair>, LogError> {
         self.check_writable()?;
         let mut damage = self.reader().damage();
@@ -183,7 +184,7 @@ impl Log {
     /// If several successive segments were lost, one repair restores one of them. The others remain damaged.
     ///
     /// # Errors
-    /// I/O errors. The log may be read-only then ([`Self::has_failed`]).
+    /// Fails if the log is read-only, or on an I/O error, which may make it read-only ([`Log::has_failed`]).
     pub fn commit_repair(&mut self, repair: &mut SegmentRepair) -> Result<bool, LogError> {
         self.check_writable()?;
         let at = self.segments.iter().position(|segment| Arc::ptr_eq(segment, &repair.segment));
@@ -229,7 +230,7 @@ impl SegmentRepair {
     /// Copies about one mebibyte of the segment's own intact batches. Blocks.
     ///
     /// # Errors
-    /// The new segment cannot be written, or memory is lacking. The repair must be dropped.
+    /// Fails if the new segment cannot be written, or memory is lacking. The repair must be dropped.
     pub fn run_step(&mut self) -> Result<RewriteProgress, LogError> {
         let (file, start) = (self.file.clone(), self.position);
         let mut scanner = file.as_ref().map(|(file, len)| BatchScanner::whole(&**file, start, *len));
@@ -255,7 +256,7 @@ impl SegmentRepair {
     /// Blocks.
     ///
     /// # Errors
-    /// As [`Self::run_step`].
+    /// Fails if the new segment cannot be written. The repair must be dropped then.
     pub fn patch(&mut self, records: &[u8]) -> Result<bool, LogError> {
         let start = self.position;
         for batch in Batches::new(records).map_while(Result::ok) {

@@ -23,7 +23,8 @@ pub(crate) enum BaseOffset {
 /// Calls `visit` for each batch of `scanner`, which is at the start or at an index entry of the segment that `order` describes.
 ///
 /// # Errors
-/// I/O errors, bytes that are no batch, and the errors of `visit`. The scanner is then at that batch.
+/// Fails on an I/O error, at bytes that are not a batch, or if `visit` returns an error. The scanner is then at that
+/// batch.
 pub(crate) fn visit_batches(
     scanner: &mut BatchScanner<'_>,
     mut order: BatchOrder,

@@ -27,7 +27,7 @@ const SPARE_FILE_BYTES: u64 = 64 << 10;
 /// volume has space for them beside half of the reserve, it creates spare files for such a start.
 ///
 /// # Errors
-/// The volume cannot be measured or listed. Files that cannot be deleted or created are only logged.
+/// Fails if the volume cannot be measured or listed. Files that cannot be deleted or created are only logged.
 pub fn prepare_space_for_start(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
     let measured = Measurement::take(disk, folder)?;
     let (free, reserved) = (measured.free, measured.left_by(SpaceUse::Shutdown));

@@ -18,7 +18,7 @@ impl LogReader {
     /// disk. If the count stops without a record, a bounded search for `first` follows.
     ///
     /// # Errors
-    /// A file cannot be read, or the log is truncated or closed meanwhile.
+    /// Fails if a file cannot be read, or the log is truncated or closed meanwhile.
     pub fn count_unread(&self, counter: &UnreadCounter) -> Result<UnreadRecords, ReadError> {
         let (mut counter, mut marker) = self.count_without_aborted(counter)?;
         let mut counted = counter.result();

@@ -99,7 +99,8 @@ impl LogReader {
     /// whole sealed segment. `epochs` must be the log's leader epochs of a moment at which it had reached `up_to`.
     ///
     /// # Errors
-    /// As [`SegmentVerification::run_step`].
+    /// Returns [`ReadError::Outdated`] if the log was truncated or closed meanwhile. Also fails if the segment's files
+    /// exist but cannot be opened.
     pub fn verify_segment(
         &self,
         from: Offset,

@@ -36,6 +36,9 @@ pub struct LogVolume {
 impl LogVolume {
     /// To be called before a log in `folder` is opened: a sync reports the writes that have failed since this call.
     /// A failure that an earlier process has seen is in a marker, until a clean shutdown has fsynced each log.
+    ///
+    /// # Errors
+    /// Fails if the marker of a failed fsync cannot be checked or removed.
     pub fn open(disk: Arc<dyn Disk>, folder: &Path, had_clean_shutdown: bool) -> Result<Self, DiskError> {
         let is_marked = disk.exists(&folder.join(FAILED_SYNC_MARKER))?;
         if is_marked && had_clean_shutdown {

@@ -128,7 +128,7 @@ impl VolumeReserve {
     /// reports no inodes.
     ///
     /// # Errors
-    /// The volume cannot be measured.
+    /// Fails if the volume cannot be measured.
     pub fn max_logs(&self, disk: &dyn Disk) -> Result<Option<u64>, DiskError> {
         let total = disk.inodes(&self.volume.path)?.map(|inodes| inodes.total);
         Ok(total.map(|total| total.saturating_sub(reserved_inodes(total)) / SMALL_LOG_INODES))
@@ -138,7 +138,8 @@ impl VolumeReserve {
     /// then, unless the volume is nearly full.
     ///
     /// # Errors
-    /// [`DiskErrorKind::NoSpace`](odradek_disk::DiskErrorKind::NoSpace), as if the volume was full.
+    /// Returns [`DiskErrorKind::NoSpace`](odradek_disk::DiskErrorKind::NoSpace), like a full volume, if the write would
+    /// use space that is reserved. Also fails if the volume cannot be measured.
     pub fn check(&self, disk: &dyn Disk, file: &Path, bytes: u64) -> Result<(), DiskError> {
         self.check_records(disk, file, Space { bytes, inodes: 0 })
     }
@@ -146,7 +147,8 @@ impl VolumeReserve {
     /// Checks that the volume has space for `count` empty logs, whose directories have names like `dir`.
     ///
     /// # Errors
-    /// As [`Self::check`].
+    /// Returns [`DiskErrorKind::NoSpace`](odradek_disk::DiskErrorKind::NoSpace), like a full volume, if the write would
+    /// use space that is reserved. Also fails if the volume cannot be measured.
     pub fn check_empty_logs(&self, disk: &dyn Disk, dir: &Path, count: u64) -> Result<(), DiskError> {
         let bytes = count * (EMPTY_LOG_INODES * BLOCK_BYTES + checkpoint_bytes(dir));
         self.check_use(disk, dir, SpaceUse::Offsets, Space { bytes, inodes: count * EMPTY_LOG_INODES })

@@ -56,6 +56,9 @@ pub struct BrokerSettings {
 
 impl BrokerSettings {
     /// Parses settings by Kafka's names.
+    ///
+    /// # Errors
+    /// Fails if a setting is unknown, has an invalid value, or conflicts with another setting.
     pub fn parse(configured: BTreeMap<String, String>) -> Result<Self, SettingsError> {
         let mut values = BTreeMap::new();
         for setting in BROKER_SETTINGS.iter() {

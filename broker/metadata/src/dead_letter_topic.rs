@@ -15,7 +15,8 @@ pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 /// The topic, if it may take dead letters. `configured` is the broker's configuration.
 ///
 /// # Errors
-/// What has to change.
+/// Returns a message that says what to change if the name is not allowed, the topic does not exist, or the topic is not
+/// configured to accept dead letters.
 pub fn dead_letter_topic<'a>(
     image: &'a Image,
     configured: &BTreeMap<String, String>,

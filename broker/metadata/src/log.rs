@@ -183,7 +183,7 @@ impl MetadataLog {
     /// promises or acknowledges anything (coordination.md, "Directory identity").
     ///
     /// # Errors
-    /// [`MetadataLogError::NotEmpty`] if the folder has any file; disk errors.
+    /// Returns [`MetadataLogError::NotEmpty`] if the directory contains any file. Also fails on an I/O error.
     pub fn format(disk: &dyn Disk, dir: &Path) -> Result<(), MetadataLogError> {
         Self::create(disk, dir, false)
     }
@@ -191,7 +191,7 @@ impl MetadataLog {
     /// As [`Self::format`], in place of a damaged log. See [`Self::is_rebuilding`].
     ///
     /// # Errors
-    /// As [`Self::format`].
+    /// Returns [`MetadataLogError::NotEmpty`] if the directory contains any file. Also fails on an I/O error.
     pub fn format_for_rebuild(disk: &dyn Disk, dir: &Path) -> Result<(), MetadataLogError> {
         Self::create(disk, dir, true)
     }
@@ -223,7 +223,8 @@ impl MetadataLog {
     /// Records that the log has caught up with a controller.
     ///
     /// # Errors
-    /// Disk errors; see [`MetadataLogError::is_fatal`].
+    /// Fails if the rebuild marker cannot be removed durably, or if an earlier fatal error has stopped the log.
+    /// [`MetadataLogError::is_fatal`] says whether the log has become unusable.
     pub fn complete_rebuild(&mut self) -> Result<(), MetadataLogError> {
         self.check_running()?;
         let removed = odradek_disk::remove_if_exists(self.disk.as_ref(), &self.dir.join(REBUILD_MARKER));
@@ -235,7 +236,7 @@ impl MetadataLog {
     /// Makes the stored end durable at a stop, so that no later damage passes for a torn write, even after a loss of power.
     ///
     /// # Errors
-    /// Disk errors.
+    /// Fails if the fsync fails, or if an earlier fatal error has stopped the log.
     pub fn sync_stored_end(&self) -> Result<(), MetadataLogError> {
         self.check_running()?;
         Ok(self.durable_state.sync()?)
@@ -260,7 +261,8 @@ impl MetadataLog {
     /// promised already (coordination.md, "Promises").
     ///
     /// # Errors
-    /// Disk errors; see [`MetadataLogError::is_fatal`].
+    /// Fails if the promise file cannot be written durably, or if an earlier fatal error has stopped the log.
+    /// [`MetadataLogError::is_fatal`] says whether the log has become unusable.
     pub fn promise(&mut self, promise: Promise) -> Result<bool, MetadataLogError> {
         self.check_running()?;
         let promised = self.promised();
@@ -277,7 +279,8 @@ impl MetadataLog {
     /// the log is unchanged.
     ///
     /// # Errors
-    /// [`MetadataLogError::TooLarge`]; disk errors; [`MetadataLogError::Stopped`] after a fatal one.
+    /// Returns [`MetadataLogError::TooLarge`] if the records exceed the size limit, and [`MetadataLogError::Stopped`]
+    /// after an earlier fatal error. Also fails on an I/O error.
     ///
     /// # Panics
     /// If there are no records, or if the epoch is not the promised one or below the last epoch of the log.
@@ -333,7 +336,8 @@ impl MetadataLog {
     /// without either, the broker must not vote (coordination.md, "Damaged metadata").
     ///
     /// # Errors
-    /// Disk errors; see [`MetadataLogError::is_fatal`].
+    /// Fails if the promise file cannot be written durably, or if an earlier fatal error has stopped the log.
+    /// [`MetadataLogError::is_fatal`] says whether the log has become unusable.
     ///
     /// # Panics
     /// If the data is longer than [`MAX_VOTERS_BYTES`].
@@ -369,7 +373,7 @@ impl MetadataLog {
     /// records in a snapshot are committed and cannot be truncated. The caller must reload [`Self::image`].
     ///
     /// # Errors
-    /// Disk errors and corruption; all of them are fatal.
+    /// Fails on an I/O error, or if the log is corrupt. All of these errors are fatal.
     ///
     /// # Panics
     /// If `end` is below the snapshot.
@@ -423,7 +427,7 @@ impl MetadataLog {
     /// Replays the snapshot and the whole log.
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// Fails if the snapshot or a segment cannot be read, is damaged, or requires a newer version.
     pub fn image(&self) -> Result<Image, MetadataLogError> {
         recovery::replay(self.disk.as_ref(), &self.dir).map(|replayed| replayed.image)
     }
@@ -437,7 +441,8 @@ impl MetadataLog {
     /// Stores an image of committed records as the snapshot at once. See [`Self::begin_snapshot`].
     ///
     /// # Errors
-    /// As [`Self::begin_snapshot`] and [`Self::complete_snapshot`].
+    /// Fails on an I/O error, or if an earlier fatal error has stopped the log. After a non-fatal error the log is
+    /// usable, and the snapshot may or may not exist.
     ///
     /// # Panics
     /// As [`Self::begin_snapshot`].
@@ -449,7 +454,8 @@ impl MetadataLog {
     /// Returns `None` if there is such a snapshot already.
     ///
     /// # Errors
-    /// Disk errors. After a non-fatal one the log is usable.
+    /// Fails on an I/O error, or if an earlier fatal error has stopped the log. After a non-fatal error the log is
+    /// usable.
     ///
     /// # Panics
     /// If the image is older than the current snapshot, newer than the log, or has other records; if another snapshot
@@ -474,7 +480,8 @@ impl MetadataLog {
     /// Records that a snapshot was written, and deletes the log below it.
     ///
     /// # Errors
-    /// Disk errors. After a non-fatal one the log is usable, and the snapshot may exist or not.
+    /// Fails on an I/O error, or if an earlier fatal error has stopped the log. After a non-fatal error the log is
+    /// usable, and the snapshot may or may not exist.
     pub fn complete_snapshot(&mut self, written: WrittenSnapshot) -> Result<(), MetadataLogError> {
         self.check_running()?;
         self.unfinished_snapshot = None;
@@ -491,8 +498,8 @@ impl MetadataLog {
     /// snapshot.
     ///
     /// # Errors
-    /// [`MetadataLogError::InvalidPeerData`] for invalid bytes, and for a snapshot that ends below this log's own
-    /// snapshot; disk errors.
+    /// Returns [`MetadataLogError::InvalidPeerData`] if the bytes are invalid, or if the snapshot ends below this log's
+    /// own snapshot. Also fails on an I/O error.
     pub fn install_snapshot(&mut self, bytes: &[u8]) -> Result<Image, MetadataLogError> {
         self.check_running()?;
         let image = Self::decode_received_snapshot(bytes)?;

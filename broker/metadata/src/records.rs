@@ -165,7 +165,8 @@ impl Record {
     /// Decodes one framed record from the front of `buffer`. Lengths are checked against the remaining bytes.
     ///
     /// # Errors
-    /// [`RecordError`]; the position of `buffer` is then undefined.
+    /// Returns [`RecordError::Malformed`] if the record is truncated or invalid, and [`RecordError::UnknownKind`] if
+    /// this version does not know its kind. The position of `buffer` is then undefined.
     pub fn decode(buffer: &mut &[u8]) -> Result<Self, RecordError> {
         let malformed = |error: prost::DecodeError| RecordError::Malformed(error.to_string());
         let kind = decode_varint(buffer).map_err(malformed)?;

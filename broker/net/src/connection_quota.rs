@@ -99,7 +99,7 @@ impl IdleConnections {
     /// Removes the oldest connection of the source that has most. `None` if there is no connection.
     ///
     /// # Errors
-    /// When its client has had [`TIME_TO_SEND`].
+    /// If the oldest connection's client has not had [`TIME_TO_SEND`] yet, returns the instant at which that time ends.
     fn take_oldest(&mut self) -> Result<Option<Arc<Displaceable>>, Instant> {
         let Some((_, source)) = self.by_count.last().cloned() else { return Ok(None) };
         self.change(&source, |connections| {
@@ -151,7 +151,8 @@ impl ConnectionQuota {
     /// Counts a new connection, and displaces another one if necessary.
     ///
     /// # Errors
-    /// Why the connection has to be closed.
+    /// Returns [`CloseReason::TooManyFromAddress`] if the address has reached its limit, and
+    /// [`CloseReason::TooManyConnections`] if a total limit is reached and no connection can be displaced.
     pub async fn admit(
         self: &Arc<Self>,
         address: IpAddr,

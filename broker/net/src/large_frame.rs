@@ -19,7 +19,7 @@ impl LargeFrame {
     /// A frame of `size` bytes that begins with `received`.
     ///
     /// # Errors
-    /// The system has no address space, or the process has too many mappings (usually 65,530).
+    /// Fails if the system has no address space, or the process has too many mappings (usually 65,530).
     ///
     /// # Panics
     /// If `received` is longer than the frame.

@@ -71,12 +71,20 @@ struct Current {
 
 impl TlsServer {
     /// Uses the files until they are replaced. `mapping` finds the user's name in the certificate of a client.
+    ///
+    /// # Errors
+    /// Fails if the certificate and the key are missing, unusable or do not match, or if `client_auth` needs a client
+    /// CA and the files contain no usable one.
     pub fn new(files: &TlsFiles, client_auth: ClientAuth, mapping: PrincipalMapping) -> Result<Self, TlsFilesError> {
         Self::with_mapping(files, client_auth, Some(mapping))
     }
 
     /// For the private listener: each client needs a certificate, but only that of the operator proves an identity
     /// ([`Self::set_operator_keys`]). Brokers prove the cluster secret.
+    ///
+    /// # Errors
+    /// Fails if the certificate and the key are missing, unusable or do not match, or if the files contain no usable
+    /// CA.
     pub fn private(files: &TlsFiles) -> Result<Self, TlsFilesError> {
         Self::with_mapping(files, ClientAuth::Required, None)
     }
@@ -98,7 +106,11 @@ impl TlsServer {
     }
 
     /// Knows the operator by these public keys, in PEM, and no longer by the former ones. Applies to new connections of
-    /// the private listener. After an error the former keys stay in use.
+    /// the private listener.
+    ///
+    /// # Errors
+    /// Returns [`TlsFilesError::NoPublicKey`] if the PEM is malformed or contains no public key. The previous keys stay
+    /// in use.
     pub fn set_operator_keys(&self, pem: &[u8]) -> Result<(), TlsFilesError> {
         let keys: Result<Vec<_>, _> = SubjectPublicKeyInfoDer::pem_slice_iter(pem).collect();
         let keys = keys.ok().filter(|keys| !keys.is_empty()).ok_or(TlsFilesError::NoPublicKey)?;
@@ -106,7 +118,11 @@ impl TlsServer {
         Ok(())
     }
 
-    /// Uses other files for new connections. After an error the former ones stay in use.
+    /// Uses other files for new connections.
+    ///
+    /// # Errors
+    /// Fails if the certificate and the key are missing, unusable or do not match, or if a required CA is missing or
+    /// unusable. The previous files stay in use.
     pub fn replace(&self, files: &TlsFiles) -> Result<(), TlsFilesError> {
         let current = Current::new(files, self.client_auth, self.mapping.is_none())?;
         *self.current.write() = current;

@@ -353,7 +353,7 @@ impl Partition {
     /// ([`Self::is_log_taken`]).
     ///
     /// # Errors
-    /// The replica is closed.
+    /// Fails if the replica is closed.
     pub fn producers(&mut self) -> Result<Vec<ProducerDescription>, LeadershipError> {
         self.check_open(None)?;
         Ok(self.log.get().producers().collect())
@@ -392,6 +392,10 @@ impl Partition {
     /// Flushes and closes the log so that the next start needs no recovery. Requires that [`Partition::close`] was
     /// called and that no flush is running: the kernel reports a failed fsync only once, and a second fsync of the
     /// same files would succeed.
+    ///
+    /// # Errors
+    /// Returns [`LogError::Failed`] if the replica is offline. Also fails if the log cannot be flushed, or its indexes
+    /// and producer state cannot be written.
     pub fn close_log(&mut self) -> Result<(), LogError> {
         assert!(self.closed.is_some(), "close() comes before close_log()");
         assert!(!self.flush_running, "a running flush must be awaited");
@@ -402,6 +406,9 @@ impl Partition {
     }
 
     /// Waits until all records below `required_offset` are committed.
+    ///
+    /// # Errors
+    /// Returns [`WaitError::TooMany`] if too many requests of this kind already wait for the partition.
     pub fn wait_produce(&mut self, token: WaitToken, required_offset: Offset) -> Result<ProduceWait, WaitError> {
         if let Some(outcome) = self.closed {
             return Ok(ProduceWait::Done(outcome));
@@ -420,6 +427,9 @@ impl Partition {
     /// if more is visible by now, there is no need to wait. Otherwise the token is woken once a record at or above
     /// `fetch_offset` is visible and `wanted_bytes` have become visible. A request that needs a sum over several
     /// partitions waits on each for its share, and checks the sum itself.
+    ///
+    /// # Errors
+    /// Returns [`WaitError::TooMany`] if too many requests of this kind already wait for the partition.
     pub fn wait_fetch(
         &mut self,
         token: WaitToken,
@@ -446,7 +456,10 @@ impl Partition {
         self.waits.cancel(token)
     }
 
-    /// A view for reads without the lock. Fails unless this replica leads in the requested epoch.
+    /// A view for reads without the lock.
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, does not lead, or is not in the requested leader epoch.
     pub fn view(&self, requested_epoch: Option<LeaderEpoch>) -> Result<PartitionView, LeadershipError> {
         let leader = self.leader(requested_epoch)?;
         Ok(self.view_from(leader.epoch_start_offset))
@@ -454,6 +467,9 @@ impl Partition {
 
     /// As [`Self::view`], but also on a follower, for consumers that may read from one up to its own high watermark
     /// (KIP-392).
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, is neither leader nor follower, or is not in the requested leader epoch.
     pub fn replica_view(&self, requested_epoch: Option<LeaderEpoch>) -> Result<PartitionView, LeadershipError> {
         self.check_open(requested_epoch)?;
         match &self.role {
@@ -485,6 +501,9 @@ impl Partition {
 
     /// The largest known leader epoch at or below `epoch`, and the offset at which it ends
     /// (`LeaderEpochFileCache`). `None` (-1 on the wire) for an epoch above the latest, or if no epoch is known.
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, does not lead, or is not in the requested leader epoch.
     pub fn epoch_end(
         &self,
         epoch: LeaderEpoch,

@@ -164,6 +164,10 @@ impl PartitionView {
     }
 
     /// Compares the leader epoch of a request; `None` matches any.
+    ///
+    /// # Errors
+    /// Returns [`LeadershipError::Fenced`] if the requested epoch is older than the view's, and
+    /// [`LeadershipError::Unknown`] if it is newer.
     pub fn check_epoch(&self, requested: Option<LeaderEpoch>) -> Result<(), LeadershipError> {
         check_epoch(self.leader_epoch, requested)
     }
@@ -181,6 +185,10 @@ impl PartitionView {
     /// Reads batches from `offset` up to the end for this isolation level, at most `max_bytes`. With
     /// `first_batch_always` the first batch is returned even if it is larger. Between the visible end and the log
     /// end there are no records and no error (client-contract.md, "Fetch").
+    ///
+    /// # Errors
+    /// Fails if `offset` is outside the log, the records are damaged or unreadable, or the log was truncated or closed
+    /// after the view was taken.
     pub fn read(
         &self,
         offset: Offset,
@@ -220,6 +228,10 @@ impl PartitionView {
 
     /// Reads batches from `offset` up to the log end, committed or not, for a follower whose fetch was valid
     /// ([`crate::Partition::follower_fetch`]).
+    ///
+    /// # Errors
+    /// Fails if `offset` is outside the log, the records are damaged or unreadable, or the log was truncated or closed
+    /// after the view was taken.
     pub fn read_for_follower(
         &self,
         offset: Offset,
@@ -285,6 +297,10 @@ impl PartitionView {
     }
 
     /// Looks up an offset. May block on the disk for timestamps.
+    ///
+    /// # Errors
+    /// Returns [`ListOffsetsError::NotAvailable`] if the result depends on the high watermark and that has not reached
+    /// the start of the leader epoch yet (KIP-207). A search by timestamp also fails if the log cannot be read.
     pub fn list_offset(&self, spec: OffsetSpec, isolation: Isolation) -> Result<ListedOffset, ListOffsetsError> {
         let up_to = self.visible_end(isolation);
         match spec {

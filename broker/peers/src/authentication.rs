@@ -45,12 +45,18 @@ fn check_length(secret: &[u8]) -> Result<(), ClusterSecretError> {
 
 impl ClusterSecret {
     /// A secret of these bytes.
+    ///
+    /// # Errors
+    /// Fails if the secret is shorter than `MIN_SECRET_BYTES`.
     pub fn new(bytes: &[u8]) -> Result<Self, ClusterSecretError> {
         check_length(bytes)?;
         Ok(Self(Arc::new(RwLock::new(bytes.into()))))
     }
 
     /// Replaces the secret for all later authentications. Returns whether it was another one.
+    ///
+    /// # Errors
+    /// Fails if the secret is shorter than `MIN_SECRET_BYTES`.
     pub fn replace(&self, bytes: &[u8]) -> Result<bool, ClusterSecretError> {
         check_length(bytes)?;
         let mut secret = self.0.write();
@@ -134,6 +140,10 @@ impl PeerIdentity {
     }
 
     /// Verifies a request that answers `challenge` on a channel. Returns the sender and the proof for the response.
+    ///
+    /// # Errors
+    /// Fails if this broker has no cluster secret, the proof is wrong, the request is meant for another cluster or
+    /// broker, or the sender's identity is invalid or has this broker's id.
     pub fn verify_request(
         &self,
         request: &AuthenticatePeerRequest,

@@ -60,6 +60,10 @@ pub(crate) fn register_request(command: &RegisterBroker) -> RegisterBrokerReques
     }
 }
 
+/// Converts a broker's registration request into the controller's command.
+///
+/// # Errors
+/// Fails if the request's cluster id is invalid.
 pub fn decode_register_request(request: &RegisterBrokerRequest) -> Result<RegisterBroker, MalformedMessage> {
     let endpoints = request.endpoints.iter().map(|endpoint| Endpoint {
         listener: (&endpoint.listener).into(),

@@ -274,7 +274,9 @@ impl ControllerHandle {
     /// (coordination.md, "Committed reads").
     ///
     /// # Errors
-    /// [`ControllerError`]
+    /// Fails if this broker is not the active controller, the controller is busy, has stopped or does not reply in
+    /// time, or the cluster's feature level is too low. After a timeout or a change of controller, the command may
+    /// still take effect.
     pub async fn execute<C: TypedCommand>(&self, command: C) -> Result<CommittedReply<C::Reply>, ControllerError> {
         self.execute_for(None, command).await
     }
@@ -282,7 +284,9 @@ impl ControllerHandle {
     /// As [`Self::execute`], when it is the turn of this client; `None` stands for a broker.
     ///
     /// # Errors
-    /// [`ControllerError`]
+    /// Fails if this broker is not the active controller, the controller is busy, has stopped or does not reply in
+    /// time, or the cluster's feature level is too low. After a timeout or a change of controller, the command may
+    /// still take effect.
     pub async fn execute_for<C: TypedCommand>(
         &self,
         client: Option<Flow>,
@@ -299,7 +303,8 @@ impl ControllerHandle {
     /// Handles a broker's heartbeat if this broker is the active controller.
     ///
     /// # Errors
-    /// [`ControllerError`]
+    /// Fails if this broker is not the active controller, or if the controller is busy, has stopped or does not reply
+    /// in time.
     pub async fn heartbeat(&self, heartbeat: Heartbeat) -> Result<HeartbeatResult, ControllerError> {
         wait_for_reply(self.queue_heartbeat(heartbeat)?).await
     }

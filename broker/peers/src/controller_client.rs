@@ -122,7 +122,8 @@ impl ControllerClient {
     /// Registers this broker. Idempotent.
     ///
     /// # Errors
-    /// [`ControllerClientError`]
+    /// The outer error means that no controller gave a usable response within `deadline`. The inner error is the
+    /// controller's rejection of the request.
     pub async fn register(
         &self,
         command: &RegisterBroker,
@@ -139,7 +140,8 @@ impl ControllerClient {
     /// Sends a heartbeat. The reply comes with the epoch of the controller that received it.
     ///
     /// # Errors
-    /// [`ControllerClientError`]
+    /// The outer error means that no controller gave a usable response within `deadline`. The inner error is the
+    /// controller's rejection of the request.
     pub async fn heartbeat(
         &self,
         heartbeat: &Heartbeat,
@@ -160,7 +162,8 @@ impl ControllerClient {
     /// new sequence number, which only the caller can give.
     ///
     /// # Errors
-    /// [`ControllerClientError`]
+    /// Fails if the controller gives no usable response within `deadline`. After [`ControllerClientError::Unknown`],
+    /// the changes may have been made.
     pub async fn alter_partition(
         &self,
         command: &AlterPartition,
@@ -175,7 +178,8 @@ impl ControllerClient {
     /// Allocates a block of producer ids. The ids of a lost response are never used.
     ///
     /// # Errors
-    /// [`ControllerClientError`]
+    /// The outer error means that no controller gave a usable response within `deadline`. The inner error is the
+    /// controller's rejection of the request.
     pub async fn allocate_producer_ids(
         &self,
         command: &AllocateProducerIds,
@@ -190,7 +194,7 @@ impl ControllerClient {
     /// Returns the effects of a stop of a broker; `None` if the broker is not registered.
     ///
     /// # Errors
-    /// [`ControllerClientError`]
+    /// Fails if no controller gives a usable response within `deadline`.
     pub async fn may_stop(
         &self,
         broker: BrokerId,
@@ -206,7 +210,9 @@ impl ControllerClient {
     /// without its size. The response is returned unchanged, with the end offset of the metadata that it depends on.
     ///
     /// # Errors
-    /// [`ControllerClientError::NotExecuted`] also if this broker is the controller. There are no retries.
+    /// Returns [`ControllerClientError::NotExecuted`] if no controller accepts the request or this broker is the
+    /// controller itself, and [`ControllerClientError::Unknown`] if the request may have been executed. There are no
+    /// retries.
     pub async fn forward(
         &self,
         peer: &ConnectionContext,
@@ -242,7 +248,8 @@ impl ControllerClient {
     /// Sends a Kafka request of this broker to the controller, another broker, in the request's newest version.
     ///
     /// # Errors
-    /// As [`ControllerClient::forward`].
+    /// Returns [`ControllerClientError::Malformed`] if the request cannot be encoded or the response cannot be decoded.
+    /// Otherwise fails in the same cases as [`ControllerClient::forward`].
     pub async fn request<R: Request>(
         &self,
         peer: &ConnectionContext,

@@ -310,7 +310,8 @@ impl Peers {
     /// reconnects, with a short back-off.
     ///
     /// # Errors
-    /// [`PeerError`]; [`PeerError::may_have_arrived`] says whether the request may have been executed.
+    /// Fails if the broker cannot be reached, authentication fails, the broker does not know the request, or no valid
+    /// response arrives in time. [`PeerError::may_have_arrived`] says whether the request may have been executed.
     pub async fn call<R: PeerRequest>(
         &self,
         to: BrokerId,

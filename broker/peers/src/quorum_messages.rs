@@ -100,6 +100,10 @@ pub fn encode(message: &Message) -> QuorumMessage {
     wire
 }
 
+/// Converts a received message into the quorum's own type.
+///
+/// # Errors
+/// Fails if a field is invalid, such as a negative offset, or if the message does not contain exactly one body.
 pub fn decode(wire: QuorumMessage) -> Decoded<Message> {
     let (sender, directory_id) = (decode_holder(&wire.sender)?, DirectoryId(wire.directory_id));
     let request = wire.request.cast_unsigned();

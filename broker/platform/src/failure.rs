@@ -68,7 +68,7 @@ impl FatalFailure {
 /// Runs a task until it ends or panics.
 ///
 /// # Errors
-/// The message of the panic.
+/// Returns the panic's message if the task panics.
 pub async fn catch_panic<T>(task: impl Future<Output = T>) -> Result<T, String> {
     let mut task = pin!(task);
     poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))) {

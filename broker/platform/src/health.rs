@@ -113,6 +113,9 @@ impl Health {
     }
 
     /// Whether the broker is ready: `Ok`, or the reason why it is not.
+    ///
+    /// # Errors
+    /// Returns the reason while the broker is starting or stopping, or while its replicas are catching up.
     pub fn readiness(&self) -> Result<(), &'static str> {
         match self.phase() {
             Phase::Starting => Err("starting"),

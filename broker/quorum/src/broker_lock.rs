@@ -39,7 +39,8 @@ impl BrokerLock {
     /// Locks `<lease file>-broker-<id>.lock`, and creates the file if it is missing. The folder must exist.
     ///
     /// # Errors
-    /// [`BrokerLockError`], without waiting.
+    /// Returns [`BrokerLockError::HeldByOther`], without waiting, if another process holds the lock. Also fails if the
+    /// file cannot be opened.
     pub fn acquire(disk: &dyn Disk, lease_file: &Path, broker_id: BrokerId) -> Result<Self, BrokerLockError> {
         let mut path = lease_file.as_os_str().to_owned();
         path.push(format!("-broker-{broker_id}.lock"));

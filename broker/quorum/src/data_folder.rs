@@ -182,7 +182,8 @@ impl DataFolder {
     /// first start needs. Its second argument is whether an earlier attempt may have left some of them.
     ///
     /// # Errors
-    /// [`DataFolderError`]
+    /// Fails if the directory is already formatted, is in use or contains foreign files, if `prepare` fails, or on an
+    /// I/O error.
     pub fn format(
         disk: &Arc<dyn Disk>,
         path: &Path,
@@ -212,7 +213,8 @@ impl DataFolder {
     /// Reads the identity without locking the folder. `None` if it is missing, empty or incompletely formatted.
     ///
     /// # Errors
-    /// [`DataFolderError`]
+    /// Fails if the identity is unreadable or has a newer format, if the directory contains foreign files but no
+    /// identity, or on an I/O error.
     pub fn identity_at(disk: &dyn Disk, path: &Path) -> Result<Option<Identity>, DataFolderError> {
         match find(disk, path) {
             Ok(found) => Ok(found.complete.then_some(found.identity)),
@@ -224,7 +226,8 @@ impl DataFolder {
     /// Opens and locks a formatted folder, if it belongs to the given cluster and broker.
     ///
     /// # Errors
-    /// [`DataFolderError`]
+    /// Fails if the directory is not formatted, belongs to another cluster or broker, or is in use by another process,
+    /// or if its identity cannot be read.
     pub fn open(
         disk: Arc<dyn Disk>,
         path: &Path,
@@ -258,7 +261,7 @@ impl DataFolder {
     /// postpones that to the next start.
     ///
     /// # Errors
-    /// Disk errors.
+    /// Fails if an identity file cannot be read, or cannot be written for a reason other than a full volume.
     pub fn repair_identity(&self) -> Result<(), DataFolderError> {
         let disk = self.disk.as_ref();
         for name in [IDENTITY_FILE, COPY_FILE] {
@@ -309,7 +312,7 @@ impl DataFolder {
     /// Records the process that uses the folder, durably.
     ///
     /// # Errors
-    /// Disk errors.
+    /// Fails if the identity file cannot be written or fsynced.
     pub fn set_last_holder(&mut self, holder: &str) -> Result<(), DataFolderError> {
         let identity = Identity { last_holder: Some(holder.to_owned()), ..self.identity.clone() };
         write(self.disk.as_ref(), &self.path.join(IDENTITY_FILE), &identity, true, self.other.clone())?;

@@ -112,13 +112,14 @@ pub trait ControllerLease: Send + Sync + Debug {
     /// recovery").
     ///
     /// # Errors
-    /// [`LeaseError`]
+    /// Fails if the Lease's store cannot be read, or if the Lease is malformed.
     fn read(&self) -> Result<Option<LeaseView>, LeaseError>;
 
     /// Writes the Lease if it still has the state of the view.
     ///
     /// # Errors
-    /// [`LeaseError`]: the write was not made.
+    /// Fails only if the write was certainly not made, for example because the Lease's store is unavailable. A conflict
+    /// is reported as an outcome, not as an error.
     ///
     /// # Panics
     /// If the change's epoch is below the view's.
@@ -127,7 +128,8 @@ pub trait ControllerLease: Send + Sync + Debug {
     /// Creates the Lease with sequence 0, if there is none. `uid` must be random.
     ///
     /// # Errors
-    /// [`LeaseError`]: the write was not made.
+    /// Fails only if the write was certainly not made, for example because the Lease's store is unavailable. A conflict
+    /// is reported as an outcome, not as an error.
     fn create(&self, uid: &str, cluster_id: &ClusterId, change: &LeaseChange) -> Result<WriteOutcome, LeaseError>;
 }
 

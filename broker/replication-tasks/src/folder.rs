@@ -185,6 +185,10 @@ pub struct OpenedLog {
 impl ReplicaFolder {
     /// Reads the state of the last run and renames its clean-shutdown marker, so that a crash from now on is
     /// recognised.
+    ///
+    /// # Errors
+    /// Fails if an I/O error prevents reading the markers and checkpoints, renaming the marker, or measuring the
+    /// volume. A corrupt checkpoint is only logged.
     pub fn open(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Self, DiskError> {
         let marker = path.join(CLEAN_SHUTDOWN_FILE);
         let (had_clean_shutdown, kept_marker) = (disk.exists(&marker)?, path.join(CLEAN_SHUTDOWN_AT_START_FILE));
@@ -270,6 +274,9 @@ impl ReplicaFolder {
     /// Sets the boot id of the running kernel (empty if unknown) and stores it for the next start. If the writes of
     /// the last run did not all survive, it is stored only by [`store_boot_id`](Self::store_boot_id): a log that no
     /// start has recovered yet may be incomplete after a loss of power, which is not damage.
+    ///
+    /// # Errors
+    /// Fails if the stored boot id cannot be read, or if the new one cannot be written.
     pub fn set_boot_id(&mut self, boot_id: &str) -> Result<(), DiskError> {
         let stored = read_small_file(self.disk.as_ref(), &self.path.join(BOOT_ID_FILE), MAX_BOOT_ID_BYTES)?;
         let is_same_boot = stored.as_deref() == Some(boot_id.as_bytes());
@@ -282,7 +289,7 @@ impl ReplicaFolder {
     /// without a replica on this broker. `progress` is called for each directory. No log may be opened unless this succeeds.
     ///
     /// # Errors
-    /// A file or directory cannot be read, renamed or removed.
+    /// Fails if a file or directory cannot be read, renamed or removed.
     pub fn begin_recovery(
         &self,
         (image, broker): (&Image, BrokerId),
@@ -294,6 +301,9 @@ impl ReplicaFolder {
     }
 
     /// Stores the boot id after all logs are recovered.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written or fsynced, for example because the volume is full.
     pub fn store_boot_id(&self) -> Result<(), DiskError> {
         let mut unstored = self.unstored_boot_id.lock();
         if let Some(boot_id) = &*unstored {
@@ -315,6 +325,9 @@ impl ReplicaFolder {
 
     /// Removes the marker of a damaged log after it was reported to the controller, so that the next start does not
     /// report it again.
+    ///
+    /// # Errors
+    /// Fails if the marker cannot be removed, or if the partition's directory cannot be fsynced.
     pub fn clear_damage_marker(&self, at: &TopicPartition) -> Result<(), DiskError> {
         remove_damage_marker(self.disk.as_ref(), &self.dir(&at.topic, at.partition))
     }
@@ -326,6 +339,10 @@ impl ReplicaFolder {
     }
 
     /// Opens or creates a log and its partition; `recovery` counts the progress.
+    ///
+    /// # Errors
+    /// Fails if the partition's directory cannot be created, or if the log cannot be recovered because of an I/O error
+    /// or of damage that hides the outcome of transactions.
     pub fn open_partition(
         &self,
         spec: &ReplicaSpec<'_>,
@@ -428,6 +445,9 @@ impl ReplicaFolder {
     }
 
     /// The size and the free space of the folder's volume.
+    ///
+    /// # Errors
+    /// Fails if the volume's file system cannot be queried.
     pub fn space(&self) -> Result<VolumeSpace, DiskError> {
         let (free_bytes, inodes) = (self.disk.free_bytes(&self.path)?, self.disk.inodes(&self.path)?);
         Ok(VolumeSpace { total_bytes: self.disk.total_bytes(&self.path)?, free_bytes, inodes })
@@ -485,7 +505,7 @@ impl ReplicaFolder {
     /// Writes a checkpoint of all replicas if their offsets have changed.
     ///
     /// # Errors
-    /// A file cannot be written.
+    /// Fails if a file cannot be written.
     pub fn write_checkpoint(&self, checkpoint: Checkpoint, replicas: &impl FolderReplicas) -> Result<(), DiskError> {
         match checkpoint {
             Checkpoint::Logs => self.checkpoint_logs(replicas),
@@ -494,6 +514,9 @@ impl ReplicaFolder {
     }
 
     /// Writes the high watermarks if they have changed. Offline replicas keep their last known ones.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written or fsynced, for example because the volume is full.
     pub fn checkpoint_high_watermarks(&self, replicas: &impl FolderReplicas) -> Result<(), DiskError> {
         let mut written = self.written.lock();
         let (open, offline) = (replicas.open_replicas(), replicas.offline_replicas());
@@ -507,6 +530,9 @@ impl ReplicaFolder {
 
     /// Writes the recovery points, log start offsets and first dirty offsets if they have changed. Offline replicas
     /// keep their last known ones.
+    ///
+    /// # Errors
+    /// Fails if a checkpoint file cannot be written or fsynced, for example because the volume is full.
     pub fn checkpoint_logs(&self, replicas: &impl FolderReplicas) -> Result<(), DiskError> {
         let mut written = self.written.lock();
         let (open, offline) = (replicas.open_replicas(), replicas.offline_replicas());
@@ -553,6 +579,9 @@ impl ReplicaFolder {
 
     /// Writes the clean-shutdown marker, so that the next start trusts the logs. Must follow the checkpoints. The
     /// marker has the broker epoch, as in Kafka (KIP-966), by which the controller knows that nothing was lost since.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written or fsynced, for example because the volume is full.
     pub fn mark_clean_shutdown(&self, epoch: Option<BrokerEpoch>) -> Result<(), DiskError> {
         let text = epoch.map(|epoch| format!("{CLEAN_SHUTDOWN_PREFIX}{epoch}}}")).unwrap_or_default();
         write_file_durably(self.disk.as_ref(), &self.path.join(CLEAN_SHUTDOWN_FILE), text.as_bytes())

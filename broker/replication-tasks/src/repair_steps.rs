@@ -14,6 +14,9 @@ pub use odradek_wire::private::ReadReplicaResponse;
 const RESPONSE_BYTES: usize = 1 << 20;
 
 /// Completes [`RepairStep::Fetch`](odradek_replication::RepairStep::Fetch) with the other broker's response.
+///
+/// # Errors
+/// Fails if the received batches cannot be written to the new segment.
 pub fn patch(segment: &mut SegmentRepair, response: &ReadReplicaResponse) -> Result<RepairOutcome, LogError> {
     Ok(match refusal(response) {
         Some(refusal) => refusal,

@@ -239,11 +239,17 @@ impl Replica {
     }
 
     /// The watermarks and a reader of the log, if this broker leads in that epoch.
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, does not lead, or is not in the requested leader epoch.
     pub fn view(&self, requested_epoch: Option<LeaderEpoch>) -> Result<PartitionView, LeadershipError> {
         self.lock().view(requested_epoch)
     }
 
     /// The end offset of an epoch (`LeaderEpochFileCache`).
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, does not lead, or is not in the requested leader epoch.
     pub fn epoch_end(
         &self,
         epoch: LeaderEpoch,
@@ -253,6 +259,9 @@ impl Replica {
     }
 
     /// Notifies `notify` when there are more records to read. `None` if there are already.
+    ///
+    /// # Errors
+    /// Returns [`WaitError::TooMany`] if too many requests of this kind already wait for the partition.
     pub fn wait_fetch(
         self: &Arc<Self>,
         notify: &Arc<Notify>,
@@ -273,7 +282,7 @@ impl Replica {
     /// The producers that have written to the log and have not expired. Blocks.
     ///
     /// # Errors
-    /// The replica is closed.
+    /// Fails if the replica is closed.
     pub fn producers(self: &Arc<Self>) -> Result<Vec<ProducerDescription>, LeadershipError> {
         self.with_log(Partition::producers)
     }

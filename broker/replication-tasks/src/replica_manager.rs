@@ -142,6 +142,9 @@ impl ReplicaManager {
 
     /// Prepares the first image of a process: removes or sets aside the folders without a replica here, and reports how
     /// much is to be recovered. [`Self::apply`] and [`Self::complete_recovery`] have to follow. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Fails if a file or directory in the data directory cannot be read, renamed or removed.
     pub fn begin_recovery(&self, image: &Image) -> Result<(), DiskError> {
         let (id, folder) = (self.replicas.id, &self.replicas.folder);
         // Shows that the start is not stuck: without the page cache, 100,000 folders take a while.
@@ -158,7 +161,10 @@ impl ReplicaManager {
     }
 
     /// Ends the recovery. Returns the replicas whose logs are damaged or missing, which the controller must know before
-    /// it elects this broker. Fails if the process lacks open files or memory for its logs. Blocks on the disk.
+    /// it elects this broker. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Fails if the process lacks file descriptors or memory for its logs, or if the boot id cannot be stored.
     pub fn complete_recovery(&self) -> Result<Vec<TopicIdPartition>, DiskError> {
         self.check_start()?;
         self.replicas.folder.release_previous_offsets(self.replicas.offline_replicas());

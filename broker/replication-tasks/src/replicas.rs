@@ -174,12 +174,19 @@ impl Replicas {
     }
 
     /// Writes all checkpoints that have changed. Blocks.
+    ///
+    /// # Errors
+    /// Fails if a checkpoint file cannot be written or fsynced, for example because the volume is full.
     pub fn write_checkpoints(&self) -> Result<(), DiskError> {
         jobs::write_checkpoints(&mut &*self)
     }
 
     /// Deletes the records of each replica below its offset, or below its high watermark if that is `None`. The results are
     /// in the same order, and wait for the followers. Blocks.
+    ///
+    /// # Errors
+    /// A partition's result is an error if its replica does not lead, the offset is out of range, too many deletions
+    /// are waiting, its log fails, or the new log start offset cannot be stored.
     pub fn delete_records(
         &self,
         offsets: impl IntoIterator<Item = (Arc<Replica>, Option<Offset>)>,
@@ -218,6 +225,9 @@ impl Replicas {
 
     /// Writes the high watermarks if they have changed. Only for the periodic task: a concurrent call may return early.
     /// Blocks.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written or fsynced, for example because the volume is full.
     pub fn refresh_high_watermark_checkpoint(&self) -> Result<(), DiskError> {
         let task = PeriodicTask::HighWatermarkCheckpoint;
         let update = || self.folder.update_high_watermarks(|| offsets_of(&self.take_worklist(task)));
@@ -225,6 +235,9 @@ impl Replicas {
     }
 
     /// The same for the other checkpoints.
+    ///
+    /// # Errors
+    /// Fails if a checkpoint file cannot be written or fsynced, for example because the volume is full.
     pub fn refresh_log_checkpoints(&self) -> Result<(), DiskError> {
         let task = PeriodicTask::LogCheckpoints;
         let update = || self.folder.update_log_checkpoints(|| offsets_of(&self.take_worklist(task)));

@@ -295,7 +295,8 @@ impl<H: SessionHost> FetchSessions<H> {
     /// Starts a request that names partitions, grouped by topic, and removes the `forgotten` ones from its session.
     ///
     /// # Errors
-    /// The session does not exist, or the request does not match the session's epoch or its way of naming topics.
+    /// Fails if the session does not exist, or the request does not match the session's epoch or its way of naming
+    /// topics.
     pub fn begin<P: IntoIterator<Item = (i32, FetchPosition)>>(
         &self,
         request: SessionRequest,

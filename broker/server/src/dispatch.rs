@@ -306,7 +306,8 @@ impl Dispatcher {
     /// Parses the header and checks that API key and version are supported.
     ///
     /// # Errors
-    /// The outcome of an unsupported request.
+    /// If the header is malformed or the request is not supported, returns what to do instead: close the connection, or
+    /// send the error response to `ApiVersions`.
     pub(crate) fn parse(&self, bytes: Bytes, connection: &ConnectionContext) -> Result<ParsedRequest, RequestOutcome> {
         let mut decoder = if *connection.listener == *PRIVATE_LISTENER {
             Decoder::new(bytes.clone())

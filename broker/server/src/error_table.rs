@@ -389,8 +389,8 @@ pub(crate) fn list_offsets_code(error: &ListOffsetsError, version: i16) -> Error
 /// This broker's replica of a partition.
 ///
 /// # Errors
-/// The partition does not exist, its log could not be opened (`HostedPartition.Offline`), or only other brokers have
-/// replicas of it.
+/// Fails if the partition does not exist, its log could not be opened (`HostedPartition.Offline`), or only other
+/// brokers have replicas of it.
 pub(crate) fn replica_of(topic: Option<&TopicReplicas>, index: i32) -> Result<&Arc<Replica>, ErrorCode> {
     let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     topic.partition(index).ok_or_else(|| {

@@ -103,11 +103,20 @@ impl<W> ShareLeader<W> {
     }
 
     /// Opens or continues a session. After epoch -1, the caller acknowledges and then calls [`Self::close_session`].
+    ///
+    /// # Errors
+    /// Returns [`ShareError::SessionNotFound`] if the session does not exist or belongs to another account, and
+    /// [`ShareError::InvalidSessionEpoch`] if the epoch is not the expected one. Opening a session fails if a limit is
+    /// reached.
     pub fn session(&mut self, request: &SessionRequest<'_>) -> Result<SessionId, ShareError> {
         self.sessions.enter(request, self.outbox.tickets.issue(), &self.context.budget)
     }
 
     /// Returns all partitions that the session fetches; each call has another one first. Forgetting ends no locks.
+    ///
+    /// # Errors
+    /// Fails if the session no longer exists, or if the partitions exceed the session's limit or the budget for all
+    /// sessions.
     pub fn update_session(
         &mut self,
         id: SessionId,
@@ -178,6 +187,10 @@ impl<W> ShareLeader<W> {
 
     /// Where to read for a fetch. After `None`, call again at an [`Effect::Wake`] or a higher end of the log.
     /// A plan reserves nothing, and may be dropped.
+    ///
+    /// # Errors
+    /// Fails if the session no longer exists, `log` has an outdated leader epoch, too many loads are running, or the
+    /// share partition's state failed to load.
     pub fn plan_read(
         &mut self,
         id: SessionId,
@@ -235,6 +248,10 @@ impl<W> ShareLeader<W> {
     }
 
     /// Counts the jobs. After `None`, call again at an [`Effect::Wake`]. The load also resumes pending dead letters.
+    ///
+    /// # Errors
+    /// Fails if `log` has an outdated leader epoch, too many loads are running, or the share partition's state failed
+    /// to load.
     pub fn counts(
         &mut self,
         key: &ShareKey,

@@ -251,7 +251,7 @@ impl TransactionCoordinator {
     /// Checks that the coordinator serves requests.
     ///
     /// # Errors
-    /// If it is loading or unloaded.
+    /// Fails if the coordinator is still loading or has been unloaded.
     pub fn check_serving(&self) -> Result<(), TransactionError> {
         match self.phase {
             Phase::Active => Ok(()),

@@ -60,6 +60,10 @@ impl RunningBroker {
     }
 
     /// Creates a user for SASL, or changes the password. Only the active controller can do this.
+    ///
+    /// # Errors
+    /// Returns the reason as text if the controller rejects the credential or does not commit the command, for example
+    /// because this broker is not the active controller.
     pub fn set_password(
         &self,
         user: &str,

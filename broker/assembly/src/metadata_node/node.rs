@@ -164,7 +164,7 @@ impl MetadataNode {
     /// Creates a node for an open log. Its first input has to be [`NodeInput::Tick`], without delay.
     ///
     /// # Errors
-    /// [`QuorumLogError`]
+    /// Fails if the snapshot cannot be read, is corrupt, or requires a newer version.
     pub fn new(
         identity: NodeIdentity,
         settings: NodeSettings,
@@ -305,7 +305,7 @@ impl MetadataNode {
     /// The image of the whole log. Its end may not be committed, so only hints may be taken from it.
     ///
     /// # Errors
-    /// [`QuorumLogError`]
+    /// Fails if a record of the log cannot be read, decoded or applied.
     pub fn uncommitted_image(&self) -> Result<Image, QuorumLogError> {
         let mut image = self.image.clone();
         self.member.storage().apply(&mut image, self.member.storage().position().end)?;

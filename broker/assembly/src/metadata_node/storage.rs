@@ -59,7 +59,7 @@ impl QuorumLog {
     /// Wraps an open log.
     ///
     /// # Errors
-    /// [`QuorumLogError::VoterSets`]
+    /// Returns [`QuorumLogError::VoterSets`] if the stored voter sets are malformed.
     pub fn new(log: MetadataLog) -> Result<Self, QuorumLogError> {
         let voter_sets = VoterSets::decode(log.voters())?;
         Ok(Self { log, voter_sets })
@@ -68,7 +68,7 @@ impl QuorumLog {
     /// The image of the snapshot, all of whose records are committed.
     ///
     /// # Errors
-    /// [`QuorumLogError::Log`]
+    /// Fails if the snapshot cannot be read, is corrupt, or requires a newer version.
     pub fn committed_image(&self) -> Result<Image, QuorumLogError> {
         Ok(self.log.committed_image()?)
     }
@@ -76,7 +76,8 @@ impl QuorumLog {
     /// Applies the records between the image's end offset and `end`, the end offset of a batch.
     ///
     /// # Errors
-    /// [`QuorumLogError`]. All errors are fatal, since a committed record cannot be skipped.
+    /// Fails if a record cannot be read, decoded or applied. All errors are fatal, since a committed record cannot be
+    /// skipped.
     pub fn apply(&self, image: &mut Image, end: Offset) -> Result<(), QuorumLogError> {
         while image.end_offset() < end {
             for batch in self.log.read(image.end_offset(), READ_BYTES)? {
@@ -94,7 +95,7 @@ impl QuorumLog {
     /// Begins a snapshot if one is due. The image must have committed records only.
     ///
     /// # Errors
-    /// [`QuorumLogError::Log`]
+    /// Returns [`QuorumLogError::Log`] after an I/O error, or if an earlier fatal error has stopped the log.
     pub fn begin_snapshot_if_due(&mut self, image: &Image) -> Result<Option<SnapshotJob>, QuorumLogError> {
         if self.log.is_snapshot_due() { Ok(self.log.begin_snapshot(image)?) } else { Ok(None) }
     }
@@ -102,7 +103,7 @@ impl QuorumLog {
     /// Records that a snapshot was written.
     ///
     /// # Errors
-    /// [`QuorumLogError::Log`]
+    /// Returns [`QuorumLogError::Log`] after an I/O error, or if an earlier fatal error has stopped the log.
     pub fn complete_snapshot(&mut self, written: WrittenSnapshot) -> Result<(), QuorumLogError> {
         Ok(self.log.complete_snapshot(written)?)
     }
@@ -115,7 +116,7 @@ impl QuorumLog {
     /// Writes a snapshot at once. The image must have committed records only.
     ///
     /// # Errors
-    /// [`QuorumLogError::Log`]
+    /// Returns [`QuorumLogError::Log`] after an I/O error, or if an earlier fatal error has stopped the log.
     pub fn write_snapshot(&mut self, image: &Image) -> Result<(), QuorumLogError> {
         Ok(self.log.write_snapshot(image)?)
     }

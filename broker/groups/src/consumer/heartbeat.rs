@@ -25,7 +25,8 @@ impl ConsumerHeartbeat {
     /// Compiles the regex, which takes up to milliseconds. To be called before the coordinator gets the request.
     ///
     /// # Errors
-    /// [`GroupError::InvalidRegularExpression`], with the reason.
+    /// Fails if the regex is too long. Returns [`GroupError::InvalidRegularExpression`], with the reason, if it does
+    /// not compile.
     pub fn check_regex(&self) -> Result<(), Refusal> {
         self.check_regex_length()?;
         let Some(regex) = self.topic_regex.as_ref().filter(|regex| !regex.is_empty()) else { return Ok(()) };

@@ -61,7 +61,7 @@ impl GroupCoordinator {
     /// Checks that the coordinator serves requests.
     ///
     /// # Errors
-    /// If it is loading or unloaded.
+    /// Fails if the coordinator is still loading or has been unloaded.
     pub fn check_serving(&self) -> Result<(), GroupError> {
         match self.phase {
             Phase::Active => Ok(()),
@@ -97,7 +97,7 @@ impl GroupCoordinator {
     /// Describes one consumer group.
     ///
     /// # Errors
-    /// As [`Self::describe`].
+    /// Fails if the coordinator is loading or unloaded, or if no group of this type has the id.
     pub fn describe_consumer_group(&self, group_id: &str) -> Result<ConsumerGroupDescription, Refusal> {
         self.check_serving()?;
         match self.groups.get(group_id) {
@@ -109,7 +109,7 @@ impl GroupCoordinator {
     /// Describes one streams group.
     ///
     /// # Errors
-    /// As [`Self::describe`].
+    /// Fails if the coordinator is loading or unloaded, or if no group of this type has the id.
     pub fn describe_streams_group(&self, group_id: &str) -> Result<StreamsGroupDescription, Refusal> {
         self.check_serving()?;
         match self.groups.get(group_id) {
@@ -121,7 +121,7 @@ impl GroupCoordinator {
     /// Describes one share group.
     ///
     /// # Errors
-    /// As [`Self::describe`].
+    /// Fails if the coordinator is loading or unloaded, or if no group of this type has the id.
     pub fn describe_share_group(&self, group_id: &str) -> Result<ShareGroupDescription, Refusal> {
         self.check_serving()?;
         match self.groups.get(group_id) {
@@ -133,7 +133,8 @@ impl GroupCoordinator {
     /// Describes one classic group.
     ///
     /// # Errors
-    /// [`GroupError::GroupIdNotFound`], or as [`Self::check_serving`].
+    /// Returns [`GroupError::GroupIdNotFound`] if no classic group has this id. Also fails if the coordinator is
+    /// loading or unloaded.
     pub fn describe(&self, group_id: &str) -> Result<GroupDescription, GroupError> {
         self.check_serving()?;
         let group = self.classic_group(group_id).ok_or(GroupError::GroupIdNotFound)?;

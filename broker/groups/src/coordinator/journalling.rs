@@ -80,7 +80,8 @@ impl GroupCoordinator {
     /// Kafka does: they matter to a newer program after a downgrade and another upgrade.
     ///
     /// # Errors
-    /// [`RecordError`]: the caller must not serve the partition, since the state would be incomplete.
+    /// Fails if the key or the value cannot be decoded. The caller must not serve the partition then, since the state
+    /// would be incomplete.
     ///
     /// # Panics
     /// After [`Self::restore_groups`].

@@ -55,6 +55,9 @@ impl Log {
     ///
     /// Only sealed segments whose records are all below `committed` and older than `min.compaction.lag.ms` are
     /// compacted. `committed` is the high watermark or, with transactions, the last stable offset.
+    ///
+    /// # Errors
+    /// Fails if the timestamps of a segment cannot be read.
     pub fn cleanable(&self, now_ms: Timestamp, committed: Offset) -> Result<Option<CleanableLog>, LogError> {
         let Some(compaction) = self.settings.compaction.filter(|_| !self.shared.is_damaged()) else { return Ok(None) };
         let range = self.dirty_range(now_ms, committed)?;

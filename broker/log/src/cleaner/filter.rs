@@ -65,7 +65,7 @@ impl RecordFilter {
     /// of a producer.
     ///
     /// # Errors
-    /// The batch is corrupt. Rewriting it would hide that behind a valid checksum.
+    /// Fails if the batch is corrupt. Rewriting it would hide that behind a valid checksum.
     pub(crate) fn filter(
         &mut self,
         batch: &Batch<'_>,

@@ -34,7 +34,7 @@ impl Log {
     /// again.
     ///
     /// # Errors
-    /// I/O errors. The log may be read-only then ([`Log::has_failed`]).
+    /// Fails if the log is read-only, or on an I/O error, which may make it read-only ([`Log::has_failed`]).
     pub fn commit_cleaning(&mut self, pass: &mut CleaningPass) -> Result<CleaningState, LogError> {
         self.check_writable()?;
         if self.truncations != pass.truncations || self.shared.is_damaged() {

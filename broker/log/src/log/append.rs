@@ -85,7 +85,8 @@ impl Log {
     /// Appends one batch as leader; see [`append_all`](Self::append_all).
     ///
     /// # Errors
-    /// See [`AppendError`]. The batch is then not in the log.
+    /// Fails if the batch conflicts with its producer's sequence number, epoch or transaction, if the log is read-only,
+    /// or on an I/O error. The batch is then not in the log.
     pub fn append(
         &mut self,
         batch: ValidatedBatch,
@@ -211,6 +212,7 @@ impl Log {
     /// end offset.
     ///
     /// # Errors
+    /// Fails if a batch is corrupt or starts below the log end offset, if the log is read-only, or on an I/O error.
     /// Batches before an invalid one are in the log; see [`log_end_offset`](Self::log_end_offset).
     pub fn append_replicated(&mut self, bytes: &[u8], now_ms: Timestamp) -> Result<Offset, AppendError> {
         let appended = self.append_verified(bytes, now_ms);

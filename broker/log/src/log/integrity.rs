@@ -24,7 +24,7 @@ impl Log {
     /// batches. Does nothing if the segment has left the log since. Blocks for a few fsyncs.
     ///
     /// # Errors
-    /// I/O errors. Each file is then either as before or right.
+    /// Fails if the log is read-only, or if a file cannot be written. Each file is then either unchanged or correct.
     pub fn rebuild_files(&mut self, verified: &VerifiedSegment) -> Result<(), LogError> {
         self.check_writable()?;
         let VerifiedSegment { segment, next_offset, .. } = verified;

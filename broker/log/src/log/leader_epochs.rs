@@ -10,6 +10,9 @@ impl Log {
     /// Records that `epoch` starts at `start_offset`. A new leader calls this with its log end offset before it
     /// serves requests. The next append stores the epoch, so an election writes nothing to an idle log. It becomes durable with
     /// its records: a flush syncs both, and recovery finds the epoch in unflushed batches.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or if its removal offset cannot be stored.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> Result<(), LogError> {
         self.check_writable()?;
         self.limit_removal_offset()?;

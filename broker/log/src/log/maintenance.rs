@@ -58,6 +58,9 @@ impl Log {
     ///
     /// The log start offset rises. The caller checkpoints it, but may lose that checkpoint. One call deletes at most
     /// 256 segments.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or if an I/O error prevents rolling or deleting a segment.
     pub fn apply_retention(&mut self, now_ms: Timestamp, high_watermark: Offset) -> Result<DeletedSegments, LogError> {
         self.check_writable()?;
         self.producers.expire(now_ms, self.settings.producer_id_expiration_ms);
@@ -163,7 +166,8 @@ impl Log {
     /// records of the first segment.
     ///
     /// # Errors
-    /// `OffsetOutOfRange` above the log end offset.
+    /// Returns [`LogError::OffsetOutOfRange`] if `offset` is above the log end offset. Also fails if the log is
+    /// read-only, or on an I/O error.
     pub fn advance_log_start(&mut self, offset: Offset) -> Result<DeletedSegments, LogError> {
         self.check_writable()?;
         let start = self.log_start_offset();
@@ -249,7 +253,8 @@ impl Log {
     /// The caller must checkpoint [`recovery_point`](Self::recovery_point) before the next append.
     ///
     /// # Errors
-    /// Unless it is unchanged, the log is read-only after an error, since memory and disk may differ.
+    /// Fails if the log is already read-only, or on an I/O error. An error after the first change makes the log
+    /// read-only, since memory and disk may differ.
     pub fn truncate_to(&mut self, offset: Offset, now_ms: Timestamp) -> Result<Offset, LogError> {
         self.check_writable()?;
         if offset >= self.end && self.epochs.entries().last().is_none_or(|last| last.start_offset < self.end) {
@@ -351,7 +356,8 @@ impl Log {
     /// so it accepts any sequence number next (`ProducerStateManager.truncateFullyAndStartAt`).
     ///
     /// # Errors
-    /// As [`truncate_to`](Self::truncate_to).
+    /// Fails if the log is already read-only, or on an I/O error. An error after the first change makes the log
+    /// read-only, since memory and disk may differ.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.check_writable()?;
         self.run_truncation(|log| log.truncate_all(offset, now_ms))

@@ -94,7 +94,7 @@ impl Log {
     /// replicas their logs.
     ///
     /// # Errors
-    /// The checkpoint could not be written. The batches must not be appended.
+    /// Fails if the checkpoint could not be written. The batches must not be appended.
     pub fn record_gaps(&mut self, gap_end: Offset, committed: Offset) -> Result<(), LogError> {
         let offset = self.removal_offset().min(self.end).max(gap_end);
         let highest = offset.max(committed);

@@ -207,7 +207,7 @@ impl LogLoader<'_> {
     /// Replays the segments with these base offsets, which were fsynced.
     ///
     /// # Errors
-    /// I/O errors, and `UnknownProducerState` if the producer snapshot does not cover a corrupt batch.
+    /// Fails on an I/O error, and with `UnknownProducerState` if the producer snapshot does not cover a corrupt batch.
     pub(super) fn replay_fsynced(
         &self,
         files: &ListedFiles,

@@ -23,7 +23,7 @@ pub(super) fn is_cordoned(image: &Image, broker: BrokerId, log_dir: &str) -> boo
 /// The record that follows from a new value of the setting; `None` if the broker's state stays as it is.
 ///
 /// # Errors
-/// The value names a directory that the broker does not have.
+/// Fails if the value names a directory that the broker does not have.
 pub(super) fn change(broker: &BrokerImage, value: Option<&str>) -> Result<Option<Record>, String> {
     let value = value.unwrap_or_default();
     if let Some(unknown) = paths(value).find(|path| *path != ALL_LOG_DIRS && *path != broker.log_dir) {

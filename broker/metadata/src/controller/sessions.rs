@@ -161,7 +161,8 @@ impl BrokerSessions {
     /// Checks that no other process of the broker has a live session.
     ///
     /// # Errors
-    /// [`RegisterBrokerError::LiveSession`]
+    /// Returns [`RegisterBrokerError::LiveSession`] if another incarnation of the broker is registered and its session
+    /// has not expired.
     pub fn check_registration(
         &self,
         image: &Image,
@@ -242,7 +243,7 @@ impl BrokerSessions {
     /// Handles a heartbeat.
     ///
     /// # Errors
-    /// [`StaleHeartbeat`]
+    /// Fails if the broker is not registered with the heartbeat's broker epoch, or if its session has been replaced.
     pub fn heartbeat(
         &mut self,
         image: &Image,
@@ -276,7 +277,8 @@ impl BrokerSessions {
     /// So the reply to the request with the highest sequence is final for this controller.
     ///
     /// # Errors
-    /// [`AlterPartitionRefusal::Superseded`]
+    /// Returns [`AlterPartitionRefusal::Superseded`] if a request with the same or a higher sequence was already
+    /// admitted.
     pub fn admit_proposal(
         &mut self,
         image: &Image,

@@ -33,6 +33,9 @@ pub struct FeatureLevelTooLow {
 
 /// Reads the reply to a command of type `C`.
 ///
+/// # Errors
+/// Fails if the controller rejected the command because the cluster's feature level is too low.
+///
 /// # Panics
 /// If the reply belongs to a command of another type.
 pub fn typed_reply<C: TypedCommand>(reply: ControllerReply) -> Result<C::Reply, FeatureLevelTooLow> {

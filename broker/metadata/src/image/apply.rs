@@ -45,7 +45,8 @@ pub enum ApplyError {
 /// Returns a new image with one more record, which has the controller epoch `epoch`.
 ///
 /// # Errors
-/// [`ApplyError`]
+/// Returns [`ApplyError::InconsistentRecord`] if a record contradicts the earlier ones, and
+/// [`ApplyError::NewerFeatureLevel`] if it sets a feature level that this version does not support.
 pub fn apply(image: &Image, epoch: ControllerEpoch, record: &Record) -> Result<Image, ApplyError> {
     let mut next = image.clone();
     next.apply_mut(epoch, record)?;
@@ -56,7 +57,8 @@ impl Image {
     /// Applies one record in place, without affecting clones. After an error the image is unchanged.
     ///
     /// # Errors
-    /// [`ApplyError`]
+    /// Returns [`ApplyError::InconsistentRecord`] if a record contradicts the earlier ones, and
+    /// [`ApplyError::NewerFeatureLevel`] if it sets a feature level that this version does not support.
     pub fn apply_mut(&mut self, epoch: ControllerEpoch, record: &Record) -> Result<(), ApplyError> {
         let unknown = &record.unknown;
         let size_change = self.size_change(record);

@@ -58,7 +58,8 @@ impl Image {
     /// Builds the image from the records of a snapshot that covers the log up to `end_offset`.
     ///
     /// # Errors
-    /// [`ApplyError`]
+    /// Returns [`ApplyError::InconsistentRecord`] if a record contradicts the earlier ones, and
+    /// [`ApplyError::NewerFeatureLevel`] if it sets a feature level that this version does not support.
     pub fn from_records<'a>(
         records: impl IntoIterator<Item = &'a Record>,
         end_offset: Offset,

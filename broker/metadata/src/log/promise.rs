@@ -56,7 +56,7 @@ pub(super) fn write(disk: &dyn Disk, dir: &Path, file: &PromiseFile) -> Result<(
 /// Reads the promise file of a folder without opening the log.
 ///
 /// # Errors
-/// Disk errors; a missing or corrupt file.
+/// Fails if the file is missing, corrupt or unreadable.
 pub fn read_promise(disk: &dyn Disk, dir: &Path) -> Result<PromiseFile, MetadataLogError> {
     read(disk, dir)
 }

@@ -57,8 +57,8 @@ impl MetadataLog {
     /// Opens and replays the log of a formatted folder.
     ///
     /// # Errors
-    /// Those for which [`MetadataLogError::is_damage`] holds; [`MetadataLogError::UnsupportedVersion`]; disk errors.
-    /// Errors while reading change no file.
+    /// Fails if files are missing, corrupt or outdated ([`MetadataLogError::is_damage`]), if they require a newer
+    /// version ([`MetadataLogError::UnsupportedVersion`]), or on an I/O error. An error while reading changes no file.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<(Self, Image, MetadataRecoveryReport), MetadataLogError> {
         Self::open_expecting(disk, dir, ExpectedMetadata::default())
     }
@@ -66,7 +66,7 @@ impl MetadataLog {
     /// Reads and checks all files as [`Self::open`] does, but changes none.
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// Fails if a file is damaged, cannot be read, or requires a newer version.
     pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<(Image, MetadataRecoveryReport), MetadataLogError> {
         read_checked(disk, dir, ExpectedMetadata::default()).map(|(_, replayed)| (replayed.image, replayed.report))
     }
@@ -74,7 +74,7 @@ impl MetadataLog {
     /// As [`Self::verify`], but ignores the promise file.
     ///
     /// # Errors
-    /// As [`Self::open_expecting`].
+    /// Fails if the log is damaged, falls short of `expected` or requires a newer version, or on an I/O error.
     pub fn verify_records(disk: &dyn Disk, dir: &Path, expected: ExpectedMetadata) -> Result<Image, MetadataLogError> {
         replay_checked(disk, dir, DurableState::read(disk, dir)?, expected).map(|replayed| replayed.image)
     }
@@ -83,7 +83,7 @@ impl MetadataLog {
     /// promise. `image` is from [`Self::verify_records`].
     ///
     /// # Errors
-    /// Disk errors.
+    /// Fails if the stored epoch cannot be read, or if the new file cannot be written durably.
     pub fn replace_promise(disk: &dyn Disk, dir: &Path, image: &Image) -> Result<(), MetadataLogError> {
         let epoch = DurableState::read(disk, dir)?.map_or(0, |stored| stored.promised_epoch).max(image.epoch());
         Ok(promise::write(disk, dir, &PromiseFile { promise: Promise { epoch, holder: None }, voters: Vec::new() })?)
@@ -92,7 +92,7 @@ impl MetadataLog {
     /// As [`Self::open`]. A log that falls short of `expected` is damaged.
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// Fails if the log is damaged, falls short of `expected` or requires a newer version, or on an I/O error.
     pub fn open_expecting(
         disk: Arc<dyn Disk>,
         dir: &Path,

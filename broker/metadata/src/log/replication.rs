@@ -74,7 +74,7 @@ impl MetadataLog {
     /// records from [`Self::read`] as they become committed.
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// Fails if the snapshot cannot be read, is corrupt, or requires a newer version.
     pub fn committed_image(&self) -> Result<Image, MetadataLogError> {
         if self.snapshot_end == 0 {
             return Ok(Image::empty());
@@ -88,8 +88,8 @@ impl MetadataLog {
     /// log ends there, and then as many as fit into `max_bytes`.
     ///
     /// # Errors
-    /// Disk errors; [`MetadataLogError::Corrupt`]; [`MetadataLogError::InvalidPeerData`] if no batch begins at the
-    /// offset, which another broker has sent.
+    /// Returns [`MetadataLogError::InvalidPeerData`] if no batch begins at the offset, which another broker has sent,
+    /// and [`MetadataLogError::Corrupt`] if a stored batch is corrupt. Also fails on an I/O error.
     ///
     /// # Panics
     /// If the offset is below [`Self::start`].
@@ -155,9 +155,9 @@ impl MetadataLog {
     /// Appends batches of another broker with one write and one fsync. After a non-fatal error the log is unchanged.
     ///
     /// # Errors
-    /// [`MetadataLogError::InvalidPeerData`] for batches that are corrupt or do not continue the log;
-    /// [`MetadataLogError::UnsupportedVersion`]; [`MetadataLogError::TooLarge`] if the batches exceed the limit of
-    /// one write; disk errors.
+    /// Returns [`MetadataLogError::InvalidPeerData`] if the batches are corrupt or do not continue the log,
+    /// [`MetadataLogError::UnsupportedVersion`] if they require a newer version, and [`MetadataLogError::TooLarge`] if
+    /// they exceed the limit of one write. Also fails on an I/O error.
     pub fn append_batches(&mut self, batches: &[MetadataBatch]) -> Result<(), MetadataLogError> {
         self.check_running()?;
         let refused = |reason: String| Err(MetadataLogError::InvalidPeerData(reason));
@@ -210,7 +210,7 @@ impl MetadataLog {
     /// Reads at most `max_bytes` of the snapshot file.
     ///
     /// # Errors
-    /// Disk errors.
+    /// Fails if the snapshot file cannot be opened or read.
     pub fn read_snapshot(&self, at: u64, max_bytes: usize) -> Result<Bytes, MetadataLogError> {
         let file: Arc<dyn DiskFile> = self.disk.open(&self.snapshot_file(), OpenMode::Read)?;
         let mut bytes = Vec::new();

@@ -130,6 +130,10 @@ impl Partition {
     /// that got a timeout for an appended batch could append it twice.
     ///
     /// The queue is bounded by the memory for requests: each batch is charged until its request has its response.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead in `expected_epoch`, or if the batch's transaction is not known to include
+    /// the partition. With `acks=all`, also fails if the ISR is too small or too many requests are waiting.
     pub fn enqueue(
         &mut self,
         token: WaitToken,
@@ -284,6 +288,10 @@ impl Partition {
 
     /// Appends a batch at once, for callers that may wait for the disk and have no other append in progress. The caller
     /// waits for the commit with [`Self::wait_produce`].
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead in `expected_epoch`, if the ISR is too small for `acks=all`, or if the log
+    /// rejects the batch or cannot write it.
     pub fn append(
         &mut self,
         batch: ValidatedBatch,

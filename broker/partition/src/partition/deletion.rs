@@ -26,6 +26,10 @@ impl Partition {
     /// The log start that a DeleteRecords request asks for; `None` (-1 on the wire) stands for the high watermark.
     /// Raise the log start to it ([`super::MaintenanceJob::advance_log_start`]), then call [`Self::wait_deletion`]. The
     /// deletion is complete once its outcome has arrived and this replica's log start is in the checkpoint.
+    ///
+    /// # Errors
+    /// Returns [`DeleteRecordsError::OffsetOutOfRange`] if the offset is negative or above the high watermark. Also
+    /// fails if this replica does not lead.
     pub fn deletion_offset(&self, requested: Option<Offset>) -> Result<Offset, DeleteRecordsError> {
         self.leader(None)?;
         let high_watermark = self.high_watermark;
@@ -38,6 +42,9 @@ impl Partition {
 
     /// Waits until all live replicas have deleted the records below `offset`: the token is woken once, maybe by the
     /// returned effects. These also wake the fetches of followers, which learn the new log start from the response.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead, or if too many deletions already wait for the partition.
     pub fn wait_deletion(
         &mut self,
         token: WaitToken,

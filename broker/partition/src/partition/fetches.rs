@@ -98,6 +98,10 @@ impl Partition {
     /// Validates a follower's fetch and records its progress. To be called once per request, on arrival and before
     /// records are read, since later appends must not make a follower count as lagging. After a wait call
     /// [`Self::follower_view`] instead.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead in the fetch's leader epoch, the sender is not a follower or has a stale
+    /// broker epoch, or the fetch offset is out of range.
     pub fn follower_fetch(
         &mut self,
         fetch: &FollowerFetch,
@@ -128,6 +132,10 @@ impl Partition {
     }
 
     /// Validates a follower's fetch without recording progress.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead in the fetch's leader epoch, the sender is not a follower or has a stale
+    /// broker epoch, or the fetch offset is out of range.
     pub fn follower_view(&self, fetch: &FollowerFetch) -> Result<FollowerFetchOutcome, FollowerFetchError> {
         let leader_epoch = Some(fetch.leader_epoch);
         let leader_epoch = if self.planted.has(PlantedBug::FetchEpochUnchecked) { None } else { leader_epoch };
@@ -201,6 +209,9 @@ impl Partition {
 
     /// Waits for an append or a deletion. The follower's log has the offsets `follower_log`, and it has read up to `seen_end`,
     /// the log end of its view.
+    ///
+    /// # Errors
+    /// Returns [`WaitError::TooMany`] if too many requests of this kind already wait for the partition.
     pub fn wait_follower_fetch(
         &mut self,
         token: WaitToken,
@@ -219,6 +230,9 @@ impl Partition {
 
     /// The follower from which a consumer in `rack` should read `fetch_offset` (KIP-392); `None` for this leader.
     /// `rack_of` returns the rack of a broker that is live and reachable for the client.
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, does not lead, or is not in the requested leader epoch.
     pub fn preferred_read_replica<'a>(
         &self,
         rack: &str,

@@ -22,6 +22,9 @@ pub struct MaintenanceJob {
 
 impl MaintenanceJob {
     /// Deletes segments by retention and rolls the active segment by time. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or if an I/O error prevents rolling or deleting a segment.
     pub fn apply_retention(&mut self, now_ms: Timestamp) -> Result<DeletedSegments, LogError> {
         self.log.apply_retention(now_ms, self.high_watermark)
     }
@@ -44,12 +47,18 @@ impl MaintenanceJob {
     }
 
     /// How much of the log can be compacted. `None` if there is nothing to do. May block.
+    ///
+    /// # Errors
+    /// Fails if the timestamps of a segment cannot be read.
     pub fn cleanable(&self, now_ms: Timestamp) -> Result<Option<CleanableLog>, LogError> {
         self.log.cleanable(now_ms, self.cleanable_end())
     }
 
     /// Starts a compaction, which then runs beside the writer until [`Self::commit_cleaning`]. `None` if there is
     /// nothing to do. May block.
+    ///
+    /// # Errors
+    /// Fails if a segment's timestamps or a producer snapshot cannot be read.
     pub fn start_cleaning(&self, now_ms: Timestamp, options: CleanerOptions) -> Result<Option<CleaningPass>, LogError> {
         self.log.start_cleaning(now_ms, self.cleanable_end(), options)
     }
@@ -68,11 +77,18 @@ impl MaintenanceJob {
     }
 
     /// Replaces segments by a cleaned one. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error, which may make it read-only.
     pub fn commit_cleaning(&mut self, pass: &mut CleaningPass) -> Result<CleaningState, LogError> {
         self.log.commit_cleaning(pass)
     }
 
     /// See [`odradek_log::Log::start_repair`]. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error, for example because the volume has no space for the new
+    /// segment.
     #[cfg(not(test))]
     pub fn start_repair(
         &mut self,
@@ -83,18 +99,27 @@ impl MaintenanceJob {
     }
 
     /// See [`odradek_log::Log::commit_repair`]. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error, which may make it read-only.
     #[cfg(not(test))]
     pub fn commit_repair(&mut self, repair: &mut odradek_log::SegmentRepair) -> Result<bool, LogError> {
         self.log.commit_repair(repair)
     }
 
     /// See [`odradek_log::Log::rebuild_files`]. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or if a file cannot be written. Each file is then either unchanged or correct.
     #[cfg(not(test))]
     pub fn rebuild_files(&mut self, verified: &odradek_log::VerifiedSegment) -> Result<(), LogError> {
         self.log.rebuild_files(verified)
     }
 
     /// Raises the log start to a committed offset; ignores others. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or if an I/O error prevents storing the log start or deleting a segment.
     pub fn advance_log_start(&mut self, offset: Offset) -> Result<(), LogError> {
         if offset > self.log.log_start_offset() && offset <= self.high_watermark {
             self.log.advance_log_start(offset)?;
@@ -104,6 +129,9 @@ impl MaintenanceJob {
 
     /// Starts a leader epoch at the log end ([`Partition::epoch_to_store`]). Blocks if the removal offset has to be stored;
     /// the epoch itself is written by its first append.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or if its removal offset cannot be stored.
     pub fn store_epoch(&mut self, epoch: LeaderEpoch) -> Result<(), LogError> {
         let start = self.log.log_end_offset();
         self.log.assign_epoch(epoch, start)
@@ -165,11 +193,17 @@ impl Partition {
     }
 
     /// Does the work of [`MaintenanceJob::apply_retention`] at once. To be called every few minutes.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or if an I/O error prevents rolling or deleting a segment.
     pub fn apply_retention(&mut self, now_ms: Timestamp) -> Result<bool, LogError> {
         self.maintain(|job| job.apply_retention(now_ms)).map_or(Ok(false), |deleted| Ok(deleted?.count > 0))
     }
 
     /// Does the work of [`MaintenanceJob::advance_log_start`] at once.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or if an I/O error prevents storing the log start or deleting a segment.
     pub fn advance_log_start(&mut self, offset: Offset) -> Result<(), LogError> {
         self.maintain(|job| job.advance_log_start(offset)).unwrap_or(Ok(()))
     }

@@ -42,7 +42,9 @@ impl ReadQuorum {
 
 impl Partition {
     /// The read quorum of this leader. To be called again when responses arrive, since the ISR may have changed.
-    /// Fails unless this replica leads in the requested epoch.
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, does not lead, or is not in the requested leader epoch.
     pub fn read_quorum(&self, requested_epoch: Option<LeaderEpoch>) -> Result<ReadQuorum, LeadershipError> {
         let leader = self.leader(requested_epoch)?;
         let minimum = self.settings.min_insync_replicas;

@@ -81,6 +81,10 @@ impl Partition {
 
     /// Applies the response to a fetch at once, for callers that may wait for the disk. After an error the caller waits
     /// `replica.fetch.backoff.ms` before the next step.
+    ///
+    /// # Errors
+    /// Fails if the response is invalid or contains corrupt records, if following it would discard committed records,
+    /// or if the log cannot be written.
     pub fn handle_fetch_response(
         &mut self,
         plan: &FetchPlan,
@@ -92,6 +96,10 @@ impl Partition {
     }
 
     /// As [`Self::handle_fetch_response`], for the leader's log start and end offsets.
+    ///
+    /// # Errors
+    /// Fails if the offsets are inconsistent, if following them would discard committed records, or if the log cannot
+    /// be truncated.
     pub fn handle_offsets_response(
         &mut self,
         plan: &OffsetsPlan,
@@ -110,8 +118,12 @@ impl Partition {
         }
     }
 
-    /// Starts to apply the response to a fetch. `None` if that does not change the log. After an error the caller backs
-    /// off as after a failed job.
+    /// Starts to apply the response to a fetch. `None` if that does not change the log.
+    ///
+    /// # Errors
+    /// Returns [`FollowError::InvalidResponse`] if the response contradicts the request, and
+    /// [`FollowError::CommittedRecords`] if following it would discard committed records. After an error the caller
+    /// backs off as after a failed job.
     ///
     /// # Panics
     /// If another job has the log ([`Self::is_log_taken`]).
@@ -160,6 +172,10 @@ impl Partition {
     /// Starts to apply the leader's log start and end offsets, which were requested because the last fetch was out of
     /// range. A log that is longer than the leader's is truncated to the leader's end, which happens only after an
     /// unclean election. A log that ends below the leader's start is deleted and starts again there.
+    ///
+    /// # Errors
+    /// Returns [`FollowError::InvalidResponse`] if the offsets contradict each other or the last fetch, and
+    /// [`FollowError::CommittedRecords`] if following them would discard committed records.
     ///
     /// # Panics
     /// As [`Self::start_fetch_response`].
@@ -304,6 +320,10 @@ impl Partition {
     }
 
     /// Completes a job of a follower: adopts the leader's watermarks, and requests the checkpoints after a truncation.
+    ///
+    /// # Errors
+    /// Returns the job's error, such as corrupt records or an I/O error, beside the effects. A storage error that
+    /// cannot be retried also closes the replica.
     pub fn complete_response(&mut self, completed: CompletedResponse) -> FollowerResult {
         let CompletedResponse { log, changes, result } = completed;
         self.log.put_back(log);

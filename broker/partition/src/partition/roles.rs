@@ -27,8 +27,8 @@ impl Partition {
     /// out even after an error.
     ///
     /// # Errors
-    /// The new leader epoch could not be assigned. The replica does not lead, and the same role change has to be
-    /// applied again later.
+    /// Fails if the new leader epoch could not be assigned. The replica does not lead, and the same role change has to
+    /// be applied again later.
     pub fn change_role(
         &mut self,
         change: RoleChange,
@@ -90,7 +90,7 @@ impl Partition {
     /// it serves requests.
     ///
     /// # Errors
-    /// The log has failed, or its removal offset could not be stored. The replica does not lead; call
+    /// Fails if the log has failed, or its removal offset could not be stored. The replica does not lead; call
     /// [`Self::become_leaderless`] to wake the waiting requests.
     pub fn become_leader(
         &mut self,

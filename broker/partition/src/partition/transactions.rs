@@ -157,6 +157,10 @@ impl Partition {
     /// As [`Self::enqueue`], for a client's batch in a transaction. Returns the verification for the coordinator if the batch
     /// has to wait for one that does not run yet. `token` gets its outcome from [`Self::complete_transaction_check`] if the
     /// batch is refused.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead. With `acks=all`, also fails if the ISR is too small or too many requests
+    /// are waiting.
     pub fn enqueue_in_transaction(
         &mut self,
         token: WaitToken,
@@ -186,6 +190,10 @@ impl Partition {
 
     /// Starts to check whether a producer's transaction includes this partition, for a coordinator's records in it. `None`
     /// if it does. [`Self::check_verdict`] follows the answer.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead, or if the partition is holding back the producer's batches
+    /// ([`TransactionRefusal::CoordinatorUnavailable`]).
     pub fn check_transaction(
         &mut self,
         transactional_id: &Arc<str>,

@@ -114,7 +114,8 @@ impl BrokerLease {
     /// a dead process expires.
     ///
     /// # Errors
-    /// [`BrokerLeaseError`]
+    /// Returns [`BrokerLeaseError::Unavailable`] if the API server cannot be reached or fails, and
+    /// [`BrokerLeaseError::Malformed`] if the object is not a broker Lease of this cluster.
     pub async fn acquire(&self) -> Result<BrokerLeaseOutcome, BrokerLeaseError> {
         self.attempt(true).await.map_err(|error| self.with_name(error))
     }
@@ -147,7 +148,8 @@ impl BrokerLease {
     /// Releases the Lease, if this process holds it, so that the next process need not wait.
     ///
     /// # Errors
-    /// [`BrokerLeaseError`]
+    /// Returns [`BrokerLeaseError::Unavailable`] if the API server cannot be reached or fails, and
+    /// [`BrokerLeaseError::Malformed`] if the object is not a broker Lease of this cluster.
     pub async fn release(&self) -> Result<(), BrokerLeaseError> {
         self.try_release().await.map_err(|error| self.with_name(error))
     }

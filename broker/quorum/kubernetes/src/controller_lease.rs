@@ -34,7 +34,8 @@ impl KubernetesLease {
     /// recovery").
     ///
     /// # Errors
-    /// [`LeaseError::Unavailable`], or [`LeaseError::Malformed`] with the field.
+    /// Returns [`LeaseError::Unavailable`] if the API server cannot be reached or fails, and [`LeaseError::Malformed`]
+    /// if a field of the Lease is invalid.
     pub async fn read(&self) -> Result<Option<LeaseView>, LeaseError> {
         let found = self.store.get(&self.name, deadline_in(self.settings.call_deadline)).await?;
         found.map(|lease| self.remember(lease)).transpose()
@@ -43,7 +44,8 @@ impl KubernetesLease {
     /// Writes the Lease if it still has the state of the view.
     ///
     /// # Errors
-    /// [`LeaseError`]: the write was not made.
+    /// Fails only if the write was certainly not made, for example because the Lease's store is unavailable. A conflict
+    /// is reported as an outcome, not as an error.
     ///
     /// # Panics
     /// If the change's epoch is below the view's.
@@ -67,7 +69,8 @@ impl KubernetesLease {
     /// Creates the Lease, if there is none.
     ///
     /// # Errors
-    /// [`LeaseError`]: the write was not made.
+    /// Fails only if the write was certainly not made, for example because the Lease's store is unavailable. A conflict
+    /// is reported as an outcome, not as an error.
     pub async fn create(&self, wanted: &LeaseChange) -> Result<WriteOutcome, LeaseError> {
         let deadline = deadline_in(self.settings.call_deadline);
         let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };

@@ -87,7 +87,8 @@ impl FileLease {
     /// Creates the first Lease, durably. Only when a cluster is formatted: a missing Lease never starts a new cluster.
     ///
     /// # Errors
-    /// [`LeaseError::Exists`]; [`LeaseError::Busy`]; [`LeaseError::Malformed`]; disk errors.
+    /// Returns [`LeaseError::Exists`] if there already is a Lease, [`LeaseError::Malformed`] if the file contains
+    /// something else, and [`LeaseError::Busy`] if another process is changing it. Also fails on an I/O error.
     pub fn format(&self, uid: &str, cluster_id: &ClusterId) -> Result<LeaseView, LeaseError> {
         let _lock = self.lock()?;
         if self.read_file()?.is_some() {

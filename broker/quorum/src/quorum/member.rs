@@ -253,7 +253,9 @@ impl<S: QuorumStorage> QuorumMember<S> {
     /// returned end. If [`QuorumEffect::SteppedDown`] comes first, the outcome is unknown.
     ///
     /// # Errors
-    /// [`AppendError`]
+    /// Returns [`AppendError::NotController`] if this member is not the active controller or is resigning, and
+    /// [`AppendError::Storage`] if the log rejects the records or cannot store them. A fatal storage error stops the
+    /// member.
     pub fn append(
         &mut self,
         now_ms: u64,

@@ -115,7 +115,7 @@ pub trait QuorumStorage {
     /// Promises the epoch to the holder. `Ok(false)` if a higher epoch, or this epoch to another holder, is promised.
     ///
     /// # Errors
-    /// [`Self::Error`]
+    /// Fails if the promise cannot be stored durably.
     fn promise(&mut self, epoch: ControllerEpoch, holder: &BrokerIncarnation) -> Result<bool, Self::Error>;
 
     /// Whether this storage replaces a damaged one, and may lack promises and records that the voter has acknowledged
@@ -125,7 +125,7 @@ pub trait QuorumStorage {
     /// Records that the log has caught up with a controller, which ends [`Self::is_rebuilding`].
     ///
     /// # Errors
-    /// [`Self::Error`]
+    /// Fails if the end of the rebuild cannot be stored durably.
     fn complete_rebuild(&mut self) -> Result<(), Self::Error>;
 
     /// The stored voter sets.
@@ -134,13 +134,13 @@ pub trait QuorumStorage {
     /// Replaces the stored voter sets.
     ///
     /// # Errors
-    /// [`Self::Error`]
+    /// Fails if the voter sets cannot be stored durably.
     fn store_voter_sets(&mut self, sets: VoterSets) -> Result<(), Self::Error>;
 
     /// Appends records as one batch of the promised epoch.
     ///
     /// # Errors
-    /// [`Self::Error`]
+    /// Fails if the batch is too large, or cannot be stored durably.
     fn append(&mut self, epoch: ControllerEpoch, records: &Self::Records) -> Result<(), Self::Error>;
 
     /// Appends the epoch record of a new controller (coordination.md, "Starting an epoch"). It names the voters
@@ -148,7 +148,7 @@ pub trait QuorumStorage {
     /// are committed together with the epoch.
     ///
     /// # Errors
-    /// [`Self::Error`]
+    /// Fails if the record cannot be stored durably.
     fn append_epoch_record(
         &mut self,
         epoch: ControllerEpoch,
@@ -160,20 +160,21 @@ pub trait QuorumStorage {
     /// is at most [`super::QuorumSettings::max_response_bytes`] or one batch.
     ///
     /// # Errors
-    /// [`Self::Error`]; malformed bytes change nothing and are not fatal.
+    /// Fails if the batches are malformed or cannot be stored durably. Malformed bytes change nothing and are not
+    /// fatal.
     fn append_batches(&mut self, batches: &[LogBatch]) -> Result<(), Self::Error>;
 
     /// Reads batches from the offset on, which is a batch boundary at or after [`Self::start`]: at least one if
     /// there is one, then as many as fit.
     ///
     /// # Errors
-    /// [`Self::Error`]
+    /// Fails if no batch begins at `from`, or if the log is corrupt or unreadable.
     fn read(&self, from: Offset, max_bytes: usize) -> Result<Vec<LogBatch>, Self::Error>;
 
     /// Truncates the log to the batch boundary at or below the offset.
     ///
     /// # Errors
-    /// [`Self::Error`]
+    /// Fails if the log is corrupt, or if the truncation cannot be made durable.
     fn truncate_to(&mut self, end: Offset) -> Result<(), Self::Error>;
 
     /// Length of the snapshot at [`Self::start`], 0 without one.
@@ -182,12 +183,13 @@ pub trait QuorumStorage {
     /// Reads a part of the snapshot.
     ///
     /// # Errors
-    /// [`Self::Error`]
+    /// Fails if the stored snapshot cannot be opened or read.
     fn read_snapshot(&self, at: u64, max_bytes: usize) -> Result<Bytes, Self::Error>;
 
     /// Replaces the log by another broker's snapshot, atomically.
     ///
     /// # Errors
-    /// [`Self::Error`]; malformed bytes change nothing and are not fatal.
+    /// Fails if the snapshot is malformed or cannot be stored durably. Malformed bytes change nothing and are not
+    /// fatal.
     fn install_snapshot(&mut self, bytes: &[u8]) -> Result<(), Self::Error>;
 }

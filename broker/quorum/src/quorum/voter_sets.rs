@@ -43,7 +43,7 @@ impl VoterSets {
     /// Decodes the result of [`Self::encode`]. The storage bounds its length.
     ///
     /// # Errors
-    /// [`VoterSetsError`]
+    /// Fails if the bytes are not JSON of the expected structure, or contain an invalid voter set.
     pub fn decode(bytes: &[u8]) -> Result<Self, VoterSetsError> {
         if bytes.is_empty() {
             return Ok(Self::default());

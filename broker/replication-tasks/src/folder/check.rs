@@ -63,7 +63,7 @@ impl FolderCheck {
     /// Reads the checkpoints, and lists the partitions.
     ///
     /// # Errors
-    /// A directory or a checkpoint cannot be read.
+    /// Fails if a directory or a checkpoint cannot be read.
     pub fn new(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, DiskError> {
         let mut findings = Vec::new();
         let mut read = |name: &str| {

@@ -23,7 +23,8 @@ impl ReplicaFolder {
     /// called before any metadata is fetched.
     ///
     /// # Errors
-    /// Those of the disk, except for a full volume: the broker has to start in order to free space.
+    /// Fails if the file cannot be read, written or fsynced. A full volume is not an error, since the broker has to
+    /// start in order to free space.
     pub fn store_metadata_at_start(&self, log_end: LogPosition) -> Result<LogPosition, DiskError> {
         let path = self.path.join(FILE);
         if self.planted.has(PlantedBug::InterruptedStartForgotten) {

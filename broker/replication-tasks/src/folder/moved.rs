@@ -85,7 +85,7 @@ impl ReplicaFolder {
     /// Reads the end of a directory from [`Self::take_moved`]. `None` if it has no topic id.
     ///
     /// # Errors
-    /// The directory cannot be read.
+    /// Fails if the directory cannot be read.
     pub fn read_moved_replica(&self, name: &str) -> Result<Option<MovedReplica>, DiskError> {
         let (disk, dir) = (self.disk.as_ref(), self.path.join(name));
         let at = former_name(name).and_then(|former| self.partition_named(former));
@@ -97,7 +97,7 @@ impl ReplicaFolder {
     /// Deletes the directory, unless a person has done that already.
     ///
     /// # Errors
-    /// The directory cannot be renamed or removed.
+    /// Fails if the directory cannot be renamed or removed.
     pub fn delete_moved_replica(&self, moved: &MovedReplica) -> Result<(), DiskError> {
         let directory = SetAsideDirectory { name: moved.name.clone(), bytes: 0 };
         match delete_set_aside(self.disk.as_ref(), &self.path, &directory) {

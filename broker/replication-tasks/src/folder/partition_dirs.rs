@@ -73,6 +73,9 @@ impl ReplicaFolder {
 
     /// Checks that the volume has space for the folder of a partition, unless that exists. Empty logs may use as much of
     /// the reserve as committed offsets, so a volume that records have filled still takes a new topic.
+    ///
+    /// # Errors
+    /// Fails if the volume has no space for another empty log, or if the directory's existence cannot be checked.
     pub fn check_space_for_log(&self, spec: &ReplicaSpec<'_>) -> Result<(), DiskError> {
         if spec.is_new {
             // If the check fails, the offline replica must not keep the offsets of an earlier one with its name.
@@ -89,6 +92,9 @@ impl ReplicaFolder {
 
     /// Whether the partition has a folder with exactly its name. On a file system that ignores case, the path of `Orders`
     /// also leads to the folder of `orders`.
+    ///
+    /// # Errors
+    /// Fails if the data directory cannot be searched or listed.
     pub fn has_partition(&self, topic: &TopicName, index: i32) -> Result<bool, DiskError> {
         let dir = self.dir(topic, index);
         Ok(self.disk.exists(&dir)?
@@ -112,6 +118,9 @@ impl ReplicaFolder {
     }
 
     /// Renames the folder of a deleted partition. Returns the new path, which is to be removed later.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be renamed, or if the data directory cannot be fsynced.
     pub fn rename_deleted(&self, topic: &TopicName, index: i32, unique: Uuid) -> Result<PathBuf, DiskError> {
         let renamed = self.rename_without_sync(topic, index, unique)?;
         self.sync()?;
@@ -159,6 +168,9 @@ impl ReplicaFolder {
     }
 
     /// Removes a renamed folder.
+    ///
+    /// # Errors
+    /// Fails if the directory does not exist, or if one of its files cannot be deleted.
     pub fn remove(&self, renamed: &Path) -> Result<(), DiskError> {
         self.disk.remove_dir_all(renamed)
     }

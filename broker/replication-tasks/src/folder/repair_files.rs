@@ -36,7 +36,7 @@ impl ReplicaFolder {
     /// Stores the scrubber's position, or removes it.
     ///
     /// # Errors
-    /// The file cannot be written or removed.
+    /// Fails if the file cannot be written or removed.
     pub fn store_scrubber_position(&self, position: Option<ScrubPosition>) -> Result<(), DiskError> {
         let (disk, path) = (self.disk.as_ref(), self.path.join(SCRUBBER_POSITION_FILE));
         let Some(ScrubPosition { key, offset }) = position else { return remove_if_exists(disk, &path) };
@@ -130,7 +130,7 @@ impl ReplicaFolder {
     /// The directories that [`Self::make_room_for_copy`] has left, with their partitions.
     ///
     /// # Errors
-    /// The data directory cannot be listed.
+    /// Fails if the data directory cannot be listed.
     pub fn damaged_directories(&self) -> Result<Vec<(TopicIdPartition, PathBuf)>, DiskError> {
         let parse = |name: &str| Some((partition_of_damaged_directory(name)?, self.path.join(name)));
         Ok(self
@@ -143,6 +143,9 @@ impl ReplicaFolder {
     }
 
     /// Removes the directories that [`Self::make_room_for_copy`] has left for one partition.
+    ///
+    /// # Errors
+    /// Fails if the data directory cannot be listed, or if a directory cannot be removed.
     pub fn remove_damaged_directories(&self, key: TopicIdPartition) -> Result<(), DiskError> {
         let kept = self.damaged_directories()?;
         kept.iter().filter(|(of, _)| *of == key).try_for_each(|(_, path)| self.disk.remove_dir_all(path))

@@ -46,12 +46,18 @@ pub(super) fn former_name(name: &str) -> Option<&str> {
 }
 
 /// The directories that are set aside in a data directory, sorted by name. Its broker may be running.
+///
+/// # Errors
+/// Fails if the data directory or a set-aside directory cannot be listed.
 pub fn list_set_aside(disk: &dyn Disk, data: &Path) -> Result<Vec<SetAsideDirectory>, DiskError> {
     let entries = disk.list(data)?.into_iter().filter(|entry| entry.is_dir && former_name(&entry.name).is_some());
     entries.filter_map(|entry| measure(disk, data, entry.name).transpose()).collect()
 }
 
 /// Deletes a directory from [`list_set_aside`]. Its broker may be running.
+///
+/// # Errors
+/// Fails if the directory no longer exists or cannot be renamed or removed, or if the data directory cannot be fsynced.
 pub fn delete_set_aside(disk: &dyn Disk, data: &Path, directory: &SetAsideDirectory) -> Result<(), DiskError> {
     // Renamed first, so that a start never takes back a directory with half of its files.
     let unique = directory.name.rsplit('.').next().unwrap_or_default();

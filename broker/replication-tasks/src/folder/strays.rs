@@ -157,6 +157,9 @@ impl ReplicaFolder {
 
     /// Frees the name of a replica that is new on this broker. Returns a renamed directory that is to be removed: one of a
     /// deleted topic, or without records. One of an earlier assignment counts as moved, and any other one is set aside.
+    ///
+    /// # Errors
+    /// Fails if the existing directory cannot be read or renamed, or if the data directory cannot be fsynced.
     pub fn free_name(
         &self,
         image: &Image,
@@ -189,7 +192,8 @@ impl ReplicaFolder {
     /// [`Self::take_moved`].
     ///
     /// # Errors
-    /// A directory cannot be renamed, or the data folder cannot be fsynced. The next start finds these directories.
+    /// Fails if a directory cannot be renamed, or the data folder cannot be fsynced. The next start finds these
+    /// directories.
     pub fn keep_as_moved(&self, closed: impl IntoIterator<Item = (TopicPartition, Uuid)>) -> Result<(), DiskError> {
         let renamed = closed.into_iter().map(|(at, unique)| self.rename_with_suffix(&at, unique, MOVED_SUFFIX));
         let renamed = renamed.collect::<Result<Vec<_>, _>>()?;
@@ -202,7 +206,7 @@ impl ReplicaFolder {
     /// Sets the directory of a closed replica aside that was reassigned while it refused to truncate its log.
     ///
     /// # Errors
-    /// The directory cannot be renamed, or the data folder cannot be fsynced.
+    /// Fails if the directory cannot be renamed, or the data folder cannot be fsynced.
     pub fn set_aside_last_copy(&self, at: &TopicPartition, unique: Uuid) -> Result<(), DiskError> {
         let name =
             self.rename_to_set_aside(at, "it has committed records that the partition's leader lacks", unique)?;

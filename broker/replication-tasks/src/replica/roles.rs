@@ -93,7 +93,8 @@ impl Replica {
     /// Applies a role change from the metadata, with the settings of the same image. Blocks.
     ///
     /// # Errors
-    /// As [`odradek_partition::Partition::change_role`].
+    /// Fails if the new leader epoch cannot be assigned in the log. The replica does not lead then, and the same role
+    /// change has to be applied again later.
     pub fn change_role(
         self: &Arc<Self>,
         role_change: RoleChange,
@@ -177,6 +178,9 @@ impl Replica {
 
     /// The replicas that have to confirm this leader before a read; see
     /// [`odradek_partition::Partition::read_quorum`].
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, does not lead, or is not in the requested leader epoch.
     pub fn read_quorum(&self, leader_epoch: LeaderEpoch) -> Result<ReadQuorum, LeadershipError> {
         self.lock().read_quorum(Some(leader_epoch))
     }
@@ -218,6 +222,10 @@ impl Replica {
 
     /// Applies the response. Returns false if it is stale, since the replica needs another request by now. May block:
     /// it appends records or truncates the log.
+    ///
+    /// # Errors
+    /// Fails if the response is invalid or contains corrupt records, if following it would discard committed records,
+    /// or if the log cannot be written.
     pub fn finish_fetch_response(
         self: &Arc<Self>,
         plan: &FetchPlan,
@@ -243,6 +251,10 @@ impl Replica {
     }
 
     /// Applies the leader's response to ListOffsets. May block.
+    ///
+    /// # Errors
+    /// Fails if the offsets are inconsistent, if following them would discard committed records, or if the log cannot
+    /// be truncated.
     pub fn handle_offsets_response(
         self: &Arc<Self>,
         plan: &OffsetsPlan,
@@ -280,6 +292,10 @@ impl Replica {
     // === as a leader ===
 
     /// Validates a follower's fetch when it arrives, and records the follower's progress.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead in the fetch's leader epoch, the sender is not a follower or has a stale
+    /// broker epoch, or the fetch offset is out of range.
     pub fn follower_fetch(self: &Arc<Self>, fetch: &FollowerFetch) -> Result<FollowerFetchOutcome, FollowerFetchError> {
         let (fetched, effects) = self.lock().follower_fetch(fetch, self.context.clock.monotonic())?;
         self.execute(effects);
@@ -287,6 +303,10 @@ impl Replica {
     }
 
     /// Validates a follower's fetch again, after a wait.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead in the fetch's leader epoch, the sender is not a follower or has a stale
+    /// broker epoch, or the fetch offset is out of range.
     pub fn follower_view(&self, fetch: &FollowerFetch) -> Result<FollowerFetchOutcome, FollowerFetchError> {
         self.lock().follower_view(fetch)
     }
@@ -306,6 +326,9 @@ impl Replica {
 
     /// Notifies `notify` when there are more records for a follower, a deletion waits for it, or this replica is no longer the
     /// leader. `None` if that is the case already.
+    ///
+    /// # Errors
+    /// Returns [`WaitError::TooMany`] if too many requests of this kind already wait for the partition.
     pub fn wait_follower_fetch(
         self: &Arc<Self>,
         notify: &Arc<Notify>,
@@ -337,6 +360,10 @@ impl Replica {
 
     /// The records that a consumer may read after it has read up to `offset`, with `last_epoch` as the epoch of its
     /// last record. With `may_follow` also from a follower (KIP-392).
+    ///
+    /// # Errors
+    /// Fails if this replica's role or leader epoch does not allow the read. With `last_epoch`, also fails if that
+    /// epoch is unknown or `offset` is below the log start.
     pub fn consumer_view(
         &self,
         requested_epoch: Option<LeaderEpoch>,
@@ -356,6 +383,9 @@ impl Replica {
 
     /// The replica that a consumer in a rack should read from instead; see
     /// [`odradek_partition::Partition::preferred_read_replica`].
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, does not lead, or is not in the requested leader epoch.
     pub fn preferred_read_replica<'a>(
         &self,
         rack: &str,

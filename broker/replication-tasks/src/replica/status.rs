@@ -162,6 +162,9 @@ impl Replica {
     }
 
     /// See [`odradek_log::LogReader::count_unread`]. Blocks, but does not take the partition's lock.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read, or if the log is truncated or closed meanwhile.
     pub fn count_unread(&self, counter: &UnreadCounter) -> Result<UnreadRecords, ReadError> {
         self.reader.count_unread(counter)
     }

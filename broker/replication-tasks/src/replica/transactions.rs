@@ -91,6 +91,10 @@ impl Replica {
     }
 
     /// As [`Self::append`], for a client's batch in a transaction.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead. With `acks=all`, also fails if the ISR is too small or too many requests
+    /// are waiting.
     pub fn append_in_transaction(
         self: &Arc<Self>,
         batch: ValidatedBatch,
@@ -112,7 +116,8 @@ impl Replica {
     /// limits the number of verifications, and their sender the time of each.
     ///
     /// # Errors
-    /// As for batches.
+    /// Fails if this replica does not lead, or if the transaction coordinator is unavailable or does not confirm the
+    /// partition.
     pub async fn confirm_transaction(
         self: &Arc<Self>,
         transactional_id: &Arc<str>,

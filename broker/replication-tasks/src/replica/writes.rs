@@ -57,6 +57,10 @@ impl PendingAppend {
     }
 
     /// The result, if there is one already: the batch is appended, and with `acks=all` committed. It is returned once.
+    ///
+    /// # Errors
+    /// Fails if the partition rejected the batch or could not write it. After [`AppendFailure::NotCommitted`], for
+    /// example because the leader changed, the batch may still be in the log.
     pub fn try_result(&mut self) -> Option<Result<LogAppendInfo, AppendFailure>> {
         match &mut self.0 {
             AppendState::Done(result) => result.take(),
@@ -69,6 +73,10 @@ impl PendingAppend {
     }
 
     /// Waits for the result.
+    ///
+    /// # Errors
+    /// Fails if the partition rejected the batch or could not write it. After [`AppendFailure::NotCommitted`], for
+    /// example because the leader changed, the batch may still be in the log.
     pub async fn result(&mut self) -> Result<LogAppendInfo, AppendFailure> {
         match &mut self.0 {
             AppendState::Done(result) => result.take().unwrap_or(CLOSED),
@@ -111,6 +119,10 @@ impl Replica {
     }
 
     /// Appends a batch that was validated or made by this broker. Never waits for the disk if that is slow.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead, or if the batch's transaction is not known to include the partition. With
+    /// `acks=all`, also fails if the ISR is too small or too many requests are waiting.
     pub fn append(
         self: &Arc<Self>,
         batch: ValidatedBatch,
@@ -181,7 +193,11 @@ impl Replica {
     }
 
     /// Gives a batch its place in the log. [`Self::write_queued`] has to follow, without locks for which threads that
-    /// serve sockets wait. Fails if the leader epoch is not `expected_epoch`.
+    /// serve sockets wait.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead in `expected_epoch`, or if the batch's transaction is not known to include
+    /// the partition. With `acks=all`, also fails if the ISR is too small or too many requests are waiting.
     pub fn enqueue(
         self: &Arc<Self>,
         batch: ValidatedBatch,
@@ -365,6 +381,10 @@ impl Replica {
     }
 
     /// Waits until all records below `required_offset` are committed.
+    ///
+    /// # Errors
+    /// Returns [`WaitError::TooMany`] if too many requests already wait for a commit. The inner `Err` is not a failure:
+    /// it holds the pending commit to wait for.
     pub fn wait_committed(
         self: &Arc<Self>,
         required_offset: Offset,
@@ -450,7 +470,10 @@ impl Replica {
     }
 
     /// Fsyncs the log after [`Self::close`], so that the next start needs no recovery. Waits for an append and an fsync
-    /// in progress, and fails if the fsync fails. Blocks.
+    /// in progress. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the replica is offline, the fsync fails, or the indexes and producer state cannot be written.
     pub fn close_log(&self) -> Result<(), LogError> {
         self.lock_idle().close_log()
     }

@@ -28,6 +28,9 @@ pub struct ReplicaClientError(pub String);
 /// was dropped.
 pub trait ReplicaClient: Send + Sync + Debug {
     /// Fetches records from a leader.
+    ///
+    /// # Errors
+    /// Fails if the broker cannot be reached, does not respond within `deadline`, or sends an invalid response.
     fn fetch(
         &self,
         from: FetcherId,
@@ -36,6 +39,9 @@ pub trait ReplicaClient: Send + Sync + Debug {
     ) -> ResponseFuture<'_, FetchResponse, ReplicaClientError>;
 
     /// Lists offsets of a leader's logs.
+    ///
+    /// # Errors
+    /// Fails if the broker cannot be reached, does not respond within `deadline`, or sends an invalid response.
     fn list_offsets(
         &self,
         from: FetcherId,
@@ -44,6 +50,9 @@ pub trait ReplicaClient: Send + Sync + Debug {
     ) -> ResponseFuture<'_, ListOffsetsResponse, ReplicaClientError>;
 
     /// Returns the leader epochs that a broker's replicas know.
+    ///
+    /// # Errors
+    /// Fails if the broker cannot be reached, does not respond within `deadline`, or sends an invalid response.
     fn confirm_leadership(
         &self,
         of: BrokerId,
@@ -52,6 +61,9 @@ pub trait ReplicaClient: Send + Sync + Debug {
     ) -> ResponseFuture<'_, ConfirmLeadershipResponse, ReplicaClientError>;
 
     /// Reads batches of a broker's replica, for a repair. `None` if that broker has a version without this request.
+    ///
+    /// # Errors
+    /// Fails if the broker cannot be reached, does not respond within `deadline`, or sends an invalid response.
     fn read_replica(
         &self,
         of: BrokerId,
@@ -72,6 +84,9 @@ pub trait ControllerChannel: Send + Sync + Debug {
     fn controller_epoch(&self) -> ControllerEpoch;
 
     /// Sends ISR changes.
+    ///
+    /// # Errors
+    /// Fails if there is no controller or the request times out. The outcome of the changes is then unknown.
     fn alter_partition(
         &self,
         command: AlterPartition,

@@ -16,7 +16,7 @@ pub const CHECKPOINT_BACKOFF_MS: u64 = 1_000;
 /// Writes all checkpoints that have changed. Blocks.
 ///
 /// # Errors
-/// A checkpoint cannot be written. The later ones are not attempted.
+/// Fails if a checkpoint cannot be written. The later ones are not attempted.
 pub fn write_checkpoints(broker: &mut impl LocalReplicas) -> Result<(), DiskError> {
     broker.write_checkpoint(Checkpoint::Logs)?;
     broker.write_checkpoint(Checkpoint::HighWatermarks)
@@ -41,7 +41,7 @@ impl<R: ReplicaHandle> RequestedCheckpoints<R> {
     /// of a failed call. Blocks.
     ///
     /// # Errors
-    /// The checkpoints cannot be written. Call this again after [`CHECKPOINT_BACKOFF_MS`].
+    /// Fails if the checkpoints cannot be written. Call this again after [`CHECKPOINT_BACKOFF_MS`].
     pub fn write(&mut self, broker: &mut impl LocalReplicas<Replica = R>, added: Vec<Arc<R>>) -> Result<(), DiskError> {
         self.waiting.extend(added.into_iter().map(|replica| (replica.key(), replica)));
         // A deleted replica would keep the space of its files.

@@ -23,6 +23,9 @@ pub trait ClosingReplicas: LocalReplicas {
     fn flush_volume(&mut self, flushes: &[FlushHandle]) -> Vec<Option<CompletedFlush>>;
 
     /// Calls [`Partition::close_log`] for each replica, concurrently if wanted. The results are in the same order.
+    ///
+    /// # Errors
+    /// A replica's result is an error if it is offline, or if an I/O error prevents closing its log.
     fn close_each_log(&mut self, replicas: &[Arc<Self::Replica>]) -> Vec<Result<(), LogError>>;
 
     /// Whether a replica of this broker could not be opened.
@@ -31,7 +34,7 @@ pub trait ClosingReplicas: LocalReplicas {
     /// Writes the clean-shutdown marker.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// Fails if the file cannot be written.
     fn mark_clean_shutdown(&mut self, epoch: Option<BrokerEpoch>) -> Result<(), DiskError>;
 }
 
@@ -39,7 +42,7 @@ pub trait ClosingReplicas: LocalReplicas {
 /// marker, if the next start has to recover a log. Blocks.
 ///
 /// # Errors
-/// The checkpoints or the marker cannot be written. The next start recovers all logs.
+/// Fails if the checkpoints or the marker cannot be written. The next start recovers all logs.
 pub fn close_logs(broker: &mut impl ClosingReplicas) -> Result<bool, DiskError> {
     let replicas = broker.all_replicas();
     for replica in &replicas {

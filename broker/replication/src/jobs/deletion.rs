@@ -14,7 +14,7 @@ use super::port::{Checkpoint, LocalReplicas};
 /// replica does not change, if ever. Blocks.
 ///
 /// # Errors
-/// A segment cannot be rolled or deleted. The next run retries.
+/// Fails if a segment cannot be rolled or deleted. The next run retries.
 pub fn apply_retention<B: LocalReplicas>(
     broker: &mut B,
     replica: &Arc<B::Replica>,
@@ -61,6 +61,10 @@ pub enum DeletionError {
 /// Deletes the records on this broker, and stores the new log start offsets. Returns the current low watermark of each
 /// partition, in the order of `deletions`. A token may be woken during this call, but its outcome counts only if the
 /// partition's result is `Ok`. Blocks.
+///
+/// # Errors
+/// A partition's result is an error if its replica does not lead, the offset is out of range, too many deletions are
+/// waiting, its log fails, or the new log start offset cannot be stored.
 pub fn delete_records<B: LocalReplicas>(
     broker: &mut B,
     deletions: &[Deletion<B::Replica>],

@@ -96,7 +96,7 @@ pub trait LocalReplicas {
     /// Stores the current offsets of all replicas durably, if they have changed. Blocks.
     ///
     /// # Errors
-    /// A file cannot be written, for example because the volume is full.
+    /// Fails if a file cannot be written, for example because the volume is full.
     fn write_checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), DiskError>;
 
     /// A counter that rises whenever a log of this broker finds or suspects damage.

@@ -292,7 +292,7 @@ fn limit_fetching<B: LocalReplicas>(broker: &mut B, replica: &Arc<B::Replica>, m
 /// Executes [`RepairAction::Rewrite`]. `segment` is the unfinished segment of earlier actions. Blocks.
 ///
 /// # Errors
-/// The log cannot be read or written. The outcome of the action is then [`RepairOutcome::Failed`].
+/// Fails if the log cannot be read or written. The outcome of the action is then [`RepairOutcome::Failed`].
 pub fn rewrite_segment(
     broker: &mut impl LocalReplicas,
     key: TopicIdPartition,

@@ -18,6 +18,10 @@ const LEADER_RATE: &str = "leader.replication.throttled.rate";
 impl Broker {
     /// Opens all replicas at start, reports the progress, and publishes the image. Returns the replicas whose logs
     /// are damaged or missing, which the controller must know before it elects this broker. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Fails if an I/O error prevents preparing the data directory, or if the process lacks file descriptors or memory
+    /// for its logs.
     #[allow(clippy::needless_pass_by_value, reason = "callers do not need it afterwards")]
     pub fn recover(&self, image: Arc<Image>) -> Result<Vec<TopicIdPartition>, DiskError> {
         self.replica_manager.begin_recovery(&image)?;

@@ -37,7 +37,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(250);
 /// Runs an operation on the coordinator of the share partition. The first `Initialize` creates the topic.
 ///
 /// # Errors
-/// [`StateError`]
+/// Fails if the share coordinator stays unavailable during the retries, or rejects the operation.
 pub async fn execute(queues: &Queues, key: ShareKey, operation: Operation) -> StateResult {
     retry(|| execute_once(queues, &key, &operation)).await
 }
@@ -79,7 +79,8 @@ async fn create_topic(queues: &Queues) {
 /// Takes over the state for this broker, which leads the partition in `leader_epoch`.
 ///
 /// # Errors
-/// [`StateError`], but never `EpochEndNeeded`.
+/// Fails if the share coordinator stays unavailable or rejects the load, or if this broker no longer leads in
+/// `leader_epoch`. Never returns `EpochEndNeeded`.
 pub async fn load(queues: &Queues, key: ShareKey, leader_epoch: LeaderEpoch) -> Result<Loaded, StateError> {
     retry(|| async {
         let mut result = execute_once(queues, &key, &Operation::Load { leader_epoch, epoch_end: None }).await;
@@ -102,7 +103,7 @@ pub async fn load(queues: &Queues, key: ShareKey, leader_epoch: LeaderEpoch) -> 
 /// What is stored, without the ranges.
 ///
 /// # Errors
-/// [`StateError`]
+/// Fails if the share coordinator stays unavailable during the retries, or rejects the operation.
 pub async fn read(queues: &Queues, key: ShareKey) -> Result<Summary, StateError> {
     match execute(queues, key, Operation::Read).await? {
         Outcome::Summary(summary) => Ok(summary),
@@ -113,7 +114,8 @@ pub async fn read(queues: &Queues, key: ShareKey) -> Result<Summary, StateError>
 /// Creates or resets the state. When this returns, the leader no longer serves state of a lower epoch.
 ///
 /// # Errors
-/// [`StateError`]
+/// Fails if the share coordinator or the partition's leader stays unavailable, or if the change is rejected, for
+/// example because `state_epoch` is fenced.
 pub async fn initialize(
     queues: &Queues,
     key: ShareKey,
@@ -128,7 +130,8 @@ pub async fn initialize(
 /// Deletes the state. When this returns, the leader no longer serves it.
 ///
 /// # Errors
-/// [`StateError`]
+/// Fails if the share coordinator or the partition's leader stays unavailable, or if the change is rejected, for
+/// example because `state_epoch` is fenced.
 pub async fn delete(queues: &Queues, key: ShareKey, state_epoch: StateEpoch) -> Result<(), StateError> {
     match execute(queues, key.clone(), Operation::Delete { state_epoch }).await {
         Ok(_) => invalidate(queues, &key, state_epoch.saturating_add(1)).await,
@@ -154,7 +157,8 @@ async fn invalidate(queues: &Queues, key: &ShareKey, below: StateEpoch) -> Resul
 /// Asks the partition's leader for a start.
 ///
 /// # Errors
-/// `Unavailable` or `UnknownPartition`.
+/// Returns [`StateError::UnknownPartition`] if the partition does not exist, and [`StateError::Unavailable`] if its
+/// leader gives no usable response during the retries.
 pub async fn resolve(queues: &Queues, key: ShareKey, start: StartAt) -> Result<EpochOffset, StateError> {
     let (kind, number) = match start {
         StartAt::Earliest | StartAt::Offset(..=0) => return Ok(EpochOffset::EARLIEST),

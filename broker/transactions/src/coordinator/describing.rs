@@ -45,7 +45,7 @@ impl IdPattern {
     /// Compiles the pattern.
     ///
     /// # Errors
-    /// [`InvalidIdPattern`].
+    /// Fails if the pattern is not a valid regex, or if its text or its compiled form is too large.
     pub fn new(pattern: &str) -> Result<Self, InvalidIdPattern> {
         if pattern.len() > MAX_PATTERN_TEXT_BYTES {
             return Err(InvalidIdPattern(format!("longer than {MAX_PATTERN_TEXT_BYTES} bytes")));
@@ -131,7 +131,8 @@ impl TransactionCoordinator {
     /// Describes one transactional id.
     ///
     /// # Errors
-    /// [`TransactionError::TransactionalIdNotFound`], or as [`Self::check_serving`].
+    /// Returns [`TransactionError::TransactionalIdNotFound`] if the id has no committed state. Also fails if the
+    /// coordinator is loading or unloaded.
     pub fn describe(&self, transactional_id: &str) -> Result<TransactionDescription, TransactionError> {
         self.check_serving()?;
         let metadata = self.committed(transactional_id).ok_or(TransactionError::TransactionalIdNotFound)?;

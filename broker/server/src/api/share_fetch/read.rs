@@ -66,7 +66,8 @@ pub(super) struct Found {
 
 impl Read {
     /// # Errors
-    /// The thread that this read needs.
+    /// The outer error names the thread on which the read has to be repeated, for example because it would block. The
+    /// inner error means that the log cannot be read.
     pub(super) fn run(&self, broker: &Broker, thread: Thread) -> Result<Result<Found, ReadError>, Thread> {
         let wanted = self.max_bytes.min(MAX_READ_BYTES);
         let charge = broker.limits.reads.charge_available(wanted, wanted.min(SEND_FROM));
