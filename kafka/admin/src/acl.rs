@@ -148,6 +148,10 @@ impl Acl {
     }
 
     /// Checks a new ACL. Also refuses those that brokers accept although they have no effect.
+    ///
+    /// # Errors
+    /// Fails if the principal, the host or the resource name is invalid, or if the operation does not apply to the
+    /// resource type.
     pub fn check(&self) -> Result<(), Error> {
         self.rule().check().map_err(|error| match error {
             InvalidAcl::Principal => Error::invalid("principal", error),
@@ -229,11 +233,19 @@ fn decode_all(acls: &[AclCreation]) -> Result<Vec<Acl>, Error> {
 
 /// All ACLs, ordered by principal and resource. Needs Describe on the cluster. See [`Error::is_unsupported`] for
 /// clusters without an authorizer.
+///
+/// # Errors
+/// Fails if no broker can be reached, the account lacks the permission, the cluster has no authorizer, or a returned
+/// ACL cannot be decoded.
 pub async fn list(client: &mut Client) -> Result<Vec<Acl>, Error> {
     decode_all(&client.acls().await?)
 }
 
 /// Creates ACLs; existing ones stay as they are. Needs Alter on the cluster.
+///
+/// # Errors
+/// Fails if an ACL does not pass [`Acl::check`], no broker can be reached, or the brokers reject an ACL. Some of the
+/// ACLs may have been created.
 pub async fn create(client: &mut Client, acls: &[Acl]) -> Result<(), Error> {
     acls.iter().try_for_each(Acl::check)?;
     let encoded: Vec<_> = acls.iter().map(Acl::encode).collect();
@@ -241,6 +253,10 @@ pub async fn create(client: &mut Client, acls: &[Acl]) -> Result<(), Error> {
 }
 
 /// Deletes exactly these ACLs, and returns those that existed. `*` matches only `*`. Needs Alter on the cluster.
+///
+/// # Errors
+/// Fails if no broker can be reached, the account lacks the permission, the cluster has no authorizer, or a returned
+/// ACL cannot be decoded.
 pub async fn delete(client: &mut Client, acls: &[Acl]) -> Result<Vec<Acl>, Error> {
     let encoded: Vec<_> = acls.iter().map(Acl::encode).collect();
     decode_all(&client.delete_acls(&encoded).await?)

@@ -89,7 +89,10 @@ fn is_denial(code: ErrorCode) -> bool {
     )
 }
 
-/// Checks the name of a topic. An error is about the field `topic`.
+/// Checks the name of a topic.
+///
+/// # Errors
+/// Fails if the text is not a valid topic name. The error refers to the field `topic`.
 pub fn topic_name(text: &str) -> Result<TopicName, Error> {
     TopicName::new(text).map_err(|error| Error::invalid("topic", error))
 }

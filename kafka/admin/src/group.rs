@@ -36,6 +36,9 @@ pub struct ListedGroup {
 }
 
 /// The groups that the account may describe, ordered by name.
+///
+/// # Errors
+/// Fails if any broker cannot be reached or returns an error, for example because a coordinator is still loading.
 pub async fn list(client: &mut Client) -> Result<Vec<ListedGroup>, Error> {
     let groups = client.groups().await?.into_iter().map(|(group, coordinator)| ListedGroup {
         coordinator,
@@ -133,6 +136,9 @@ pub struct GroupPartition {
 }
 
 /// Describes a group. Waits for its coordinator, but not for leaders.
+///
+/// # Errors
+/// Fails if the group does not exist, the account may not describe it, or its coordinator is unavailable.
 pub async fn describe(client: &mut Client, name: &str) -> Result<DescribedGroup, Error> {
     let described = client.describe_group(name).await?;
     let mut group = Group { name: name.to_owned(), are_offsets_known: true, ..Group::default() };
@@ -224,6 +230,9 @@ pub(crate) async fn existing_partitions(
 }
 
 /// The running members of a group; none if there is no such group, or if they are unknown.
+///
+/// # Errors
+/// Fails if the group's coordinator is unavailable, or if the account may not describe the group.
 pub async fn members(client: &mut Client, group: &str) -> Result<Vec<Member>, Error> {
     Ok(members_of(client.describe_group(group).await?.as_ref()))
 }
@@ -234,11 +243,19 @@ pub(crate) fn members_of(described: Option<&GroupDescription>) -> Vec<Member> {
 }
 
 /// Deletes a group without members, and its committed offsets.
+///
+/// # Errors
+/// Fails if the group does not exist or still has members, the account may not delete it, or its coordinator is
+/// unavailable.
 pub async fn delete(client: &mut Client, group: &str) -> Result<(), Error> {
     Ok(client.delete_group(group).await?)
 }
 
 /// Deletes the state of these topics in a share group without members.
+///
+/// # Errors
+/// Fails if the group is not a share group, has no offsets in one of the topics or still has members, if the account
+/// lacks permission, or if the coordinator is unavailable.
 pub async fn delete_offsets(client: &mut Client, group: &str, topics: &[TopicName]) -> Result<(), Error> {
     check_is_queue(client, group).await?;
     // Brokers report such a topic as one that does not exist.

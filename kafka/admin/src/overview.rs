@@ -101,6 +101,9 @@ impl<'a> Survey<'a> {
     }
 
     /// Reads the health, the ends of all partitions and the offsets of all groups. Needs only the right to describe.
+    ///
+    /// # Errors
+    /// Fails if no broker returns the cluster's metadata. Other requests that fail only leave the result incomplete.
     pub async fn sample(&mut self) -> Result<Sample, Error> {
         let layout = self.layout(None).await?;
         let health = self.health_of(&layout).await;

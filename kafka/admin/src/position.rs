@@ -29,11 +29,18 @@ pub fn now_ms() -> i64 {
 }
 
 /// Parses a position.
+///
+/// # Errors
+/// Returns a message with the expected forms if the text is not a keyword, an offset, a count, a time or a duration, or
+/// if its number is out of range.
 pub fn parse(text: &str) -> Result<Position, String> {
     parse_at(text, now_ms())
 }
 
 /// Refuses an offset far beyond all of the offsets that the client has found for it.
+///
+/// # Errors
+/// Returns a message if the offset is so far beyond the highest found offset that it is probably a timestamp.
 pub fn check_offset<'a>(position: Position, found: impl IntoIterator<Item = &'a Offset>) -> Result<(), String> {
     match (position, found.into_iter().max()) {
         (Position::Offset(offset), Some(end)) if offset.saturating_sub(*end) > FAR_BEYOND_END => Err(format!(

@@ -29,6 +29,10 @@ pub struct Quota {
 }
 
 /// All quotas, ordered by entity. Needs DescribeConfigs on the cluster.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached or reject the request, for example because the account lacks
+/// `DescribeConfigs` on the cluster.
 pub async fn list(client: &mut Client) -> Result<Vec<Quota>, Error> {
     let part =
         |part: EntityData| QuotaEntity { kind: part.entity_type.into(), name: part.entity_name.map(String::from) };

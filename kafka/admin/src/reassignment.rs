@@ -54,6 +54,10 @@ impl MovePlan {
 }
 
 /// Checks partition and brokers of a move. Changes nothing.
+///
+/// # Errors
+/// Fails if the topic name is invalid, or the partition does not exist or cannot be described. Also fails if the list
+/// of replicas is empty, repeats a broker, or adds a broker that is not running.
 pub async fn plan(client: &mut Client, request: &Move) -> Result<MovePlan, Error> {
     let topic = topic_name(&request.topic)?;
     let found = client.topics(Some(std::slice::from_ref(&topic))).await?;
@@ -90,6 +94,9 @@ fn check_replicas(wanted: &[i32], current: &[i32], running: &[i32]) -> Result<()
 
 /// Starts a move, which replaces an earlier one of the partition. The brokers copy the records in the background, and
 /// remove old replicas when the new ones are in sync. Sets no throttle. Needs Alter on the cluster.
+///
+/// # Errors
+/// Fails if [`plan`] rejects the move, no broker can be reached, or the controller rejects the reassignment.
 pub async fn start(client: &mut Client, request: &Move) -> Result<MovePlan, Error> {
     let planned = plan(client, request).await?;
     let partition = TopicPartition { topic: topic_name(&request.topic)?, partition: request.partition };
@@ -98,6 +105,10 @@ pub async fn start(client: &mut Client, request: &Move) -> Result<MovePlan, Erro
 }
 
 /// Cancels a move; the partition keeps its old replicas. Needs Alter on the cluster.
+///
+/// # Errors
+/// Fails if the topic name is invalid, no broker can be reached, or the controller rejects the request, for example
+/// because the partition is not being moved.
 pub async fn cancel(client: &mut Client, topic: &str, partition: i32) -> Result<(), Error> {
     Ok(client.reassign(&TopicPartition { topic: topic_name(topic)?, partition }, None).await?)
 }

@@ -112,6 +112,10 @@ pub fn command(group: &str) -> Command {
 
 impl Redrive {
     /// Finds the letters behind those of the last redrive. Changes nothing.
+    ///
+    /// # Errors
+    /// Fails if the group is not a share group, has no dead letter topic or has no topic that the account may describe,
+    /// or if its settings or the offsets cannot be read.
     pub async fn plan(client: &mut Client, request: RedriveRequest) -> Result<Self, Error> {
         let RedriveRequest { group, rate, limit, dry_run } = request;
         group::check_is_queue(client, &group).await?;
@@ -169,6 +173,10 @@ impl Redrive {
 
     /// Handles at most one letter. The caller calls [`Self::store_position`] at the end, and after a step that failed or was
     /// cancelled, which must be the last one.
+    ///
+    /// # Errors
+    /// Fails if the dead letters cannot be read, a job cannot be written to its topic, or the position cannot be
+    /// stored.
     pub async fn step(&mut self, client: &mut Client) -> Result<(), Error> {
         // The first step finds a missing permission for the position before any job is written.
         if self.stored.as_ref().is_none_or(|(_, time)| time.elapsed() >= STORE_INTERVAL) {
@@ -196,6 +204,9 @@ impl Redrive {
     }
 
     /// Lets the next redrive continue behind the handled letters. Does nothing in a dry run.
+    ///
+    /// # Errors
+    /// Fails if the coordinator of the redrive's own group is unavailable or rejects the offsets.
     pub async fn store_position(&mut self, client: &mut Client) -> Result<(), Error> {
         let mut changed = self.positions.clone();
         if let Some((stored, _)) = &self.stored {

@@ -200,6 +200,10 @@ impl ResetPlan {
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
 /// Finds the new offsets. Changes nothing.
+///
+/// # Errors
+/// Fails if the target or the selection of partitions is invalid, a partition to shift has no committed offset, or the
+/// group or the offsets cannot be read from the brokers.
 pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPlan, Error> {
     let group = &request.group;
     let described = client.describe_group(group).await?;
@@ -365,7 +369,11 @@ async fn clamp(client: &mut Client, mut offsets: Offsets) -> Result<Offsets, Err
     Ok(offsets)
 }
 
-/// Commits the new offsets of a plan. The coordinator refuses that while the group has members.
+/// Commits the new offsets of a plan.
+///
+/// # Errors
+/// Fails if the plan contains no offsets or invalid ones, or if the coordinator is unavailable or rejects the commit,
+/// as it does while the group has members.
 pub async fn execute(client: &mut Client, plan: &ResetPlan) -> Result<(), Error> {
     let offsets = check_offsets(&plan.offsets(|change| Some(change.after)))?;
     if plan.is_queue {

@@ -13,6 +13,10 @@ const SETTINGS: [&str; 5] =
     ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", "retention.bytes", "retention.ms"];
 
 /// A sentence for each such change. Changes nothing.
+///
+/// # Errors
+/// Fails if the change affects retention and the topic's current settings cannot be read, for example because the topic
+/// does not exist.
 pub async fn warnings(client: &mut Client, change: &TopicChange) -> Result<Vec<String>, Error> {
     let mut warnings = Vec::new();
     if !change.set.keys().chain(&change.unset).any(|name| SETTINGS.contains(&name.as_str())) {

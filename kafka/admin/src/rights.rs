@@ -45,17 +45,27 @@ impl Rights {
 }
 
 /// The permissions on the cluster; none without Describe on it. An ACL for a topic's name can allow creating it nevertheless.
+///
+/// # Errors
+/// Fails if no broker can be reached, or if the broker returns an error other than a missing permission or an
+/// unsupported request.
 pub async fn of_cluster(client: &mut Client) -> Result<Rights, Error> {
     Rights::from_response(client.cluster_operations().await)
 }
 
 /// The permissions on an existing topic; none without Describe on it.
+///
+/// # Errors
+/// Fails if no broker can be reached, or if the topic does not exist. A missing permission is not an error.
 pub async fn of_topic(client: &mut Client, topic: &TopicName) -> Result<Rights, Error> {
     Rights::from_response(client.topic_operations(topic).await)
 }
 
 /// The permissions on a group; none without Describe on it. Not reported for a group that does not exist, or whose
 /// members are unknown.
+///
+/// # Errors
+/// Fails if the group's coordinator is unavailable. A missing permission is not an error.
 pub async fn of_group(client: &mut Client, group: &str) -> Result<Rights, Error> {
     let described = client.describe_group(group).await;
     Rights::from_response(described.map(|found| found.map_or(i32::MIN, |found| found.authorized_operations())))

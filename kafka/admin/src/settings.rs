@@ -66,11 +66,18 @@ pub struct Setting {
 }
 
 /// All settings of a topic: the changed ones first, then by name. Needs DescribeConfigs on the topic.
+///
+/// # Errors
+/// Fails if no broker can be reached, the topic does not exist, or the account may not read its settings.
 pub async fn topic_settings(client: &mut Client, topic: &TopicName) -> Result<Vec<Setting>, Error> {
     Ok(convert(client.topic_settings(topic).await?, |source| source == SettingSource::Topic))
 }
 
 /// All settings of a group: the changed ones first, then by name. Needs DescribeConfigs on the group.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached or reject the request, for example because the account may not read the
+/// group's settings.
 pub async fn group_settings(client: &mut Client, group: &str) -> Result<Vec<Setting>, Error> {
     Ok(convert(client.group_settings(group).await?, |source| source == SettingSource::Group))
 }
@@ -82,6 +89,9 @@ pub fn dead_letter_topic(settings: &[Setting]) -> Option<&str> {
 }
 
 /// All settings of a running broker: the changed ones first, then by name. Needs DescribeConfigs on the cluster.
+///
+/// # Errors
+/// Fails if the broker is not running or cannot be reached, or if the account may not read its settings.
 pub async fn broker_settings(client: &mut Client, broker: i32) -> Result<Vec<Setting>, Error> {
     Ok(convert(client.broker_settings(broker).await?, |source| source != SettingSource::Default))
 }

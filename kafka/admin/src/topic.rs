@@ -27,6 +27,9 @@ pub struct ListedTopic {
 }
 
 /// The topics that the account may describe, ordered by name; internal ones only with `internal`.
+///
+/// # Errors
+/// Fails if no broker can be reached, or if the metadata reports an error for a topic.
 pub async fn list(client: &mut Client, internal: bool) -> Result<Vec<ListedTopic>, Error> {
     let listed = |topic: &MetadataResponseTopic| ListedTopic {
         name: topic.name.as_deref().unwrap_or_default().to_owned(),
@@ -71,6 +74,9 @@ pub struct DescribedPartition {
 }
 
 /// Describes a topic.
+///
+/// # Errors
+/// Fails if the topic does not exist, the account may not describe it, or a broker that is needed cannot be reached.
 pub async fn describe(client: &mut Client, topic: &TopicName) -> Result<DescribedTopic, Error> {
     let found = client.topics(Some(std::slice::from_ref(topic))).await?.into_iter().next().unwrap_or_default();
     let name = |index| TopicPartition { topic: topic.clone(), partition: index };
@@ -163,6 +169,10 @@ pub struct CreatedTopic {
 }
 
 /// Creates a topic, or with `dry_run` only checks whether that is possible.
+///
+/// # Errors
+/// Fails if the name is invalid, a count is below 1, no broker can be reached, or the controller rejects the topic, for
+/// example because it already exists.
 pub async fn create(client: &mut Client, topic: &NewTopic, dry_run: bool) -> Result<CreatedTopic, Error> {
     check_count("partitions", topic.partitions)?;
     check_count("replicas", topic.replicas.map(i32::from))?;
@@ -218,6 +228,10 @@ pub struct AlteredTopic {
 }
 
 /// Changes a topic, or with `dry_run` only checks whether that is possible.
+///
+/// # Errors
+/// Fails if the change is invalid, empty or contradictory, no broker can be reached, or the controller rejects the
+/// settings or the number of partitions.
 pub async fn alter(client: &mut Client, change: &TopicChange, dry_run: bool) -> Result<AlteredTopic, Error> {
     let topic = check_name(&change.name)?;
     check_count("partitions", change.partitions)?;
@@ -243,6 +257,9 @@ pub async fn alter(client: &mut Client, change: &TopicChange, dry_run: bool) -> 
 }
 
 /// Deletes a topic with its records.
+///
+/// # Errors
+/// Fails if the name is invalid, no broker can be reached, the topic does not exist, or the account may not delete it.
 pub async fn delete(client: &mut Client, name: &str) -> Result<(), Error> {
     Ok(client.delete_topic(&check_name(name)?).await?)
 }

@@ -23,6 +23,9 @@ pub struct ListedTransaction {
 }
 
 /// The transactional ids, ordered by name; with `only_open` those with a transaction that has not ended.
+///
+/// # Errors
+/// Fails if any broker cannot be reached or returns an error, for example because a coordinator is still loading.
 pub async fn list(client: &mut Client, only_open: bool) -> Result<Vec<ListedTransaction>, Error> {
     let transactions = client.transactions(if only_open { &OPEN_STATES } else { &[] }).await?;
     let listed = transactions.into_iter().map(|(transaction, coordinator)| ListedTransaction {
@@ -55,6 +58,9 @@ pub struct OpenTransaction {
 }
 
 /// The open transactions in a topic, ordered by partition and offset.
+///
+/// # Errors
+/// Fails if the topic does not exist, or if a leader or a transaction coordinator is unavailable or rejects a request.
 pub async fn list_in_topic(client: &mut Client, topic: &TopicName) -> Result<Vec<OpenTransaction>, Error> {
     let open = client.open_transactions(topic).await?.into_iter().map(|open| OpenTransaction {
         first_offset: open.producer.current_txn_start_offset,
@@ -107,6 +113,9 @@ pub struct TransactionPartition {
 }
 
 /// Describes a transactional id.
+///
+/// # Errors
+/// Fails if the id does not exist, the account may not describe it, or its coordinator is unavailable.
 pub async fn describe(client: &mut Client, id: &str) -> Result<DescribedTransaction, Error> {
     let (described, coordinator) = client.describe_transaction(id).await?;
     let partitions = described.topics.iter().flat_map(|topic| {
@@ -135,6 +144,10 @@ enum Abort {
 }
 
 /// Checks that a transactional id has a transaction that can be aborted. Changes nothing.
+///
+/// # Errors
+/// Returns [`Error::Conflict`] if the id has no open transaction, or if its transaction is already committed. Also
+/// fails if the id cannot be described.
 pub async fn plan_abort(client: &mut Client, id: &str) -> Result<AbortPlan, Error> {
     let described = describe(client, id).await?;
     match described.state.as_str() {
@@ -151,6 +164,10 @@ pub async fn plan_abort(client: &mut Client, id: &str) -> Result<AbortPlan, Erro
 }
 
 /// Checks that a transaction which no coordinator ends begins at this offset. Changes nothing.
+///
+/// # Errors
+/// Returns [`Error::Conflict`] if no open transaction begins at the offset, or if a coordinator still manages it. Also
+/// fails if the topic's open transactions cannot be listed.
 pub async fn plan_abort_in_partition(
     client: &mut Client,
     partition: &TopicPartition,
@@ -175,6 +192,10 @@ pub async fn plan_abort_in_partition(
 }
 
 /// Aborts a transaction. The producer of a transactional id can no longer write until it starts again.
+///
+/// # Errors
+/// Fails if the coordinator or the partition's leader is unavailable or rejects the abort, for example for lack of
+/// permission.
 pub async fn abort(client: &mut Client, plan: &AbortPlan) -> Result<(), Error> {
     match &plan.0 {
         Abort::ByCoordinator(found) => client.abort_transaction(&found.transactional_id, found.timeout_ms).await?,

@@ -32,6 +32,10 @@ pub struct TrimmedPartition {
 }
 
 /// Finds the records before a position. Changes nothing.
+///
+/// # Errors
+/// Fails if the topic name is invalid, the offset is beyond the end of a partition, or the offsets cannot be listed,
+/// for example because a partition does not exist.
 pub async fn plan(client: &mut Client, selection: &Selection, position: Position) -> Result<TrimPlan, Error> {
     let topic = topic_name(&selection.topic)?;
     let partitions: BTreeSet<_> = if selection.partitions.is_empty() {
@@ -56,6 +60,10 @@ pub async fn plan(client: &mut Client, selection: &Selection, position: Position
 }
 
 /// Deletes the records of a plan. Needs Delete on the topic.
+///
+/// # Errors
+/// Returns [`Error::Conflict`] if the topic's `cleanup.policy` lacks `delete`. Also fails if a leader is unavailable or
+/// rejects the request; other partitions may have been trimmed by then.
 pub async fn execute(client: &mut Client, plan: &TrimPlan) -> Result<(), Error> {
     let offsets = plan.partitions.iter().map(|one| (one.partition, one.after)).collect();
     client.delete_records(&topic_name(&plan.topic)?, &offsets).await.map_err(|error| match error.code() {

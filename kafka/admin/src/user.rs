@@ -33,12 +33,20 @@ fn mechanisms(credentials: &[CredentialInfo]) -> Vec<ScramMechanism> {
 }
 
 /// All users, ordered by name. Needs Describe on the cluster.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached or reject the request, for example because the account may not describe the
+/// cluster.
 pub async fn list(client: &mut Client) -> Result<Vec<User>, Error> {
     let users = client.users().await?.into_iter();
     Ok(users.map(|(name, credentials)| User::new(name, &mechanisms(&credentials))).collect())
 }
 
-/// One user. Fails if it does not exist.
+/// One user.
+///
+/// # Errors
+/// Fails if the name is invalid, the user does not exist, no broker can be reached, or the account may not describe the
+/// cluster.
 pub async fn describe(client: &mut Client, name: &str) -> Result<User, Error> {
     check_name(name)?;
     Ok(User::new(name.to_owned(), &mechanisms(&client.credentials(name).await?)))
@@ -76,6 +84,10 @@ fn check_name(name: &str) -> Result<(), Error> {
 }
 
 /// Creates a user with credentials for both SCRAM mechanisms, since a listener may offer either.
+///
+/// # Errors
+/// Returns [`Error::Conflict`] if the user already exists. Also fails if the name is invalid, the password is empty, or
+/// the brokers cannot be reached or reject a request.
 pub async fn create(client: &mut Client, new: &NewPassword) -> Result<User, Error> {
     new.check()?;
     match describe(client, &new.name).await {
@@ -90,6 +102,10 @@ pub async fn create(client: &mut Client, new: &NewPassword) -> Result<User, Erro
 
 /// Replaces all credentials of an existing user, so that the old password works with no mechanism. Open connections
 /// stay open.
+///
+/// # Errors
+/// Fails if the name is invalid, the password is empty, the user does not exist, or the brokers cannot be reached or
+/// reject a request.
 pub async fn set_password(client: &mut Client, new: &NewPassword) -> Result<User, Error> {
     new.check()?;
     let existing = mechanisms(&client.credentials(&new.name).await?);
@@ -115,6 +131,10 @@ async fn store(client: &mut Client, new: &NewPassword, mechanisms: &[ScramMechan
 }
 
 /// Deletes all credentials of a user. Its ACLs, its quotas and its open connections stay.
+///
+/// # Errors
+/// Fails if the name is invalid, the user does not exist, or the brokers cannot be reached or reject a request. Some of
+/// the credentials may have been deleted.
 pub async fn delete(client: &mut Client, name: &str) -> Result<(), Error> {
     check_name(name)?;
     for credential in client.credentials(name).await? {

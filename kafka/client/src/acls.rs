@@ -28,13 +28,20 @@ fn acls_of(response: &DescribeAclsResponse) -> impl Iterator<Item = AclCreation>
 
 impl Client {
     /// All ACLs.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, the cluster has no authorizer, or the account may not describe the cluster.
     pub async fn acls(&mut self) -> Result<Vec<AclCreation>, Error> {
         let response = self.call(|_| requests::describe_acls(None)).await?;
         check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
         Ok(acls_of(&response).collect())
     }
 
-    /// Creates ACLs. After an error, some of them may exist.
+    /// Creates ACLs.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because an ACL is invalid or the
+    /// account may not alter the cluster. Some of the ACLs may have been created.
     pub async fn create_acls(&mut self, acls: &[AclCreation]) -> Result<(), Error> {
         let response = self.call(|_| CreateAclsRequest { creations: acls.to_vec() }).await?;
         for result in response.results {
@@ -45,6 +52,10 @@ impl Client {
     }
 
     /// Deletes exactly these ACLs, and returns those that existed.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the account may not alter the
+    /// cluster. Some of the ACLs may have been deleted.
     pub async fn delete_acls(&mut self, acls: &[AclCreation]) -> Result<Vec<AclCreation>, Error> {
         let request = requests::delete_acls(acls);
         let response = self.call(|_| request.clone()).await?;
@@ -73,6 +84,9 @@ impl Client {
     }
 
     /// The operations on the cluster that this account may do, one bit for each.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, or if the broker does not support or rejects `DescribeCluster`.
     pub async fn cluster_operations(&mut self) -> Result<i32, Error> {
         let request =
             DescribeClusterRequest { include_cluster_authorized_operations: true, ..DescribeClusterRequest::default() };
@@ -82,6 +96,9 @@ impl Client {
     }
 
     /// The operations on a topic that this account may do, one bit for each; `i32::MIN` if the broker does not say.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, the topic does not exist, or the account may not describe it.
     pub async fn topic_operations(&mut self, topic: &TopicName) -> Result<i32, Error> {
         let response = self
             .call(|version| MetadataRequest {
@@ -95,6 +112,10 @@ impl Client {
     }
 
     /// As [`Self::topic_operations`], by name, for topics that need not exist. A hidden topic has no operations.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, or if the broker rejects the request as a whole. An error of a single topic
+    /// does not fail the call.
     pub async fn operations_of_topics(&mut self, topics: &[TopicName]) -> Result<BTreeMap<String, i32>, Error> {
         let names = topics.iter().flat_map(|topic| requests::describe_topic(topic).topics.unwrap_or_default());
         let topics = Some(names.collect::<Vec<_>>());

@@ -142,6 +142,10 @@ impl Client {
     }
 
     /// Connects to the first bootstrap address that responds, and requests the addresses of all brokers.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unreachable`] if no bootstrap address responds, and [`Error::Security`] if TLS or the login
+    /// fails.
     pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
         let mut client = Self::unconnected(config);
         match client.metadata(Some(&[])).await {
@@ -186,6 +190,10 @@ impl Client {
     }
 
     /// Requests brokers and topics; `None` requests all topics. Creates no topics.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, or if the broker rejects the request as a whole. An error of a single topic
+    /// does not fail the call.
     pub async fn metadata(&mut self, topics: Option<&[TopicName]>) -> Result<MetadataResponse, Error> {
         let name = |topic: &TopicName| MetadataRequestTopic {
             name: Some(Text::from(topic.as_str())),
@@ -217,6 +225,11 @@ impl Client {
 
     /// Sends a request to any broker. If a broker does not respond, tries the next one, unless the request changes
     /// something: then it may have been executed.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unreachable`] if no broker that was tried responds, [`Error::Security`] if TLS or the login
+    /// fails, and [`Error::Unsupported`] if the broker does not support the request. Error codes in the response are
+    /// not checked.
     pub async fn call<R: Request>(&mut self, request: impl Fn(i16) -> R) -> Result<R::Response, Error> {
         let mut addresses: Vec<String> = self.connections.keys().cloned().collect();
         for address in self.brokers.values().chain(&self.config.bootstrap) {
@@ -238,6 +251,10 @@ impl Client {
     }
 
     /// Sends a request to one broker.
+    ///
+    /// # Errors
+    /// Fails if the broker is unknown, does not respond within `limit` or does not support the request, or if TLS or
+    /// the login fails. Error codes in the response are not checked.
     pub async fn call_broker<R: Request>(
         &mut self,
         broker: i32,
@@ -322,6 +339,10 @@ impl Client {
     }
 
     /// Id of the broker that coordinates a group.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, the group has no available coordinator, or the account may not describe the
+    /// group.
     pub async fn coordinator(&mut self, group: &str) -> Result<i32, Error> {
         self.coordinator_of(&Coordinated::Group(group.to_owned())).await
     }
@@ -383,6 +404,9 @@ impl Client {
     }
 
     /// The address of a broker according to the last metadata.
+    ///
+    /// # Errors
+    /// Fails with `REPLICA_NOT_AVAILABLE` if the last metadata does not list the broker.
     pub fn address(&self, broker: i32) -> Result<String, Error> {
         let unknown = || Error::refused(Subject::Cluster, ErrorCode::ReplicaNotAvailable);
         self.brokers.get(&broker).cloned().ok_or_else(unknown)

@@ -44,6 +44,9 @@ impl ClientConfig {
 
     /// The SASL mechanisms of the first broker that responds; none if its listener has no SASL. Needs no account.
     /// A broker that does not have the `expected` mechanism logs a failed authentication.
+    ///
+    /// # Errors
+    /// Fails if no bootstrap address responds, or if the TLS handshake fails.
     pub async fn offered_mechanisms(&self, expected: Option<&str>) -> Result<Vec<String>, Error> {
         let mut failure = None;
         for address in &self.bootstrap {

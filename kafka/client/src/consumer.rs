@@ -159,8 +159,9 @@ impl Consumer {
     /// positions change only with [`Consumer::advance`]. The batches count in [`Client::memory`], so the caller drops
     /// them before the next call.
     ///
-    /// A retriable error is returned only after a partition has failed for a minute, or for an unknown topic. Further
-    /// calls go on with all partitions.
+    /// # Errors
+    /// Fails if a leader cannot be found or reached, or rejects the fetch. A retriable error is returned only after a
+    /// partition has failed for a minute, or for an unknown topic. Further calls go on with all partitions.
     pub async fn next(&mut self, client: &mut Client) -> Result<Vec<Fetched>, Error> {
         let lacks_leader = self.positions.keys().any(|partition| !self.leaders.contains_key(partition));
         if (lacks_leader || self.is_waiting()) && Instant::now() >= self.next_lookup {

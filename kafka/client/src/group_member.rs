@@ -49,6 +49,10 @@ impl GroupMember {
     }
 
     /// Waits for the next generation. The response of the group's leader has the metadata of all members.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the member. After `MEMBER_ID_REQUIRED`, the next call uses
+    /// the id that the coordinator has assigned.
     pub async fn join(&mut self, client: &mut Client, metadata: Bytes) -> Result<JoinGroupResponse, Error> {
         let request = |version| JoinGroupRequest {
             group_instance_id: self.committer.instance_id_if(version >= 5),
@@ -70,6 +74,9 @@ impl GroupMember {
     }
 
     /// Returns the assignment of this member. Only the group's leader passes `assignments`.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the request, for example because another rebalance has begun.
     pub async fn sync(
         &mut self,
         client: &mut Client,
@@ -101,7 +108,11 @@ impl GroupMember {
         true
     }
 
-    /// Tells the coordinator that this member is alive. See [`must_rejoin`] for its errors.
+    /// Tells the coordinator that this member is alive.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the heartbeat. [`must_rejoin`] says whether the member has to
+    /// join again.
     pub async fn heartbeat(&mut self, client: &mut Client) -> Result<(), Error> {
         let request = |version| HeartbeatRequest {
             group_instance_id: self.committer.instance_id_if(version >= 3),
@@ -114,6 +125,9 @@ impl GroupMember {
     }
 
     /// Leaves the group, so that it rebalances at once. A static member that has not joined removes its predecessor.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the request as a whole.
     pub async fn leave(&mut self, client: &mut Client) -> Result<(), Error> {
         if self.committer.member_id.is_empty() && self.committer.instance_id.is_none() {
             return Ok(());

@@ -110,6 +110,9 @@ impl GroupDescription {
 
 impl Client {
     /// All groups with the ids of their coordinators, ordered by name.
+    ///
+    /// # Errors
+    /// Fails if any broker cannot be reached or returns an error, for example because a coordinator is still loading.
     pub async fn groups(&mut self) -> Result<Vec<(ListedGroup, i32)>, Error> {
         self.metadata(Some(&[])).await?;
         let requests = self.brokers().map(|broker| (broker, ListGroupsRequest::default())).collect();
@@ -125,6 +128,9 @@ impl Client {
     }
 
     /// State and members of a group; `None` if there is no such group, or if it has an unknown type.
+    ///
+    /// # Errors
+    /// Fails if the group's coordinator is unavailable, or if the account may not describe the group.
     pub async fn describe_group(&mut self, group: &str) -> Result<Option<GroupDescription>, Error> {
         let names = || vec![group.into()];
         let classic = |version| DescribeGroupsRequest { groups: names(), include_authorized_operations: version >= 3 };
@@ -179,11 +185,19 @@ impl Client {
     }
 
     /// All committed offsets of a group.
+    ///
+    /// # Errors
+    /// Fails if the group's coordinator is unavailable, the account may not describe the group, or the response reports
+    /// an error for a partition.
     pub async fn committed_offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
         Ok(self.commits(group).await?.into_iter().map(|(partition, commit)| (partition, commit.offset)).collect())
     }
 
     /// All committed offsets of a group, with their metadata.
+    ///
+    /// # Errors
+    /// Fails if the group's coordinator is unavailable, the account may not describe the group, or the response reports
+    /// an error for a partition.
     pub async fn commits(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Commit>, Error> {
         let response = self
             .call_coordinator(
@@ -230,7 +244,11 @@ impl Client {
         Ok(offsets)
     }
 
-    /// Sets the committed offsets of a group without members. Fails with `UNKNOWN_MEMBER_ID` if it has members.
+    /// Sets the committed offsets of a group without members.
+    ///
+    /// # Errors
+    /// Fails with `UNKNOWN_MEMBER_ID` if the group has members. Also fails if the coordinator is unavailable, a
+    /// partition does not exist, or the account lacks permission.
     pub async fn reset_offsets(
         &mut self,
         group: &str,
@@ -240,6 +258,10 @@ impl Client {
     }
 
     /// Deletes a group without members, and its committed offsets.
+    ///
+    /// # Errors
+    /// Fails if the group does not exist or still has members, the account may not delete it, or its coordinator is
+    /// unavailable.
     pub async fn delete_group(&mut self, group: &str) -> Result<(), Error> {
         let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
         let response = self
@@ -256,7 +278,11 @@ impl Client {
         Ok(())
     }
 
-    /// Commits offsets. See [`must_rejoin`](crate::must_rejoin) for the errors of a member.
+    /// Commits offsets.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the offset of any partition.
+    /// [`must_rejoin`](crate::must_rejoin) says whether the member has to join again.
     pub async fn commit(
         &mut self,
         group: &str,

@@ -64,6 +64,9 @@ impl Membership {
 
     /// Whether this member leads the group and must join again, because a topic of any member was created, was deleted,
     /// or has more partitions. The coordinator does not watch topics.
+    ///
+    /// # Errors
+    /// Fails if no broker returns the metadata of the topics.
     pub async fn is_assignment_outdated(&self, client: &mut Client) -> Result<bool, Error> {
         let topics: Vec<TopicName> = self.assigned_topics.keys().cloned().collect();
         Ok(count_partitions(client, topics).await? != self.assigned_topics)
@@ -75,6 +78,10 @@ impl Membership {
     }
 
     /// Joins the group, or joins again. Returns the partitions that are assigned to this member.
+    ///
+    /// # Errors
+    /// Fails on an error that joining again cannot resolve, such as a missing permission, or if the group keeps
+    /// rebalancing until the join times out.
     pub async fn join(&mut self, client: &mut Client) -> Result<Vec<TopicPartition>, Error> {
         let mut retry = Retry::within(JOIN_TIMEOUT);
         loop {
@@ -111,12 +118,20 @@ impl Membership {
         Ok(partitions_of(&assignment.map_err(|error| unreadable(error.to_string()))?))
     }
 
-    /// Tells the coordinator that this member is alive. See [`must_rejoin`](crate::must_rejoin) for its errors.
+    /// Tells the coordinator that this member is alive.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the heartbeat. [`must_rejoin`](crate::must_rejoin) says
+    /// whether the member has to join again.
     pub async fn heartbeat(&mut self, client: &mut Client) -> Result<(), Error> {
         self.member.heartbeat(client).await
     }
 
-    /// Commits offsets. See [`must_rejoin`](crate::must_rejoin) for its errors.
+    /// Commits offsets.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the offset of any partition.
+    /// [`must_rejoin`](crate::must_rejoin) says whether the member has to join again.
     pub async fn commit(
         &mut self,
         client: &mut Client,
@@ -126,6 +141,9 @@ impl Membership {
     }
 
     /// Leaves the group, so that its other members get the partitions at once.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the request as a whole.
     pub async fn leave(&mut self, client: &mut Client) -> Result<(), Error> {
         self.member.leave(client).await
     }

@@ -46,6 +46,10 @@ pub type TokenFuture<'a> = Pin<Box<dyn Future<Output = Result<String, TokenError
 /// Provides the token for each new connection.
 pub trait TokenSource: Send + Sync {
     /// A token that is valid now. Must have a timeout.
+    ///
+    /// # Errors
+    /// Fails if no token can be obtained, for example because the identity provider is unreachable or rejects the
+    /// credentials.
     fn token(&self) -> TokenFuture<'_>;
 }
 
@@ -105,6 +109,10 @@ pub struct Tokens {
 
 impl TokenEndpoint {
     /// Requests tokens. `grant` has the parameters, such as `grant_type`.
+    ///
+    /// # Errors
+    /// Fails if the request cannot be built or sent, or if the response has an error status or no access token. The
+    /// error is permanent if the request cannot be built, or if the status is 400 or 401.
     pub async fn request(&self, grant: &[(&str, &str)]) -> Result<Tokens, TokenError> {
         let failed = |reason: String, is_permanent| TokenError { reason, is_permanent };
         let request = self.build_request(grant).map_err(|error| failed(error, true))?;

@@ -34,6 +34,10 @@ pub enum Position {
 
 impl Client {
     /// Ids of the leaders of all partitions of these topics. Waits for partitions without a leader.
+    ///
+    /// # Errors
+    /// Fails if a topic does not exist or may not be described, or if the brokers stay unreachable or a partition stays
+    /// without a leader until the timeout.
     pub async fn leaders(&mut self, topics: &[TopicName]) -> Result<BTreeMap<TopicPartition, i32>, Error> {
         self.leaders_of(topics, |_| true).await
     }
@@ -83,6 +87,9 @@ impl Client {
     }
 
     /// Offsets of a position in these partitions. All are between the first offset and the end of their partition.
+    ///
+    /// # Errors
+    /// Fails if a partition does not exist, the account may not describe its topic, or its leader stays unavailable.
     pub async fn offsets(
         &mut self,
         partitions: &BTreeSet<TopicPartition>,

@@ -45,6 +45,10 @@ impl PartitionClient {
 
     /// Creates the topic: compacted, with one partition and these further settings. Returns its number of replicas. Has
     /// the timeouts of [`Client::create_topic`].
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the topic already exists or a
+    /// setting is invalid.
     pub async fn create_topic(&self, client: &mut Client, settings: &[(&str, &str)]) -> Result<i16, Error> {
         let fixed = [("cleanup.policy", "compact"), ("unclean.leader.election.enable", "false")];
         let settings = fixed.iter().chain(settings).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -71,6 +75,9 @@ impl PartitionClient {
     }
 
     /// Looks up the leader, and returns the metadata of the topic. Does not wait for an election.
+    ///
+    /// # Errors
+    /// Fails if no broker responds in time, the topic does not exist, or the account may not describe it.
     pub async fn locate(&mut self, client: &mut Client) -> Result<MetadataResponseTopic, Error> {
         let topic = &self.partition.topic;
         let response = client.call_within(self.timeout, &mut self.silent, |_| requests::describe_topic(topic)).await?;
@@ -85,16 +92,28 @@ impl PartitionClient {
     }
 
     /// The high watermark.
+    ///
+    /// # Errors
+    /// Fails if the leader is unknown, does not respond in time or rejects the request, for example because it no
+    /// longer leads.
     pub async fn end_offset(&mut self, client: &mut Client) -> Result<Offset, Error> {
         self.list_offset(client, LATEST_TIMESTAMP).await
     }
 
     /// The log start offset.
+    ///
+    /// # Errors
+    /// Fails if the leader is unknown, does not respond in time or rejects the request, for example because it no
+    /// longer leads.
     pub async fn start_offset(&mut self, client: &mut Client) -> Result<Offset, Error> {
         self.list_offset(client, EARLIEST_TIMESTAMP).await
     }
 
     /// The next batches from an offset on, with `read_uncommitted`. Does not wait for records.
+    ///
+    /// # Errors
+    /// Fails if the leader is unknown, does not respond in time or rejects the request, for example because `offset` is
+    /// out of range.
     pub async fn read(&mut self, client: &mut Client, offset: Offset) -> Result<Fetched, Error> {
         let partitions = vec![FetchPartition {
             partition: self.partition.partition,
@@ -128,6 +147,10 @@ impl PartitionClient {
     /// Writes one batch with `acks=all`, outside of a transaction, and returns the offset of its first record. The
     /// producer id and epoch are from [`Client::init_producer`]. The leader refuses them once the partition has a batch
     /// with a later epoch. A call that is repeated with the same arguments writes the batch once.
+    ///
+    /// # Errors
+    /// Fails if the leader is unknown, does not respond in time or rejects the request, for example because the
+    /// producer is fenced. After a timeout, the batch may have been written.
     pub async fn append(
         &mut self,
         client: &mut Client,

@@ -64,6 +64,10 @@ impl Producer {
     }
 
     /// The number of partitions, from the cached metadata. Creates a missing topic if a write would.
+    ///
+    /// # Errors
+    /// Fails if the topic does not exist and is not created, its metadata cannot be fetched, or the producer has
+    /// stopped.
     pub async fn partitions(&self, topic: &TopicName) -> Result<i32, Error> {
         let (reply, count) = oneshot::channel();
         let _ = self.commands.send(Command::CountPartitions(topic.clone(), reply));

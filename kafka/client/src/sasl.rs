@@ -114,6 +114,9 @@ impl Sasl {
 
     /// The password (Basic) or the token (Bearer) as the value of HTTP's header `Authorization`. `None` after
     /// [`Self::forget_password`].
+    ///
+    /// # Errors
+    /// Fails if the account uses tokens and its token source cannot provide one.
     pub async fn http_authorization(&self) -> Result<Option<String>, TokenError> {
         let basic = |user: &str, password: &str| format!("Basic {}", BASE64.encode(format!("{user}:{password}")));
         Ok(match &self.0.proof {

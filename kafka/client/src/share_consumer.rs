@@ -65,6 +65,10 @@ impl ShareConsumer {
 
     /// Returns as soon as there are jobs. Otherwise the result is empty, after the wait and after a fetch from each
     /// leader. Joining and failed brokers can add 10 s. The jobs of a cancelled call are kept for the next one.
+    ///
+    /// # Errors
+    /// Fails if the topic does not exist, on an error that a retry cannot resolve, such as a missing permission, or if
+    /// no leader could be asked in time.
     pub async fn receive(&self, demand: Demand) -> Result<Jobs, Error> {
         let (reply, jobs) = oneshot::channel();
         _ = self.commands.send(Command::Receive(demand, reply));
@@ -73,6 +77,10 @@ impl ShareConsumer {
 
     /// Returns a result for each receipt, after the leader has stored the outcome: the duration of the new lock, which
     /// is zero except after [`AcknowledgeType::Renew`]. A cancelled call still takes effect.
+    ///
+    /// # Errors
+    /// A result is [`AcknowledgeError::LockLost`] if the job is no longer locked, and [`AcknowledgeError::Failed`] if
+    /// the request failed or timed out. In the second case the outcome may have been stored.
     pub async fn acknowledge(
         &self,
         outcomes: &[(Receipt, AcknowledgeType)],

@@ -17,6 +17,9 @@ use crate::error::{Error, Subject, check};
 
 impl Client {
     /// The partitions for which a share group has state; none if there is no such group. Each can have an error.
+    ///
+    /// # Errors
+    /// Fails if the group's coordinator is unavailable, or if the account may not describe the group.
     pub async fn share_offsets(&mut self, group: &str) -> Result<Vec<DescribeShareGroupOffsetsResponseTopic>, Error> {
         let request = |_| DescribeShareGroupOffsetsRequest {
             groups: vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }],
@@ -32,6 +35,10 @@ impl Client {
     }
 
     /// The first unfinished offset of each partition in which a share group has one.
+    ///
+    /// # Errors
+    /// Fails if the group's coordinator is unavailable, the account may not describe the group, or the response reports
+    /// an error for a partition.
     pub async fn share_start_offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
         let mut offsets = BTreeMap::new();
         for found in self.share_offsets(group).await? {
@@ -47,6 +54,10 @@ impl Client {
 
     /// Sets start offsets of a share group without members, and creates a missing group. All later records become
     /// available, with new delivery counts.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects any part of the request, for example because the group has
+    /// members or a topic does not exist.
     pub async fn reset_share_offsets(
         &mut self,
         group: &str,
@@ -79,6 +90,10 @@ impl Client {
     }
 
     /// Deletes the state of these topics in a share group without members.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects any part of the request, for example because the group has
+    /// members or a topic does not exist.
     pub async fn delete_share_offsets(&mut self, group: &str, topics: &[TopicName]) -> Result<(), Error> {
         let topics = topics.iter().map(|name| DeleteShareGroupOffsetsRequestTopic { topic_name: name.as_str().into() });
         let request = DeleteShareGroupOffsetsRequest { group_id: group.into(), topics: topics.collect() };

@@ -59,6 +59,9 @@ impl fmt::Debug for Tls {
 impl Tls {
     /// Trusts certificates of these authorities that have the name of the host. Skips malformed authorities, which the
     /// lists of systems have.
+    ///
+    /// # Errors
+    /// Returns [`InvalidTls::NoAuthority`] if `authorities` contains no usable certificate.
     pub fn new(authorities: Vec<CertificateDer<'static>>) -> Result<Self, InvalidTls> {
         let mut tls = Self { trusted: authorities.into(), ..Self::trusting_nothing() };
         Arc::make_mut(&mut tls.authorities).add_parsable_certificates(tls.trusted.iter().cloned());
@@ -66,6 +69,9 @@ impl Tls {
     }
 
     /// As [`Self::new`], with the certificates in PEM.
+    ///
+    /// # Errors
+    /// Returns [`InvalidTls::NoAuthority`] if `authorities` contains no usable certificate.
     pub fn from_pem(authorities: &[u8]) -> Result<Self, InvalidTls> {
         Self::new(CertificateDer::pem_slice_iter(authorities).flatten().collect())
     }
@@ -82,6 +88,10 @@ impl Tls {
     }
 
     /// Presents a client certificate, the first one of `chain`, if the server asks for one.
+    ///
+    /// # Errors
+    /// Returns [`InvalidTls::Identity`] if the key is malformed, is of an unsupported type, or belongs to another
+    /// certificate.
     pub fn with_identity(
         self,
         chain: Vec<CertificateDer<'static>>,

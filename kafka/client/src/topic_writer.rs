@@ -34,8 +34,10 @@ pub struct TopicWriter {
 }
 
 impl TopicWriter {
-    /// Prepares to write with the account of `client`, only to `partition` if there is one. Fails if the topic or the
-    /// partition does not exist.
+    /// Prepares to write with the account of `client`, only to `partition` if there is one.
+    ///
+    /// # Errors
+    /// Fails if the topic or the partition does not exist, or if the topic's metadata cannot be fetched.
     pub async fn new(client: &Client, topic: TopicName, partition: Option<i32>, acks: Acks) -> Result<Self, Error> {
         let producer = Producer::new(client.config().clone(), ProducerOptions::for_command(acks));
         let count = producer.partitions(&topic).await?;
@@ -57,6 +59,10 @@ impl TopicWriter {
     }
 
     /// Writes records, and returns when all are acknowledged. Each partition stops at its first record that fails.
+    ///
+    /// # Errors
+    /// Returns the first error if a record is rejected or is not acknowledged in time. [`Self::written`] still counts
+    /// the records that were written.
     pub async fn write(&mut self, records: Vec<NewRecord>) -> Result<(), Error> {
         let write =
             Write::new(self.topic.clone(), records.into_iter().map(|record| (self.partition, record)).collect());

@@ -56,7 +56,10 @@ fn settings_of(
 }
 
 impl Client {
-    /// Describes topics, ordered by name; `None` describes all. Fails if one of them does not exist.
+    /// Describes topics, ordered by name; `None` describes all.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, or if a named topic does not exist or may not be described.
     pub async fn topics(&mut self, names: Option<&[TopicName]>) -> Result<Vec<MetadataResponseTopic>, Error> {
         let mut topics = self.metadata(names).await?.topics;
         for topic in &mut topics {
@@ -70,12 +73,18 @@ impl Client {
     }
 
     /// Settings of a topic, with their sources and descriptions.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, the topic does not exist, or the account may not read its settings.
     pub async fn topic_settings(&mut self, topic: &TopicName) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
         let response = self.call(|version| settings_request(ConfigResourceType::Topic, topic, version)).await?;
         settings_of(response, &Subject::Topic(topic.clone()))
     }
 
     /// Settings of a running broker, with their sources and descriptions. Only the broker itself knows them.
+    ///
+    /// # Errors
+    /// Fails if the broker is not running or cannot be reached, or if the account may not read its settings.
     pub async fn broker_settings(&mut self, broker: i32) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
         self.metadata(Some(&[])).await?;
         if !self.brokers().any(|running| running == broker) {
@@ -86,12 +95,19 @@ impl Client {
     }
 
     /// Settings of a group, which need not exist, with their sources and descriptions.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the account may not read the
+    /// group's settings.
     pub async fn group_settings(&mut self, group: &str) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
         let response = self.call(|version| settings_request(ConfigResourceType::Group, group, version)).await?;
         settings_of(response, &Subject::Group(group.into()))
     }
 
     /// The groups that have settings of their own. Kafka lists them from 4.1 on (KIP-1142).
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, or if the broker does not support or rejects `ListConfigResources`.
     pub async fn groups_with_settings(&mut self) -> Result<Vec<String>, Error> {
         let group = ConfigResourceType::Group.into();
         let request =
@@ -103,6 +119,10 @@ impl Client {
     }
 
     /// Creates a topic, or only checks whether that is possible.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the topic already exists or a
+    /// setting is invalid.
     pub async fn create_topic(&mut self, topic: &NewTopic, validate_only: bool) -> Result<CreatableTopicResult, Error> {
         let settings = topic.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let request =
@@ -129,6 +149,10 @@ impl Client {
     }
 
     /// Increases the number of partitions of a topic, or only checks whether that is possible.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the topic does not exist or
+    /// already has more partitions.
     pub async fn add_partitions(&mut self, topic: &TopicName, count: i32, validate_only: bool) -> Result<(), Error> {
         let response = self
             .call(|_| CreatePartitionsRequest {
@@ -147,6 +171,10 @@ impl Client {
 
     /// Changes settings of a topic, or only checks whether that is possible. `None` removes a setting, so that the
     /// brokers' default applies.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the topic does not exist or a
+    /// setting is invalid.
     pub async fn change_topic_settings(
         &mut self,
         topic: &TopicName,
@@ -167,6 +195,10 @@ impl Client {
     }
 
     /// As [`Self::change_topic_settings`], for a group, which need not exist.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because a setting is unknown or its
+    /// value is invalid.
     pub async fn change_group_settings(
         &mut self,
         group: &str,
@@ -187,6 +219,10 @@ impl Client {
     }
 
     /// Moves the replicas of a partition to these brokers in the background. `None` cancels a move.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because a replica names an unknown
+    /// broker or there is no move to cancel.
     pub async fn reassign(&mut self, partition: &TopicPartition, replicas: Option<&[i32]>) -> Result<(), Error> {
         let replicas = replicas.map(<[i32]>::to_vec);
         let partitions = vec![ReassignablePartition { partition_index: partition.partition, replicas }];
@@ -203,8 +239,11 @@ impl Client {
         Ok(())
     }
 
-    /// Deletes the records before an offset in each of these partitions (KIP-107). After an error, other partitions may
-    /// have lost their records; the call can be repeated.
+    /// Deletes the records before an offset in each of these partitions (KIP-107).
+    ///
+    /// # Errors
+    /// Fails if a partition does not exist, or if its leader is unavailable or rejects the deletion. After an error,
+    /// other partitions may have lost their records; the call can be repeated.
     pub async fn delete_records(&mut self, topic: &TopicName, offsets: &BTreeMap<i32, Offset>) -> Result<(), Error> {
         let leaders = self.leaders_of(std::slice::from_ref(topic), |one| offsets.contains_key(&one.partition)).await?;
         let name = |partition| TopicPartition { topic: topic.clone(), partition };
@@ -228,6 +267,9 @@ impl Client {
     }
 
     /// Deletes a topic with its records.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, the topic does not exist, or the account may not delete it.
     pub async fn delete_topic(&mut self, topic: &TopicName) -> Result<(), Error> {
         let name = || Text::from(topic.as_str());
         let response = self

@@ -32,6 +32,9 @@ pub struct OpenTransaction {
 impl Client {
     /// All transactional ids in one of these states with the ids of their coordinators, ordered by name. Without states,
     /// all transactional ids.
+    ///
+    /// # Errors
+    /// Fails if any broker cannot be reached or returns an error, for example because a coordinator is still loading.
     pub async fn transactions(&mut self, states: &[&str]) -> Result<Vec<(ListedTransaction, i32)>, Error> {
         let state_filters = states.iter().map(|state| (*state).into()).collect();
         self.list_transactions(&ListTransactionsRequest { state_filters, ..ListTransactionsRequest::default() }).await
@@ -72,6 +75,9 @@ impl Client {
     }
 
     /// State and partitions of a transactional id, and the id of its coordinator.
+    ///
+    /// # Errors
+    /// Fails if the id does not exist, the account may not describe it, or its coordinator is unavailable.
     pub async fn describe_transaction(&mut self, id: &str) -> Result<(DescribedTransaction, i32), Error> {
         let key = Coordinated::Transaction(id.to_owned());
         let request = DescribeTransactionsRequest { transactional_ids: vec![id.into()] };
@@ -87,6 +93,10 @@ impl Client {
     }
 
     /// The open transactions in the partitions of a topic, ordered by partition and offset.
+    ///
+    /// # Errors
+    /// Fails if the topic does not exist, or if a leader or a transaction coordinator is unavailable or rejects a
+    /// request.
     pub async fn open_transactions(&mut self, topic: &TopicName) -> Result<Vec<OpenTransaction>, Error> {
         let open = self.open_producers(topic).await?;
         let producer_ids: BTreeSet<i64> = open.iter().map(|(_, producer)| producer.producer_id).collect();
@@ -156,12 +166,20 @@ impl Client {
 
     /// Aborts the open transaction of a transactional id, and fences its producer. Returns when all partitions know it.
     /// `timeout_ms` is the transaction timeout that the id has from now on.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the request, for example for lack of permission, or if the
+    /// open transaction does not end in time.
     pub async fn abort_transaction(&mut self, id: &str, timeout_ms: i32) -> Result<(), Error> {
         self.init_producer(id, timeout_ms, None).await.map(drop)
     }
 
     /// Returns the producer id of a transactional id with its next epoch, after aborting an open transaction. With
     /// `current`, the coordinator refuses if another producer has got a later epoch than that (KIP-360).
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unavailable or rejects the request, for example for lack of permission, or if the
+    /// open transaction does not end in time.
     pub async fn init_producer(
         &mut self,
         id: &str,
@@ -189,6 +207,10 @@ impl Client {
     }
 
     /// Aborts a transaction in one partition only, for a transaction that no coordinator ends.
+    ///
+    /// # Errors
+    /// Fails if the partition does not exist, or if its leader is unavailable or rejects the marker, for example
+    /// because the producer's epoch has changed.
     pub async fn abort_in_partition(&mut self, transaction: &OpenTransaction) -> Result<(), Error> {
         let OpenTransaction { partition, producer, .. } = transaction;
         let subject = || Subject::Partition(partition.clone());

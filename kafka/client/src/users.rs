@@ -14,12 +14,20 @@ use crate::error::{Error, Subject, check};
 
 impl Client {
     /// All users with their SCRAM credentials.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the account may not describe
+    /// the cluster.
     pub async fn users(&mut self) -> Result<BTreeMap<String, Vec<CredentialInfo>>, Error> {
         // Null also stands for all users, but Kafka 4.3 never responds to it if the account lacks the right.
         self.describe_users(DescribeUserScramCredentialsRequest { users: Some(Vec::new()) }).await
     }
 
-    /// The SCRAM credentials of a user. Fails with `RESOURCE_NOT_FOUND` if it has none.
+    /// The SCRAM credentials of a user.
+    ///
+    /// # Errors
+    /// Fails with `RESOURCE_NOT_FOUND` if the user has no credentials. Also fails if no broker can be reached, or if
+    /// the account may not describe the cluster.
     pub async fn credentials(&mut self, user: &str) -> Result<Vec<CredentialInfo>, Error> {
         let found = self.describe_users(requests::describe_credentials(user)).await?.remove(user);
         found.ok_or_else(|| Error::refused(Subject::User(user.to_owned()), ErrorCode::ResourceNotFound))
@@ -40,12 +48,20 @@ impl Client {
     }
 
     /// Creates or replaces one SCRAM credential. Brokers refuse a request with several changes of one user.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the credential is invalid or
+    /// the account may not alter the cluster.
     pub async fn set_credential(&mut self, credential: ScramCredentialUpsertion) -> Result<(), Error> {
         let (user, mechanism) = (credential.name.to_string(), credential.mechanism);
         self.alter_credential(&user, mechanism, requests::set_credential(credential)).await
     }
 
     /// Deletes the credential of a user for the mechanism with this number.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the user has no such
+    /// credential.
     pub async fn delete_credential(&mut self, user: &str, mechanism: i8) -> Result<(), Error> {
         self.alter_credential(user, mechanism, requests::delete_credential(user, mechanism)).await
     }
@@ -70,6 +86,10 @@ impl Client {
     }
 
     /// All client quotas.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the account lacks
+    /// `DescribeConfigs` on the cluster.
     pub async fn quotas(&mut self) -> Result<Vec<EntryData>, Error> {
         let response = self.call(|_| DescribeClientQuotasRequest { components: Vec::new(), strict: false }).await?;
         check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;

@@ -129,7 +129,7 @@ impl HttpClient {
     /// that it does not take an unusable URL for a failure of the peer.
     ///
     /// # Errors
-    /// The reason why the URL is unusable.
+    /// Returns the reason if the URL is unusable for this client.
     pub fn check_url(&self, uri: &Uri) -> Result<(), String> {
         self.check(uri).map(drop)
     }
@@ -138,7 +138,8 @@ impl HttpClient {
     /// such as GET, can arrive twice.
     ///
     /// # Errors
-    /// As [`Self::start`] and [`PendingResponse::read`].
+    /// Fails if the URL or its proxy's environment variable is invalid, the connection fails, the timeout expires, or
+    /// the body is larger than `max_bytes`.
     pub async fn send(&self, request: Request<Bytes>, max_bytes: usize) -> Result<Response<Bytes>, HttpError> {
         let is_repeatable = request.method().is_safe();
         self.start(request, is_repeatable).await?.read(max_bytes).await
@@ -147,7 +148,7 @@ impl HttpClient {
     /// As [`Self::send`], up to the head of the response. Only a request that `is_repeatable` can arrive twice.
     ///
     /// # Errors
-    /// The URL or the variable of its proxy is invalid, the connection fails, or the timeout expires.
+    /// Fails if the URL or the variable of its proxy is invalid, the connection fails, or the timeout expires.
     pub async fn start(&self, request: Request<Bytes>, is_repeatable: bool) -> Result<PendingResponse<'_>, HttpError> {
         let (uri, deadline) = (request.uri().clone(), Instant::now() + self.timeout);
         let url = self.check(&uri).map_err(|reason| self.error(&uri, reason, false))?;
@@ -163,7 +164,7 @@ impl HttpClient {
     /// `http` tests only the connection to the proxy.
     ///
     /// # Errors
-    /// As [`Self::start`].
+    /// Fails if the URL or its proxy's environment variable is invalid, or if no connection can be opened in time.
     pub async fn probe(&self, uri: &Uri) -> Result<(), HttpError> {
         fn disconnect<T>(connection: Result<T, BoxError>) -> Result<T, BoxError> {
             connection.and(Err(Connected.into()))
@@ -293,7 +294,7 @@ impl PendingResponse<'_> {
     /// Reads the whole body into memory.
     ///
     /// # Errors
-    /// The body is larger than `max_bytes`, the connection fails, or the timeout of the request expires.
+    /// Fails if the body is larger than `max_bytes`, the connection fails, or the timeout of the request expires.
     pub async fn read(self, max_bytes: usize) -> Result<Response<Bytes>, HttpError> {
         let Self { client, uri, deadline, response } = self;
         let (head, body) = Response::<reqwest::Body>::from(response).into_parts();
@@ -305,7 +306,7 @@ impl PendingResponse<'_> {
     /// Reads the next part of the body, or `None` at its end. The caller has to limit the total size.
     ///
     /// # Errors
-    /// The connection fails, or the timeout of the request expires.
+    /// Fails if the connection fails, or the timeout of the request expires.
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, HttpError> {
         let chunk = timeout_at(self.deadline, self.response.chunk()).await.map_err(|_| self.client.late(&self.uri))?;
         chunk.map_err(|error| self.client.error(&self.uri, describe(&error), true))

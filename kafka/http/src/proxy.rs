@@ -21,7 +21,7 @@ pub struct InvalidProxy(String);
 /// The host and port of the proxy that an external client uses for a URL, or `None` if it connects directly.
 ///
 /// # Errors
-/// The URL needs a proxy, but the variable is invalid.
+/// Fails if the URL needs a proxy, but the variable is invalid.
 pub fn proxy_server(url: &Url) -> Result<Option<String>, InvalidProxy> {
     let server = |proxy: Url| format!("{}:{}", proxy.host_str().unwrap_or_default(), proxy.port().unwrap_or(80));
     Ok(from_environment(url)?.map(server))

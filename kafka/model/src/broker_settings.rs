@@ -37,7 +37,8 @@ pub fn dynamic_broker_setting(name: &str) -> Option<(SettingKind, DynamicScope)>
 /// Checks settings of a broker that depend on each other. Each of them is valid alone.
 ///
 /// # Errors
-/// What has to change.
+/// Returns a message that says what to change if `replica.fetch.wait.max.ms` exceeds `replica.lag.time.max.ms`, or if
+/// the settings for groups contradict each other.
 pub fn check_broker_settings(settings: &BTreeMap<String, String>) -> Result<(), String> {
     let value = |name: &str| {
         let default = BROKER_SETTINGS.iter().find(|setting| setting.name == name).map(|setting| setting.default);

@@ -67,6 +67,9 @@ pub struct ClusterIdError {
 
 impl ClusterId {
     /// Validates a cluster id.
+    ///
+    /// # Errors
+    /// Fails unless the text consists of 1 to 64 ASCII letters, digits, underscores and hyphens.
     pub fn new(text: &str) -> Result<Self, ClusterIdError> {
         let allowed = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
         if text.is_empty() || text.len() > 64 || !text.chars().all(allowed) {

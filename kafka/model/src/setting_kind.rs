@@ -90,7 +90,8 @@ impl SettingKind {
     /// (`ConfigDef.parseType` and `ConfigDef.convertToString`).
     ///
     /// # Errors
-    /// What is valid, for the end of a sentence.
+    /// If the value has the wrong type or is out of range, returns the end of a sentence that says what is valid, such
+    /// as "must be true or false".
     pub fn normalize(self, value: &str) -> Result<String, String> {
         let value = value.trim();
         match self {

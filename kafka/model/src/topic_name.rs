@@ -38,6 +38,10 @@ pub enum TopicNameError {
 
 impl TopicName {
     /// Validates a topic name.
+    ///
+    /// # Errors
+    /// Fails if the name is empty, too long, `.` or `..`, or if it contains anything but ASCII letters, digits, `.`,
+    /// `_` and `-`.
     pub fn new(text: &str) -> Result<Self, TopicNameError> {
         if text.is_empty() {
             return Err(TopicNameError::Empty);

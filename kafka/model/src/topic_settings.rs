@@ -130,7 +130,7 @@ impl TopicDefaults {
     /// The defaults in the settings of a broker, by Kafka's names of broker settings. Ignores other settings.
     ///
     /// # Errors
-    /// The name of the first invalid broker setting, and what is wrong.
+    /// If a value is invalid or unsupported, returns the name of the first such broker setting with its error.
     pub fn from_broker_settings(settings: &BTreeMap<String, String>) -> Result<Self, (&'static str, SettingError)> {
         let overrides = converted(settings)
             .map(|(name, of_broker, value)| Ok((name.to_owned(), value.map_err(|error| (of_broker, error))?)));
@@ -246,7 +246,7 @@ impl TopicSettings {
     /// The value of a setting as Kafka writes it.
     ///
     /// # Errors
-    /// The setting or its value is invalid.
+    /// Fails if the setting or its value is invalid.
     pub fn normalize(name: &str, value: &str) -> Result<String, SettingError> {
         let unknown = || SettingError::Unknown { name: name.chars().take(100).collect() };
         Self::description(name).ok_or_else(unknown)?.normalize(value)
@@ -256,7 +256,8 @@ impl TopicSettings {
     /// Kafka's.
     ///
     /// # Errors
-    /// The first invalid setting, ordered by name.
+    /// Fails at the first setting that is unknown, or whose value is invalid or unsupported. Checks the defaults before
+    /// the overrides, each ordered by name.
     pub fn resolve(overrides: &TopicOverrides, defaults: &TopicDefaults) -> Result<Self, SettingError> {
         let mut settings = Self::default();
         for (name, value) in defaults.overrides.iter().chain(overrides) {
@@ -275,7 +276,7 @@ impl TopicSettings {
     /// brokers does not make a topic's stored settings invalid.
     ///
     /// # Errors
-    /// [`SettingError::Conflict`].
+    /// Returns [`SettingError::Conflict`] if `min.compaction.lag.ms` is above `max.compaction.lag.ms`.
     pub fn check_consistency(&self) -> Result<(), SettingError> {
         let (min, max) = (self.min_compaction_lag_ms, self.max_compaction_lag_ms);
         if min > max {
@@ -288,7 +289,7 @@ impl TopicSettings {
     /// Sets one setting. The level of a codec has an effect only while `compression.type` names this codec.
     ///
     /// # Errors
-    /// See [`SettingError`]. The settings do not change.
+    /// Fails if the setting is unknown, or if the value is invalid or unsupported. The settings do not change then.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), SettingError> {
         let value = Self::normalize(name, value)?;
         let long = || value.parse::<i64>().expect("normalize() has checked the number");

@@ -18,6 +18,10 @@ pub struct Batch<'a> {
 
 impl<'a> Batch<'a> {
     /// Parses the batch at the start of `bytes`. More bytes may follow.
+    ///
+    /// # Errors
+    /// Returns [`BatchError::Incomplete`] if `bytes` ends before the batch does. Also fails if [`BatchHeader::parse`]
+    /// rejects the header.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(bytes)?;
         let needed = header.size_bytes();
@@ -28,6 +32,9 @@ impl<'a> Batch<'a> {
     }
 
     /// Verifies the checksum.
+    ///
+    /// # Errors
+    /// Returns [`BatchError::Checksum`] if the computed checksum differs from the one in the header.
     pub fn verify(&self) -> Result<(), BatchError> {
         let computed = checksum_of(self.bytes);
         if computed == self.header.crc {
@@ -38,6 +45,9 @@ impl<'a> Batch<'a> {
     }
 
     /// The records, decompressed to at most [`MAX_DECOMPRESSED_BYTES`]. Does not verify the checksum.
+    ///
+    /// # Errors
+    /// Fails if the codec is unknown, or if the compressed data is corrupt or expands beyond the limit.
     pub fn records(&self) -> Result<Records<'a>, BatchError> {
         let payload = &self.bytes[HEADER_BYTES..];
         let bytes = match self.header.compression()? {
@@ -116,7 +126,10 @@ impl Records<'_> {
         &self.bytes
     }
 
-    /// Iterates over the records. Stops after the first malformed one. Bytes after the last record are an error.
+    /// Iterates over the records. Stops after the first malformed one.
+    ///
+    /// # Errors
+    /// Yields an error if a record is malformed or missing, or if bytes follow the last record.
     pub fn iter(&self) -> impl Iterator<Item = Result<Record<'_>, MalformedRecord>> {
         let mut rest: &[u8] = &self.bytes;
         let mut left = self.count;

@@ -183,6 +183,10 @@ pub(crate) fn with_state<T>(work: impl FnOnce(&mut DecompressorState, &mut Outpu
 }
 
 /// Decompresses `input`, to at most `limit` bytes. Allocates at most twice that, while the buffer grows.
+///
+/// # Errors
+/// Returns [`DecompressError::Corrupt`] if `input` is not valid for the codec, and [`DecompressError::TooLarge`] if the
+/// output exceeds `limit`.
 pub fn decompress(codec: Compression, input: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
     with_state(|state, _| {
         let mut output = OutputBuffer::new();

@@ -41,6 +41,9 @@ pub enum ControlRecordError {
 
 impl ControlRecord {
     /// Parses key and value of a control record. Higher versions are compatible with version 0.
+    ///
+    /// # Errors
+    /// Fails if the key, or the value of a transaction marker, is missing, is too short or has a negative version.
     pub fn parse(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<Self, ControlRecordError> {
         let key = key.and_then(|key| key.first_chunk::<4>()).ok_or(ControlRecordError::Key)?;
         let version = i16::from_be_bytes([key[0], key[1]]);

@@ -112,6 +112,10 @@ pub enum BatchError {
 impl BatchHeader {
     /// Parses the header at the start of `bytes`. Checks length, magic, offset range and record count, but not the
     /// checksum ([`crate::Batch::verify`]).
+    ///
+    /// # Errors
+    /// Returns [`BatchError::Incomplete`] if `bytes` is shorter than a header. Also fails if the length is too small,
+    /// the magic is not 2, or the offsets or the record count are out of range.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(prefix) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err(BatchError::Incomplete { needed: HEADER_BYTES, available: bytes.len() });
@@ -205,6 +209,9 @@ impl BatchHeader {
     }
 
     /// Codec of the records.
+    ///
+    /// # Errors
+    /// Returns [`BatchError::Compression`] if the attributes name an unknown codec.
     pub fn compression(&self) -> Result<Compression, BatchError> {
         let id = (self.attributes & COMPRESSION_MASK) as u8;
         Compression::from_id(id).ok_or(BatchError::Compression(id))

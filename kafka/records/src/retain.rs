@@ -31,7 +31,7 @@ impl Batch<'_> {
     /// Allocates up to four times [`crate::MAX_DECOMPRESSED_BYTES`], for a batch that decompresses to that size.
     ///
     /// # Errors
-    /// The records are malformed.
+    /// Fails if the records are malformed.
     pub fn retain(
         &self,
         delete_horizon_ms: Option<Timestamp>,

@@ -322,6 +322,10 @@ impl ValidatedBatch {
 /// each thread reuses.
 ///
 /// Adds the size of the records without compression to `scanned_bytes`, as far as it has read them, also after an error.
+///
+/// # Errors
+/// Fails if the batch is corrupt, uses an unknown codec or exceeds a size limit, or if its header or a record violates
+/// `rules`.
 pub fn validate_produced(
     batch: &Bytes,
     rules: &ProduceRules,
@@ -332,6 +336,9 @@ pub fn validate_produced(
 }
 
 /// Like [`validate_produced`]. With `schemas`, a record without a registered schema id is invalid too.
+///
+/// # Errors
+/// Fails in the same cases as [`validate_produced`], and if a record violates `schemas`.
 pub fn validate_with_schemas(
     batch: &Bytes,
     rules: &ProduceRules,

@@ -152,7 +152,8 @@ impl Acl {
     /// Checks a new ACL (`AclControlManager.validateNewAcl`, `AclApis.handleCreateAcls`).
     ///
     /// # Errors
-    /// [`InvalidAcl`]
+    /// Fails if the resource name is empty or is the wrong name for the cluster, the principal has no type, the host is
+    /// invalid, or one of these texts is too long.
     pub fn check(&self) -> Result<(), InvalidAcl> {
         let is_too_long = |text: &String| text.len() > MAX_TEXT_BYTES;
         match self {

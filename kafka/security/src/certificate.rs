@@ -50,6 +50,10 @@ const NAMES: [(&[u8], &str); 9] = [
 
 impl Certificate {
     /// Reads a certificate in DER.
+    ///
+    /// # Errors
+    /// Fails if the bytes do not have the structure of an X.509 certificate, or if its expiry time or subject is
+    /// malformed.
     pub fn parse(der: &[u8]) -> Result<Self, InvalidCertificate> {
         let mut certificate = Values(Values(der).expect(SEQUENCE)?);
         let mut fields = Values(certificate.expect(SEQUENCE)?);

@@ -30,6 +30,10 @@ pub fn is_store(content: &[u8]) -> bool {
 
 /// The trusted certificates in DER; if there are none, the certificate of each private key, without its chain. As in Java,
 /// the checksum is verified only if there is a password.
+///
+/// # Errors
+/// Returns [`InvalidStore::Checksum`] if the password is wrong or the store was altered, and [`InvalidStore::Format`]
+/// if the bytes are not a valid JKS store.
 pub fn trusted_certificates<'a>(store: &'a [u8], password: Option<&str>) -> Result<Vec<&'a [u8]>, InvalidStore> {
     let (content, checksum) = store.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(InvalidStore::Format)?;
     if let Some(password) = password {

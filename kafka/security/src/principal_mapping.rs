@@ -58,7 +58,8 @@ impl PrincipalMapping {
     /// Parses the rules.
     ///
     /// # Errors
-    /// [`InvalidMapping`]
+    /// Fails if a rule is neither `DEFAULT` nor a valid `RULE:pattern/replacement/`, or if the rules are not separated
+    /// by commas.
     pub fn parse(rules: &str) -> Result<Self, InvalidMapping> {
         let mut parsed = Vec::new();
         let mut rest = rules.trim();

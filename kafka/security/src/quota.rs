@@ -180,7 +180,8 @@ impl QuotaEntity {
     /// The entity with these types and names.
     ///
     /// # Errors
-    /// [`InvalidQuota`]
+    /// Fails if there are no parts, a type is unknown, a name is empty, too long or not a valid address, or an IP
+    /// address is combined with another type.
     pub fn parse<'a>(parts: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> Result<Self, InvalidQuota> {
         let (mut user, mut client_id, mut ip) = (None, None, None);
         for (kind, name) in parts {
@@ -236,7 +237,8 @@ impl QuotaChange {
     /// Checks the changes that a client requests (`ClientQuotaControlManager.alterClientQuotaEntity`).
     ///
     /// # Errors
-    /// [`InvalidQuota`]
+    /// Fails if the entity is invalid, a key is repeated, a value is invalid, or a value is set for a key that does not
+    /// apply to the entity.
     pub fn parse<'a>(
         entity: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
         changes: impl IntoIterator<Item = (&'a str, Option<f64>)>,

@@ -129,6 +129,9 @@ pub struct Connection {
 impl Connection {
     /// Connects and requests the supported versions. If the broker does not support our version of ApiVersions,
     /// retries with the one it returns.
+    ///
+    /// # Errors
+    /// Fails if the connection cannot be opened, the connect timeout expires, or the `ApiVersions` exchange fails.
     pub async fn connect(address: impl ToSocketAddrs, options: ClientOptions) -> Result<Self, ClientError> {
         let limit = options.connect_timeout;
         let connected = timeout(limit, async { Self::from_stream(TcpStream::connect(address).await?, options).await });
@@ -136,6 +139,10 @@ impl Connection {
     }
 
     /// As [`Connection::connect`], with TLS. `address` is a host and a port.
+    ///
+    /// # Errors
+    /// Fails if the connection cannot be opened, the connect timeout expires, or the TLS handshake or the `ApiVersions`
+    /// exchange fails.
     pub async fn connect_encrypted(
         address: &str,
         tls: &TlsClient,
@@ -153,6 +160,10 @@ impl Connection {
 
     /// Requests the supported versions on a new socket, or on a new connection with TLS. Each request has the request
     /// timeout.
+    ///
+    /// # Errors
+    /// Fails if the connection breaks or times out, or if the broker rejects `ApiVersions`, shares no version of it
+    /// with this client, or sends an invalid response.
     pub async fn from_stream(stream: impl Into<ClientStream>, options: ClientOptions) -> Result<Self, ClientError> {
         let stream = stream.into();
         stream.socket().set_nodelay(true)?;
@@ -195,12 +206,20 @@ impl Connection {
 
     /// Sends a request in the highest common version, and returns the response. Does not check error codes in the
     /// response.
+    ///
+    /// # Errors
+    /// Returns [`ClientError::NoCommonVersion`] if the broker shares no version of the request with this client.
+    /// Otherwise fails in the same cases as [`Connection::call_version`].
     pub async fn call<R: Request>(&mut self, request: R) -> Result<R::Response, ClientError> {
         let version = self.version(R::KEY).ok_or(ClientError::NoCommonVersion { key: R::KEY })?;
         self.call_version(&request, version).await
     }
 
     /// Like [`Connection::call`], in a given version.
+    ///
+    /// # Errors
+    /// Fails if the request cannot be encoded, the connection is closed or breaks, the timeout expires, or the response
+    /// is too large or invalid.
     pub async fn call_version<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
         let (limit, max) = (self.options.request_timeout, self.options.max_response_size);
         self.call_within(request, version, limit, None, max).await
@@ -209,6 +228,10 @@ impl Connection {
     /// Sends one of Kafka's requests or a private one to another broker, with its own timeout and response limit
     /// in bytes. Uses the highest common version of Kafka's requests, and our version of private ones. A Fetch
     /// does not time out while its response is arriving.
+    ///
+    /// # Errors
+    /// Returns [`ClientError::NoCommonVersion`] if the broker shares no version of the request with this client.
+    /// Otherwise fails in the same cases as [`Connection::call_version`].
     pub async fn call_peer<R: PeerRequest>(
         &mut self,
         request: &R,
@@ -255,6 +278,10 @@ impl Connection {
     }
 
     /// Sends a request that has no response (Produce with `acks` 0).
+    ///
+    /// # Errors
+    /// Fails if there is no common version, the request cannot be encoded, the connection is closed, or the write fails
+    /// or times out. A failed write closes the connection.
     pub async fn send<R: Request>(&mut self, request: R) -> Result<(), ClientError> {
         let version = self.version(R::KEY).ok_or(ClientError::NoCommonVersion { key: R::KEY })?;
         let (_, segments) = self.prepare(&request, version)?;

@@ -50,6 +50,9 @@ pub struct AssignedPartitions {
 }
 
 /// Encodes a subscription or an assignment, with its version.
+///
+/// # Errors
+/// Fails if a field is too long, or is not allowed in the newest version.
 pub fn encode<M: Message>(message: &M) -> Result<Bytes, EncodeError> {
     let mut encoder = Encoder::new();
     encoder.put_i16(M::MAX_VERSION);
@@ -58,6 +61,9 @@ pub fn encode<M: Message>(message: &M) -> Result<Bytes, EncodeError> {
 }
 
 /// Decodes a subscription or an assignment of any version.
+///
+/// # Errors
+/// Fails if the version is negative, or if the message is truncated, malformed or beyond the decoder's limits.
 pub fn decode<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     let mut decoder = Decoder::new(bytes);
     let version = decoder.read_i16()?;

@@ -175,7 +175,10 @@ impl Decoder {
         self.end - self.at
     }
 
-    /// Fails if bytes remain: a message must fill its frame.
+    /// Checks that the message has filled its frame.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::TrailingBytes`] if bytes remain.
     pub fn finish(&self) -> Result<(), DecodeError> {
         match self.left() {
             0 => Ok(()),
@@ -207,51 +210,82 @@ impl Decoder {
     }
 
     /// Decodes a signed 8-bit integer.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if no byte remains.
     pub fn read_i8(&mut self) -> Result<i8, DecodeError> {
         self.take().map(i8::from_be_bytes)
     }
 
     /// Decodes a signed 16-bit integer.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if fewer than 2 bytes remain.
     pub fn read_i16(&mut self) -> Result<i16, DecodeError> {
         self.take().map(i16::from_be_bytes)
     }
 
     /// Decodes an unsigned 16-bit integer.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if fewer than 2 bytes remain.
     pub fn read_u16(&mut self) -> Result<u16, DecodeError> {
         self.take().map(u16::from_be_bytes)
     }
 
     /// Decodes a signed 32-bit integer.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if fewer than 4 bytes remain.
     pub fn read_i32(&mut self) -> Result<i32, DecodeError> {
         self.take().map(i32::from_be_bytes)
     }
 
     /// Decodes an unsigned 32-bit integer.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if fewer than 4 bytes remain.
     pub fn read_u32(&mut self) -> Result<u32, DecodeError> {
         self.take().map(u32::from_be_bytes)
     }
 
     /// Decodes a signed 64-bit integer.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if fewer than 8 bytes remain.
     pub fn read_i64(&mut self) -> Result<i64, DecodeError> {
         self.take().map(i64::from_be_bytes)
     }
 
     /// Decodes a 64-bit floating-point number.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if fewer than 8 bytes remain.
     pub fn read_f64(&mut self) -> Result<f64, DecodeError> {
         self.take().map(f64::from_be_bytes)
     }
 
     /// Decodes a boolean. Any byte except 0 is true.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if no byte remains.
     pub fn read_bool(&mut self) -> Result<bool, DecodeError> {
         self.take().map(|[byte]| byte != 0)
     }
 
     /// Decodes a UUID.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if fewer than 16 bytes remain.
     pub fn read_uuid(&mut self) -> Result<uuid::Uuid, DecodeError> {
         self.take().map(uuid::Uuid::from_bytes)
     }
 
     /// Decodes an unsigned variable-length integer (LEB128) of at most 32 bits.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if the input ends within the integer, and [`DecodeError::VarintTooLong`] if
+    /// it exceeds 32 bits.
     pub fn read_unsigned_varint(&mut self) -> Result<u32, DecodeError> {
         let start = self.at;
         let mut value: u32 = 0;
@@ -269,6 +303,9 @@ impl Decoder {
     }
 
     /// Decodes the length of a string (`None` for null), and checks it against the remaining bytes and the maximum.
+    ///
+    /// # Errors
+    /// Fails if the length is malformed, is below -1, or exceeds the remaining bytes or 32,767.
     pub fn read_string_length(&mut self) -> Result<Option<usize>, DecodeError> {
         let length = if self.flexible { self.read_compact_length()? } else { i64::from(self.read_i16()?) };
         match self.check_length(length)? {
@@ -278,6 +315,9 @@ impl Decoder {
     }
 
     /// Decodes the length of bytes or records (`None` for null), and checks it against the remaining bytes.
+    ///
+    /// # Errors
+    /// Fails if the length is malformed, is below -1, or exceeds the remaining bytes.
     pub fn read_bytes_length(&mut self) -> Result<Option<usize>, DecodeError> {
         let length = if self.flexible { self.read_compact_length()? } else { i64::from(self.read_i32()?) };
         self.check_length(length)
@@ -285,6 +325,10 @@ impl Decoder {
 
     /// Decodes the number of elements of an array (`None` for null). `element_size` is the minimum size of an
     /// encoded element, `element_memory` its size in a vector.
+    ///
+    /// # Errors
+    /// Fails if the count is malformed or below -1, or if the elements would exceed the remaining bytes or the
+    /// allocation limit.
     pub fn read_count(&mut self, element_size: usize, element_memory: usize) -> Result<Option<usize>, DecodeError> {
         let count = if self.flexible { self.read_compact_length()? } else { i64::from(self.read_i32()?) };
         let Some(count) = self.non_negative(count)? else { return Ok(None) };
@@ -335,6 +379,9 @@ impl Decoder {
     }
 
     /// The next `length` bytes, without copying.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::Truncated`] if fewer than `length` bytes remain.
     pub fn read_slice(&mut self, length: usize) -> Result<Bytes, DecodeError> {
         self.need(length)?;
         let slice = self.frame.slice(self.at..self.at + length);
@@ -344,6 +391,10 @@ impl Decoder {
 
     /// The next `length` bytes as a string, without copying. As in Kafka (`Readable.readString`), invalid UTF-8 is
     /// replaced by U+FFFD; this needs a copy.
+    ///
+    /// # Errors
+    /// Fails if fewer than `length` bytes remain, or if replacing invalid UTF-8 would exceed the allocation limit or
+    /// the maximum length of a string.
     pub fn read_text(&mut self, length: usize) -> Result<Text, DecodeError> {
         let at = self.at;
         let bytes = self.read_slice(length)?;
@@ -359,6 +410,9 @@ impl Decoder {
     }
 
     /// Enters a struct, to limit the nesting depth.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::TooDeep`] if structs are already nested [`MAX_DEPTH`] levels deep.
     pub fn enter_struct(&mut self) -> Result<(), DecodeError> {
         if self.depth >= MAX_DEPTH {
             return Err(DecodeError::TooDeep);
@@ -373,6 +427,9 @@ impl Decoder {
     }
 
     /// Decodes tag and size of a tagged field, and limits the decoder to it until [`Decoder::end_tagged_field`].
+    ///
+    /// # Errors
+    /// Fails if a tag or a size is malformed, or if a field extends beyond the remaining bytes.
     pub fn begin_tagged_field(&mut self) -> Result<TaggedField, DecodeError> {
         let tag = self.read_unsigned_varint()?;
         let size = self.read_unsigned_varint()? as usize;
@@ -383,6 +440,9 @@ impl Decoder {
     }
 
     /// Leaves a tagged field. A known field must have been decoded completely, an unknown one is skipped.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::TrailingBytes`] if a known field contains bytes that were not decoded.
     pub fn end_tagged_field(&mut self, field: &TaggedField, known: bool) -> Result<(), DecodeError> {
         if known {
             self.finish()?;
@@ -393,6 +453,9 @@ impl Decoder {
     }
 
     /// Skips all tagged fields of a struct.
+    ///
+    /// # Errors
+    /// Fails if a tag or a size is malformed, or if a field extends beyond the remaining bytes.
     pub fn skip_tagged_fields(&mut self) -> Result<(), DecodeError> {
         // Each has at least two bytes, so a malicious count fails at the end of the frame.
         for _ in 0..self.read_unsigned_varint()? {

@@ -123,8 +123,11 @@ impl Encoder {
         &self.error_counts
     }
 
-    /// The encoded message as segments for a vectored write. Large records are not copied. Fails if a frame is too
-    /// large, or if there are gaps.
+    /// The encoded message as segments for a vectored write. Large records are not copied.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError::TooLong`] if a frame exceeds 2 GiB, and [`EncodeError::Gap`] if the message contains
+    /// external records.
     pub fn finish(self) -> Result<Vec<Bytes>, EncodeError> {
         let bytes = |segment| match segment {
             Segment::Bytes(bytes) => Ok(bytes),
@@ -134,6 +137,9 @@ impl Encoder {
     }
 
     /// Like [`finish`](Self::finish), but allows gaps for external records.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError::TooLong`] if a frame exceeds 2 GiB.
     pub fn finish_with_gaps(mut self) -> Result<impl Iterator<Item = Segment>, EncodeError> {
         if self.framed {
             let length = self.length();
@@ -154,6 +160,10 @@ impl Encoder {
     }
 
     /// The encoded message as one buffer. Copies if there are records. For tests and small messages.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError::TooLong`] if a frame exceeds 2 GiB, and [`EncodeError::Gap`] if the message contains
+    /// external records.
     pub fn finish_contiguous(self) -> Result<Bytes, EncodeError> {
         let mut segments = self.finish()?;
         if segments.len() == 1 {
@@ -224,6 +234,9 @@ impl Encoder {
     }
 
     /// Encodes the length of a string (`None` for null): 16 bits, or compact.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError::TooLong`] if the length exceeds 32,767.
     pub fn put_string_length(&mut self, length: Option<usize>) -> Result<(), EncodeError> {
         match length {
             // As in Kafka, a string is limited to 32,767 bytes in the compact encoding too.
@@ -241,6 +254,9 @@ impl Encoder {
     }
 
     /// Encodes the length of bytes or records, or the number of elements (`None` for null): 32 bits, or compact.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError::TooLong`] if the length exceeds `i32::MAX`.
     pub fn put_length(&mut self, length: Option<usize>) -> Result<(), EncodeError> {
         if self.flexible {
             return self.put_compact_length(length);
@@ -270,6 +286,9 @@ impl Encoder {
     }
 
     /// Appends records (or other bytes) with their length: as a segment of their own unless they are small, or as a gap.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError::TooLong`] if the length exceeds `i32::MAX`.
     pub fn put_records<R: Clone + Into<Records>>(&mut self, records: Option<&R>) -> Result<(), EncodeError> {
         let records: Option<Records> = records.cloned().map(Into::into);
         self.put_length(records.as_ref().map(Records::len))?;
@@ -297,6 +316,9 @@ impl Encoder {
     }
 
     /// Encodes a tagged field: tag, size, and what `write` encodes.
+    ///
+    /// # Errors
+    /// Fails if `write` returns an error, or if the field's size exceeds `u32::MAX`.
     pub fn put_tagged_field(
         &mut self,
         tag: u32,

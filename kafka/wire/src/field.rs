@@ -11,9 +11,16 @@ use crate::text::Text;
 
 /// A type that a message field can have. The coder knows whether the version is flexible.
 pub trait Field: Sized {
-    /// Decodes the value, as in `version` of the message. Null is an error.
+    /// Decodes the value, as in `version` of the message.
+    ///
+    /// # Errors
+    /// Fails if the value is null, truncated or malformed, or exceeds the decoder's limits.
     fn read(decoder: &mut Decoder, version: i16) -> Result<Self, DecodeError>;
     /// Encodes the value, as in `version` of the message.
+    ///
+    /// # Errors
+    /// Fails if a length is too large to encode, or if the value contains a field or a null that `version` does not
+    /// allow.
     fn write(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError>;
     /// Minimum size of an encoded value, to validate element counts.
     fn min_size(version: i16, flexible: bool) -> usize;
@@ -27,8 +34,15 @@ pub trait Field: Sized {
 /// A field type that can be null.
 pub trait Nullable: Field {
     /// Like [`Field::read`]; returns `None` for null.
+    ///
+    /// # Errors
+    /// Fails if the value is truncated or malformed, or exceeds the decoder's limits.
     fn read_nullable(decoder: &mut Decoder, version: i16) -> Result<Option<Self>, DecodeError>;
     /// Like [`Field::write`]; `None` for null.
+    ///
+    /// # Errors
+    /// Fails if a length is too large to encode, or if the value contains a field or a null that `version` does not
+    /// allow.
     fn write_nullable(value: Option<&Self>, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError>;
     /// Minimum size of an encoded value or null.
     fn min_nullable_size(version: i16, flexible: bool) -> usize {
@@ -211,6 +225,9 @@ impl<T: Field> Nullable for Vec<T> {
 }
 
 /// A nullable struct: -1 for null, otherwise 1 and the struct (KIP-893).
+///
+/// # Errors
+/// Fails if the value is truncated or malformed, or exceeds the decoder's limits.
 pub fn read_nullable_struct<T: Field>(decoder: &mut Decoder, version: i16) -> Result<Option<T>, DecodeError> {
     if decoder.read_i8()? < 0 {
         return Ok(None);
@@ -219,6 +236,9 @@ pub fn read_nullable_struct<T: Field>(decoder: &mut Decoder, version: i16) -> Re
 }
 
 /// See [`read_nullable_struct`].
+///
+/// # Errors
+/// Fails if a length is too large to encode, or if the value contains a field or a null that `version` does not allow.
 pub fn write_nullable_struct<T: Field>(
     value: Option<&T>,
     encoder: &mut Encoder,

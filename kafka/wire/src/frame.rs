@@ -34,6 +34,9 @@ pub enum FrameError {
 
 /// Decodes and checks the size prefix of a frame. Do not allocate the returned size at once: the peer has
 /// announced it, but has not sent the data yet.
+///
+/// # Errors
+/// Returns [`FrameError::Negative`] if the size is negative, and [`FrameError::TooLarge`] if it exceeds `max`.
 pub fn check_size(prefix: [u8; SIZE_LENGTH], max: usize) -> Result<usize, FrameError> {
     let size = i32::from_be_bytes(prefix);
     let size = usize::try_from(size).map_err(|_| FrameError::Negative(size))?;
@@ -41,6 +44,10 @@ pub fn check_size(prefix: [u8; SIZE_LENGTH], max: usize) -> Result<usize, FrameE
 }
 
 /// Encodes a request frame as segments for a vectored write.
+///
+/// # Errors
+/// Fails if the body cannot be encoded in this version or contains external records, or if a field or the frame is too
+/// long.
 pub fn encode_request<M: Message>(header: &RequestHeader, body: &M) -> Result<Vec<Bytes>, EncodeError> {
     let mut encoder = Encoder::framed();
     header.encode(&mut encoder)?;
@@ -51,6 +58,10 @@ pub fn encode_request<M: Message>(header: &RequestHeader, body: &M) -> Result<Ve
 /// Encodes a response frame as segments for a vectored write.
 ///
 /// Use `version` 0 for the response to an ApiVersions request of an unsupported version.
+///
+/// # Errors
+/// Fails if the body cannot be encoded in this version or contains external records, or if a field or the frame is too
+/// long.
 pub fn encode_response<M: Message>(
     correlation_id: i32,
     key: ApiKey,
@@ -64,6 +75,10 @@ pub fn encode_response<M: Message>(
 }
 
 /// Decodes header and body of a response that fills `frame` (without its size).
+///
+/// # Errors
+/// Fails if the version is not supported, or if the response is malformed, exceeds the decoder's limits or does not
+/// fill the frame exactly.
 pub fn decode_response<M: Message>(
     frame: Bytes,
     key: ApiKey,

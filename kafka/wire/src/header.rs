@@ -19,7 +19,11 @@ pub struct RequestHeader {
 }
 
 impl RequestHeader {
-    /// Decodes a header. An unknown API key is an error: the connection must be closed (`SocketServer`).
+    /// Decodes a header.
+    ///
+    /// # Errors
+    /// Fails if the header is truncated or malformed, or if the API key is unknown. The connection must be closed then
+    /// (`SocketServer`).
     pub fn decode(decoder: &mut Decoder) -> Result<Self, DecodeError> {
         let key = decoder.read_i16()?;
         let version = decoder.read_i16()?;
@@ -38,6 +42,9 @@ impl RequestHeader {
     }
 
     /// Encodes the header, in the version that belongs to the API key and version.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError::TooLong`] if the client id is longer than 32,767 bytes.
     pub fn encode(&self, encoder: &mut Encoder) -> Result<(), EncodeError> {
         encoder.put_i16(self.key.code());
         encoder.put_i16(self.version);
@@ -69,6 +76,9 @@ impl ResponseHeader {
     }
 
     /// Decodes the header of a response to a request with this key and version.
+    ///
+    /// # Errors
+    /// Fails if the header is truncated, or if its tagged fields are malformed.
     pub fn decode(decoder: &mut Decoder, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
         let correlation_id = decoder.read_i32()?;
         if Self::is_flexible(key, version) {

@@ -29,6 +29,9 @@ pub trait Message: Field + Default + Clone + std::fmt::Debug + PartialEq + Send 
     }
 
     /// Decodes the body. More bytes may follow, see [`Decoder::finish`].
+    ///
+    /// # Errors
+    /// Fails if `version` is not supported, or if the body is truncated, malformed or beyond the decoder's limits.
     fn decode(decoder: &mut Decoder, version: i16) -> Result<Self, DecodeError> {
         if !Self::has_version(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
@@ -38,6 +41,10 @@ pub trait Message: Field + Default + Clone + std::fmt::Debug + PartialEq + Send 
     }
 
     /// Encodes the body.
+    ///
+    /// # Errors
+    /// Fails if `version` is not supported, a field is too long, or the body contains a field or a null that `version`
+    /// does not allow.
     fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {
         if !Self::has_version(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
@@ -47,6 +54,9 @@ pub trait Message: Field + Default + Clone + std::fmt::Debug + PartialEq + Send 
     }
 
     /// Decodes a body that fills `bytes`.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Self::decode`], and if bytes remain after the body.
     fn decode_whole(bytes: Bytes, version: i16) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(bytes);
         let message = Self::decode(&mut decoder, version)?;
@@ -55,6 +65,9 @@ pub trait Message: Field + Default + Clone + std::fmt::Debug + PartialEq + Send 
     }
 
     /// Encodes only the body, as one buffer. For tests and files.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Self::encode`], and if the body contains external records.
     fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut encoder = Encoder::new();
         self.encode(&mut encoder, version)?;

@@ -21,7 +21,10 @@ impl Text {
         Self(Bytes::from_static(text.as_bytes()))
     }
 
-    /// A string that shares `bytes`. Fails if they are not valid UTF-8.
+    /// A string that shares `bytes`.
+    ///
+    /// # Errors
+    /// Fails if the bytes are not valid UTF-8.
     pub fn from_utf8(bytes: Bytes) -> Result<Self, std::str::Utf8Error> {
         std::str::from_utf8(&bytes)?;
         Ok(Self(bytes))

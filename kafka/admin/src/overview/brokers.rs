@@ -121,6 +121,9 @@ pub struct BrokerTopic {
 
 impl Survey<'_> {
     /// Describes a broker; `None` if the cluster does not know this id.
+    ///
+    /// # Errors
+    /// Fails if no broker returns the cluster's metadata. Other requests that fail only leave the result incomplete.
     pub async fn broker(&mut self, id: i32) -> Result<Option<BrokerDetails>, Error> {
         let layout = self.layout(None).await?;
         let brokers = self.registered_brokers(&layout).await;
@@ -153,6 +156,9 @@ impl Survey<'_> {
     }
 
     /// What the account may do with the cluster.
+    ///
+    /// # Errors
+    /// Fails if no broker responds to the request.
     pub async fn cluster_rights(&mut self) -> Result<Rights, Error> {
         let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
         Ok(Rights::from_bits(self.ask_any(|_| request.clone()).await?.cluster_authorized_operations))

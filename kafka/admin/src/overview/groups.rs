@@ -166,6 +166,9 @@ impl Group {
 impl Survey<'_> {
     /// The groups whose names have all words of `search`, with their lag in records. With a topic, only the groups that
     /// read it, and only their lag in it. [`Survey::count_unread`] and [`Survey::add_verdicts`] complete them.
+    ///
+    /// # Errors
+    /// Fails if no broker returns the cluster's metadata. Other requests that fail only leave the result incomplete.
     pub async fn groups(&mut self, search: &str, topic: Option<&str>) -> Result<GroupList, Error> {
         self.layout(Some(Vec::new())).await?;
         let mut groups = self.list_groups(search).await.groups;
@@ -177,6 +180,10 @@ impl Survey<'_> {
     }
 
     /// One group with its lag in records.
+    ///
+    /// # Errors
+    /// Fails if no broker returns the cluster's metadata, the group does not exist, the account may not describe it, or
+    /// its coordinator is unavailable.
     pub async fn group(&mut self, name: &str) -> Result<Group, Error> {
         self.layout(Some(Vec::new())).await?;
         let mut groups = self.listed_groups(|listed| listed == name).await;
@@ -193,6 +200,9 @@ impl Survey<'_> {
     }
 
     /// The settings of a group for its type: the changed ones first, then by name. None for a classic group.
+    ///
+    /// # Errors
+    /// Fails if no broker responds. If the broker rejects the request, the settings are only noted as missing.
     pub async fn group_settings(&mut self, group: &Group) -> Result<Vec<Setting>, Error> {
         if !matches!(group.group_type.as_str(), CONSUMER | STREAMS | SHARE) {
             return Ok(Vec::new());
@@ -216,6 +226,9 @@ impl Survey<'_> {
     }
 
     /// Those of these groups that the account may describe. The groups need not exist.
+    ///
+    /// # Errors
+    /// Fails if no broker responds to the request.
     pub async fn describable_groups(&mut self, names: &[&str]) -> Result<BTreeSet<String>, Error> {
         if names.is_empty() {
             return Ok(BTreeSet::new());

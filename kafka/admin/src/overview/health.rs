@@ -140,6 +140,9 @@ pub struct Since {
 
 impl Survey<'_> {
     /// Finds the problems of the cluster. Reads no offsets and no sizes, except those of replicas that move.
+    ///
+    /// # Errors
+    /// Fails if no broker returns the cluster's metadata. Other requests that fail only leave the result incomplete.
     pub async fn health(&mut self) -> Result<Health, Error> {
         let layout = self.layout(None).await?;
         Ok(self.health_of(&layout).await)

@@ -126,6 +126,9 @@ pub enum ReplicaState {
 
 impl Survey<'_> {
     /// Lists the topics whose names have all words of `search`.
+    ///
+    /// # Errors
+    /// Fails if no broker returns the cluster's metadata. Other requests that fail only leave the result incomplete.
     pub async fn topics(&mut self, search: &str, rows: Rows) -> Result<TopicList, Error> {
         let mut topics = self.layout(None).await?.topics;
         let words = search_words(search);
@@ -137,6 +140,9 @@ impl Survey<'_> {
     }
 
     /// One topic as in the list.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, the topic does not exist, or the account may not describe it.
     pub async fn topic(&mut self, name: &TopicName) -> Result<TopicSummary, Error> {
         let topics = self.layout(Some(vec![name.as_str()])).await?.topics;
         check_found(name, &topics)?;
@@ -181,7 +187,10 @@ impl Survey<'_> {
         summaries.collect()
     }
 
-    /// What the account may do with a topic. Fails if the topic does not exist, or if the account may not describe it.
+    /// What the account may do with a topic.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, the topic does not exist, or the account may not describe it.
     pub async fn topic_rights(&mut self, name: &TopicName) -> Result<Rights, Error> {
         let layout = self.layout_with_rights(vec![name.as_str()]).await?;
         check_found(name, &layout.topics)?;
@@ -189,6 +198,9 @@ impl Survey<'_> {
     }
 
     /// Describes partitions of a topic: of all, or of those with problems.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, the topic does not exist, or the account may not describe it.
     pub async fn partitions(
         &mut self,
         name: &TopicName,

@@ -123,6 +123,10 @@ pub struct Reader {
 
 impl Reader {
     /// Prepares to read up to the current ends of the partitions.
+    ///
+    /// # Errors
+    /// Fails if the topic or the requested partition does not exist, the account may not describe the topic, or the
+    /// offsets cannot be listed.
     pub async fn open(client: Client, query: Query) -> Result<Self, Error> {
         let (mut reader, mut partitions) = Self::choose_partitions(client, query, false).await?;
         let unread = reader.query.unread.take();
@@ -150,6 +154,10 @@ impl Reader {
 
     /// Prepares to follow the topic: [`Self::search`] then goes on until its caller stops it. A tail reads all
     /// partitions also for an exact key, and those that are added later.
+    ///
+    /// # Errors
+    /// Fails if the topic or the requested partition does not exist, the account may not describe the topic, or the
+    /// offsets cannot be listed.
     pub async fn open_tail(client: Client, query: Query) -> Result<Self, Error> {
         let (mut reader, partitions) = Self::choose_partitions(client, query, true).await?;
         let starts = reader.scan.offsets(&partitions, reader.query.from.unwrap_or(Position::End)).await?;
@@ -213,6 +221,10 @@ impl Reader {
     }
 
     /// The newest `limit` records, the newest first. Ignores the filter. The caller limits the time.
+    ///
+    /// # Errors
+    /// Fails if the records cannot be fetched, for example because the account may not read the topic, or if a batch is
+    /// unreadable.
     pub async fn newest(&mut self, limit: usize) -> Result<Vec<Record>, Error> {
         let mut newest = Newest::new(self.unread(), limit);
         loop {
@@ -226,6 +238,10 @@ impl Reader {
     }
 
     /// The oldest `limit` records, the oldest first. Ignores the filter. The caller limits the time.
+    ///
+    /// # Errors
+    /// Fails if the records cannot be fetched, for example because the account may not read the topic, or if a batch is
+    /// unreadable.
     pub async fn oldest(&mut self, limit: usize) -> Result<Vec<Record>, Error> {
         let ranges = self.unread().clone();
         let mut found: BTreeMap<(Timestamp, Offset, i32), Record> = BTreeMap::new();
@@ -280,6 +296,10 @@ impl Reader {
 
     /// Reports each matching record once, those of a partition in their order, until all are read or `report` breaks.
     /// After that, after an error and after a cancellation, [`Self::unread`] is exactly the rest.
+    ///
+    /// # Errors
+    /// Fails if the records cannot be fetched, or if a batch is unreadable. Except in a tail, also fails if the leaders
+    /// stop returning records before the end of the range.
     pub async fn search(&mut self, mut report: impl FnMut(Event<'_>) -> ControlFlow<()>) -> Result<(), Error> {
         let (mut moved, mut listed) = (Instant::now(), Instant::now());
         while self.is_tail || !self.unread().is_empty() {

@@ -14,6 +14,10 @@ use super::scan::Scan;
 use crate::Error;
 
 /// Calls `convert` with one record. `None` if the offset has no committed record; [`missing_record`] says why.
+///
+/// # Errors
+/// Fails if the partition does not exist, its leader is unavailable, the account may not read the topic, or the batch
+/// is unreadable.
 pub async fn read_one<T>(
     client: Client,
     topic: &TopicName,

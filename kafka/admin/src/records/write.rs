@@ -88,6 +88,10 @@ impl WriteRequest {
 }
 
 /// Writes a record exactly once, to all in-sync replicas.
+///
+/// # Errors
+/// Fails if the topic or the partition does not exist, or if the leader rejects the record or does not acknowledge it
+/// in time.
 pub async fn write(
     client: &mut Client,
     topic: &TopicName,
@@ -132,6 +136,10 @@ impl CopyRequest {
 
 /// Copies records with their keys and headers, after the masks of the source were applied. The key determines the
 /// partition. The copies have the current time: with the original one, retention could delete them at once.
+///
+/// # Errors
+/// Fails if the target's name is invalid, the selection is empty or too large, or a record cannot be read or written.
+/// If only some records were written, [`Error::Conflict`] says how many.
 pub async fn copy(client: Client, source: &TopicName, request: &CopyRequest, masks: &[Mask]) -> Result<Copied, Error> {
     let target = TopicName::new(&request.target).map_err(|error| Error::invalid("target", error))?;
     if !(1..=MAX_COPY_RECORDS).contains(&request.records.len()) {

@@ -17,6 +17,11 @@ use crate::error::Error;
 impl Client {
     /// Sends a request to any broker, and to the next one if that does not respond within `limit`. Adds the brokers
     /// that fail to `silent`, and tries those in it last.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unreachable`] if no broker responds within `limit`, [`Error::Security`] if TLS or the login
+    /// fails, and [`Error::Unsupported`] if the broker does not support the request. Error codes in the response are
+    /// not checked.
     pub async fn call_within<R: Request>(
         &mut self,
         limit: Duration,
@@ -45,6 +50,9 @@ impl Client {
 
     /// Replaces all connections by one to a broker that responds within `limit`, and forgets the coordinator. For
     /// callers that have cancelled a late request: the next one would wait for the same broker.
+    ///
+    /// # Errors
+    /// Fails if no broker responds within `limit`, or if TLS or the login fails.
     pub async fn reconnect_within(&mut self, limit: Duration) -> Result<(), Error> {
         let mut silent = self.coordinator.take().map(|(_, broker)| broker).into_iter().collect();
         self.connections.clear();
@@ -55,6 +63,10 @@ impl Client {
     }
 
     /// Sends a request to one broker, which must respond within `limit`.
+    ///
+    /// # Errors
+    /// Fails if the broker is unknown, does not respond within `limit` or does not support the request, or if TLS or
+    /// the login fails. Error codes in the response are not checked.
     pub async fn call_broker_within<R: Request>(
         &mut self,
         limit: Duration,
@@ -66,6 +78,9 @@ impl Client {
     }
 
     /// Sends requests to several brokers at the same time, which must respond within `limit`.
+    ///
+    /// # Errors
+    /// A broker's result is an error in the same cases as for [`Self::call_broker_within`].
     pub async fn call_brokers_within<R: Request>(
         &mut self,
         limit: Duration,

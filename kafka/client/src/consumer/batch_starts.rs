@@ -19,6 +19,10 @@ use crate::error::{Error, Subject};
 
 impl Client {
     /// Like [`Self::call_brokers_within`], but returns at most the first `partition_bytes` of each partition's batches.
+    ///
+    /// # Errors
+    /// A broker's result is an error if the broker is unknown or does not respond within `limit`, or if its response
+    /// does not fit into the memory for records.
     pub async fn fetch_starts_within(
         &mut self,
         limit: Duration,

@@ -68,6 +68,10 @@ impl Fetched {
 
     /// Calls `read` with each record until it breaks or fails. Returns the offset behind the last record that was read,
     /// for [`Consumer::advance`](super::Consumer::advance).
+    ///
+    /// # Errors
+    /// Returns [`Error::Unreadable`] if a batch is corrupt or cannot be decompressed, and passes on the first error
+    /// from `read`.
     pub fn for_each<E: From<Error>>(
         &self,
         read: impl FnMut(ConsumedRecord<'_>) -> Result<ControlFlow<()>, E>,
@@ -76,6 +80,10 @@ impl Fetched {
     }
 
     /// Like [`Self::for_each`], but stops before a batch that does not fit into the reservation, and returns it too.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unreadable`] if a batch is corrupt or cannot be decompressed, and passes on the first error
+    /// from `read`.
     pub fn for_each_within<E: From<Error>>(
         &self,
         reservation: &Reservation,

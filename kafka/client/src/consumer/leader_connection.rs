@@ -56,6 +56,9 @@ impl LeaderConnection {
 
     /// Uses topic ids if the broker can, so that a recreated topic is not taken for the deleted one. Requests must have
     /// the name and the id of each topic, and responses have one of them.
+    ///
+    /// # Errors
+    /// Fails if the broker cannot be reached or supports no suitable version of Fetch, or if TLS or the login fails.
     pub async fn connect(broker: i32, address: &str, config: &ClientConfig) -> Result<Self, Error> {
         let mut connection = Self::connect_for(ApiKey::Fetch, broker, address, config).await?;
         connection.header.version = connection.header.version.min(TOPIC_ID_VERSION);
@@ -99,6 +102,10 @@ impl LeaderConnection {
     }
 
     /// Sends a request, and returns the response and the connection. The wait for memory has no timeout of its own.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unreachable`] if the connection fails or times out, and [`Error::Unreadable`] if the response
+    /// is larger than `memory` allows.
     pub async fn fetch<R: Request>(mut self, request: &R, memory: &RecordMemory) -> Result<(R::Response, Self), Error> {
         let address = self.address.clone();
         let unreachable = |cause| Error::Unreachable { address: address.clone(), cause };

@@ -90,6 +90,10 @@ impl Jobs {
     }
 
     /// Calls `read` with each job and its record, in order, until it fails. Waits for the memory to decompress.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unreadable`] if a batch is corrupt or cannot be decompressed, and passes on the first error
+    /// from `read`.
     pub async fn for_each<E: From<Error>>(
         &self,
         read: impl FnMut(&Job, ConsumedRecord<'_>) -> Result<(), E>,
@@ -104,6 +108,10 @@ impl Jobs {
     }
 
     /// As [`Self::for_each`], with a reservation of [`Self::batch_bytes`].
+    ///
+    /// # Errors
+    /// Returns [`Error::Unreadable`] if a batch is corrupt or cannot be decompressed, and passes on the first error
+    /// from `read`.
     pub fn for_each_within<E: From<Error>>(
         &self,
         reservation: &Reservation,

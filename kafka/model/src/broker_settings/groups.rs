@@ -345,7 +345,8 @@ pub(super) fn broker_settings() -> impl Iterator<Item = BrokerSetting> {
 /// Checks the values in effect for a group against the broker's bounds and each other. Each setting is valid alone.
 ///
 /// # Errors
-/// What has to change.
+/// Returns a message that says what to change if a value is outside the broker's bounds, or if a heartbeat interval is
+/// too long for its session timeout.
 pub fn check_group_settings(group: &BTreeMap<String, String>, broker: &BTreeMap<String, String>) -> Result<(), String> {
     let number = |text: &str| text.trim().parse::<i64>().unwrap_or_default();
     let of_broker = |setting: &BrokerSetting| (setting.name, number(setting.value_in(broker)));

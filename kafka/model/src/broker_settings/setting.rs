@@ -108,7 +108,8 @@ impl BrokerSetting {
     /// The value in a broker's configuration, as Kafka writes it.
     ///
     /// # Errors
-    /// What is valid, or why the value is not supported.
+    /// Returns a message that says what is allowed if the value is invalid, or if the configuration may only contain
+    /// the setting's default.
     pub fn normalize(&self, value: &str) -> Result<String, String> {
         let value = self.kind.normalize(value)?;
         match self.support {

@@ -39,7 +39,8 @@ impl SettingDescription {
     /// The value as Kafka writes it ([`SettingKind::normalize`]).
     ///
     /// # Errors
-    /// [`SettingError::Value`], or [`SettingError::Unsupported`] for a value without support.
+    /// Returns [`SettingError::Value`] if the value is invalid, and [`SettingError::Unsupported`] if it differs from
+    /// the default and only the default is supported.
     pub fn normalize(&self, value: &str) -> Result<String, SettingError> {
         let normalized = self.kind.normalize(value).map_err(|allowed| invalid(self.name, value, allowed))?;
         match self.support {
@@ -75,7 +76,7 @@ impl BrokerSynonym {
     /// The value of the topic setting, given a value of this broker setting.
     ///
     /// # Errors
-    /// The value is invalid.
+    /// Fails if the value is invalid.
     pub fn convert(&self, topic: &SettingDescription, value: &str) -> Result<String, SettingError> {
         let value = self.kind(topic.kind).normalize(value).map_err(|allowed| invalid(self.name, value, allowed))?;
         if self.kind.is_none() {

@@ -26,7 +26,7 @@ impl QuotaFilter {
     /// A filter with these types of entities (`ClientQuotasImage.describe`).
     ///
     /// # Errors
-    /// [`InvalidQuotaFilter`]
+    /// Fails if a type is empty, unknown or repeated, or if an IP address is combined with another type.
     pub fn new<'a>(
         components: impl IntoIterator<Item = (&'a str, EntityFilter)>,
         strict: bool,

@@ -117,7 +117,7 @@ impl ScramCredential {
     /// Checks a user's name.
     ///
     /// # Errors
-    /// [`InvalidCredential::EmptyUserName`] and [`InvalidCredential::LongUserName`]
+    /// Fails if the name is empty or longer than `MAX_USER_NAME_CHARS` characters.
     pub fn check_user(name: &str) -> Result<(), InvalidCredential> {
         if name.is_empty() {
             Err(InvalidCredential::EmptyUserName)
@@ -131,7 +131,7 @@ impl ScramCredential {
     /// Checks iterations and salt.
     ///
     /// # Errors
-    /// The other variants of [`InvalidCredential`]
+    /// Fails if the number of iterations is outside the allowed range, or if the salt is too long.
     pub fn check(&self) -> Result<(), InvalidCredential> {
         if self.iterations < MIN_ITERATIONS {
             Err(InvalidCredential::TooFewIterations)

@@ -17,7 +17,7 @@ pub(super) struct ClientResponse {
 /// Parses a message, e.g. `n,,^Aauth=Bearer eyJhb...^A^A`, where `^A` is the byte 1.
 ///
 /// # Errors
-/// The message is malformed.
+/// Fails if the message is malformed.
 pub(super) fn parse(message: &[u8]) -> Result<ClientResponse, String> {
     parse_text(message).ok_or_else(|| "malformed OAUTHBEARER token".to_owned())
 }

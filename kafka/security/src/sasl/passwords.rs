@@ -88,7 +88,7 @@ impl PasswordChecker {
     /// Checks a password against all credentials of the user, and remembers it if it is correct.
     ///
     /// # Errors
-    /// Why the password is wrong.
+    /// Returns the reason as text if the user is unknown or the password is wrong.
     pub(super) fn check(&self, user: &str, password: &str, users: &dyn ScramCredentials) -> Result<(), String> {
         if self.is_remembered(user, password, users) {
             return Ok(());

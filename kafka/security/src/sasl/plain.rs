@@ -12,7 +12,7 @@ pub(super) fn authenticate_again(message: &[u8], users: &dyn ScramCredentials) -
 /// Checks a message. Returns the user.
 ///
 /// # Errors
-/// Why the client is refused.
+/// Returns the reason as text if the message is invalid, the user is unknown, or the password is wrong.
 pub(super) fn authenticate(message: &[u8], users: &dyn ScramCredentials) -> Result<String, String> {
     let (user, password) = parse(message)?;
     users.password_checker().check(user, password, users)?;

@@ -26,7 +26,7 @@ impl ScramChallenge {
     /// one too.
     ///
     /// # Errors
-    /// The message is malformed or not supported.
+    /// Fails if the message is malformed or not supported.
     pub(super) fn new(
         mechanism: ScramMechanism,
         message: &[u8],
@@ -89,7 +89,8 @@ impl ScramChallenge {
     /// proof for the client.
     ///
     /// # Errors
-    /// Why the client is refused.
+    /// Returns the reason as text if the message is malformed, its channel binding or nonce does not match the earlier
+    /// messages, the user is unknown, or the proof is wrong.
     pub(super) fn verify(&self, message: &[u8]) -> Result<(String, Vec<u8>), String> {
         let mechanism = self.mechanism;
         let malformed = || "malformed final SCRAM message".to_owned();

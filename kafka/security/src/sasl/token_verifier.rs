@@ -115,7 +115,8 @@ impl TokenVerifier {
     /// A verifier without keys.
     ///
     /// # Errors
-    /// [`InvalidTokenSettings`]
+    /// Fails if the issuer or the audience is neither set nor allowed to stay unverified, or if the name of a claim is
+    /// empty.
     pub fn new(settings: TokenSettings) -> Result<Self, InvalidTokenSettings> {
         if settings.expected_issuer.is_none() && !settings.allow_unverified_issuer {
             return Err(InvalidTokenSettings::NoIssuer);
@@ -133,7 +134,7 @@ impl TokenVerifier {
     /// of keys.
     ///
     /// # Errors
-    /// [`InvalidTokenKeys`]; the current keys remain.
+    /// Fails if the key set is too large, is malformed, or contains no usable key. The current keys remain in use.
     pub fn replace_keys(&self, key_set: &[u8]) -> Result<usize, InvalidTokenKeys> {
         if key_set.len() > MAX_KEY_SET_BYTES {
             return Err(InvalidTokenKeys::TooLarge(key_set.len()));
@@ -160,7 +161,8 @@ impl TokenVerifier {
     /// Verifies signature, issuer, audience and times.
     ///
     /// # Errors
-    /// Why the token is refused.
+    /// Returns the reason as text if the token is malformed, uses an unsupported algorithm or extension, or does not
+    /// match exactly one key, or if its signature or a claim is invalid.
     pub(super) fn verify(&self, token: &str, now_ms: i64) -> Result<VerifiedToken, String> {
         let header = jsonwebtoken::decode_header(token).map_err(|error| format!("malformed OAuth token: {error}"))?;
         if !ALGORITHMS.contains(&header.alg) {

@@ -61,6 +61,9 @@ impl ClientStream {
     }
 
     /// Writes all segments with as few system calls as possible.
+    ///
+    /// # Errors
+    /// Fails if the connection is closed or breaks. Some of the bytes may have been sent.
     pub async fn write(&mut self, segments: Vec<Bytes>) -> io::Result<()> {
         match self {
             Self::Plain(socket) => write_segments(socket, segments).await,

@@ -51,11 +51,19 @@ pub struct TlsClient {
 
 impl TlsClient {
     /// For a broker: accepts all certificates of the authority. Uses the files until they are replaced.
+    ///
+    /// # Errors
+    /// Fails if the certificate and the key are missing, unusable or do not match, or if the files contain no usable
+    /// CA.
     pub fn new(files: &TlsFiles, allows_plaintext: bool) -> Result<Self, TlsFilesError> {
         Self::with_names(files, allows_plaintext, false)
     }
 
     /// For the operator: accepts certificates of the authority that have the name of the host.
+    ///
+    /// # Errors
+    /// Fails if the certificate and the key are missing, unusable or do not match, or if the files contain no usable
+    /// CA.
     pub fn checking_names(files: &TlsFiles) -> Result<Self, TlsFilesError> {
         Self::with_names(files, false, true)
     }
@@ -64,7 +72,11 @@ impl TlsClient {
         Ok(Self { allows_plaintext, checks_names, config: RwLock::new(config(files, checks_names)?) })
     }
 
-    /// Uses other files for new connections. After an error the former ones stay in use.
+    /// Uses other files for new connections.
+    ///
+    /// # Errors
+    /// Fails if the certificate and the key are missing, unusable or do not match, or if a required CA is missing or
+    /// unusable. The previous files stay in use.
     pub fn replace(&self, files: &TlsFiles) -> Result<(), TlsFilesError> {
         let config = config(files, self.checks_names)?;
         *self.config.write() = config;
@@ -77,6 +89,10 @@ impl TlsClient {
     }
 
     /// Performs the handshake with another broker.
+    ///
+    /// # Errors
+    /// Fails if the connection breaks or the handshake fails, for example because the broker's certificate is not
+    /// trusted.
     pub async fn connect(&self, socket: TcpStream) -> io::Result<(ClientStream, ChannelBinding)> {
         let name = ServerName::from(socket.peer_addr()?.ip());
         self.shake_hands(socket, name).await

@@ -47,6 +47,10 @@ pub enum TlsFilesError {
 
 impl TlsFiles {
     /// The certificate, the intermediate ones, and the key.
+    ///
+    /// # Errors
+    /// Returns [`TlsFilesError::NoCertificate`] if the certificate file contains no certificate in PEM, and
+    /// [`TlsFilesError::NoKey`] if the key file contains no unencrypted private key.
     pub fn certificate_and_key(&self) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsFilesError> {
         let chain = certificates("certificate", &self.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(&self.key).map_err(|_| TlsFilesError::NoKey)?;
@@ -54,6 +58,9 @@ impl TlsFiles {
     }
 
     /// The authorities that sign the certificates at the other end.
+    ///
+    /// # Errors
+    /// Fails if there is no CA file, or if it contains no certificate or an unusable one.
     pub fn authorities(&self) -> Result<RootCertStore, TlsFilesError> {
         let mut authorities = RootCertStore::empty();
         for authority in certificates("clientCa", self.client_ca.as_deref().ok_or(TlsFilesError::NoClientCa)?)? {

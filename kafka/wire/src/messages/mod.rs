@@ -153,6 +153,10 @@ macro_rules! apis {
 
         impl AnyRequest {
             /// Decodes the body.
+            ///
+            /// # Errors
+            /// Fails if `version` is not supported, or if the body is truncated, malformed or beyond the decoder's
+            /// limits.
             pub fn decode(decoder: &mut Decoder, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
                 match key {
                     $(ApiKey::$name => <$request as Message>::decode(decoder, version).map(Self::$name),)*
@@ -160,6 +164,10 @@ macro_rules! apis {
             }
 
             /// Encodes the body.
+            ///
+            /// # Errors
+            /// Fails if `version` is not supported, a field is too long, or the body contains a field or a null that
+            /// `version` does not allow.
             pub fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {
                 match self {
                     $(Self::$name(request) => request.encode(encoder, version),)*
@@ -208,6 +216,10 @@ macro_rules! apis {
 
         impl AnyResponse {
             /// Decodes the body.
+            ///
+            /// # Errors
+            /// Fails if `version` is not supported, or if the body is truncated, malformed or beyond the decoder's
+            /// limits.
             pub fn decode(decoder: &mut Decoder, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
                 match key {
                     $(ApiKey::$name => <$response as Message>::decode(decoder, version).map(Self::$name),)*
@@ -215,6 +227,10 @@ macro_rules! apis {
             }
 
             /// Encodes the body.
+            ///
+            /// # Errors
+            /// Fails if `version` is not supported, a field is too long, or the body contains a field or a null that
+            /// `version` does not allow.
             pub fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {
                 match self {
                     $(Self::$name(response) => response.encode(encoder, version),)*

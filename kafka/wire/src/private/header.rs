@@ -25,7 +25,10 @@ impl PrivateHeader {
         matches!(frame, [high, low, ..] if i16::from_be_bytes([*high, *low]) >= super::FIRST_PRIVATE_KEY)
     }
 
-    /// Decodes the header. An unknown API key is an error.
+    /// Decodes the header.
+    ///
+    /// # Errors
+    /// Fails if the header is truncated or malformed, or if the API key is unknown.
     pub fn decode(decoder: &mut Decoder) -> Result<Self, DecodeError> {
         let key = decoder.read_i16()?;
         let version = decoder.read_i16()?;
@@ -41,6 +44,9 @@ impl PrivateHeader {
     }
 
     /// Encodes the header.
+    ///
+    /// # Errors
+    /// Never fails: the only field of variable length is the client id, which is always null.
     pub fn encode(&self, encoder: &mut Encoder) -> Result<(), EncodeError> {
         encoder.put_i16(self.key.code());
         encoder.put_i16(self.version);
@@ -52,6 +58,10 @@ impl PrivateHeader {
     }
 
     /// Encodes a frame as segments for a vectored write.
+    ///
+    /// # Errors
+    /// Fails if the body cannot be encoded in this version or contains external records, or if a field or the frame is
+    /// too long.
     pub fn encode_frame<M: Message>(&self, body: &M) -> Result<Vec<Bytes>, EncodeError> {
         let mut encoder = Encoder::framed();
         self.encode(&mut encoder)?;
@@ -60,6 +70,10 @@ impl PrivateHeader {
     }
 
     /// Encodes the response to a request with this header as a frame.
+    ///
+    /// # Errors
+    /// Fails if the body cannot be encoded in this version or contains external records, or if a field or the frame is
+    /// too long.
     pub fn encode_response<M: Message>(&self, body: &M) -> Result<Vec<Bytes>, EncodeError> {
         let mut encoder = Encoder::framed();
         encoder.put_i32(self.correlation_id);
@@ -69,6 +83,10 @@ impl PrivateHeader {
     }
 
     /// Decodes correlation id and body of a response that fills `frame` (without its size prefix).
+    ///
+    /// # Errors
+    /// Fails if the version is not supported, or if the response is malformed, exceeds the decoder's limits or does not
+    /// fill the frame exactly.
     pub fn decode_response<M: Message>(frame: Bytes, version: i16) -> Result<(i32, M), DecodeError> {
         let mut decoder = Decoder::new(frame);
         let correlation_id = decoder.read_i32()?;

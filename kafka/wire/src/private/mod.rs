@@ -92,6 +92,9 @@ macro_rules! private_apis {
             }
 
             /// Decodes `bytes` as request and as response of this key, for tests of all messages.
+            ///
+            /// # Errors
+            /// Each result is an error unless `bytes` is exactly one such message in version 0.
             #[cfg(feature = "generate")]
             pub fn decode_both(self, bytes: &bytes::Bytes) -> [Result<(), DecodeError>; 2] {
                 match self {

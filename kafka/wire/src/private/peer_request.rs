@@ -27,10 +27,18 @@ pub trait PeerRequest: Message {
     const PRIVATE_API: Option<PrivateApiKey> = None;
 
     /// Encodes a frame as segments for a vectored write.
+    ///
+    /// # Errors
+    /// Fails if the body cannot be encoded in this version or contains external records, or if a field or the frame is
+    /// too long.
     fn encode_frame(&self, version: i16, correlation_id: i32, client_id: &Text) -> Result<Vec<Bytes>, EncodeError>;
 
     /// Decodes correlation id and body of a response that fills `frame` (without its size prefix), without
     /// copying.
+    ///
+    /// # Errors
+    /// Fails if the version is not supported, or if the response is malformed, exceeds the decoder's limits or does not
+    /// fill the frame exactly.
     fn decode_frame(frame: Bytes, version: i16) -> Result<(i32, Self::Response), DecodeError>;
 }
 
