@@ -36,6 +36,10 @@ pub struct BodyLimit {
 }
 
 /// A layer that reads the body of a request within its limits of size and time. It belongs inside of the login.
+///
+/// # Errors
+/// Rejects the request if its body is too large, is incomplete or arrives too slowly, or if no memory for it becomes
+/// free in time.
 pub async fn read_body(
     State(BodyLimit { max_bytes, limit }): State<BodyLimit>,
     Extension(peer): Extension<Peer>,
@@ -84,6 +88,9 @@ impl BodyStream {
 
     /// The next part, or `None` at the regular end. It is a slice of the connection's buffer of [`MAX_HEAD`], and counts in
     /// no limit. Cancel safe.
+    ///
+    /// # Errors
+    /// Fails if the client stays silent for too long, or if the body is incomplete or malformed.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
         let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + SILENCE_TIMEOUT);
         let chunk = self.next_until(deadline, SILENCE_TIMEOUT).await;
@@ -97,6 +104,10 @@ impl BodyStream {
     }
 
     /// The whole body, which counts in `limit` until its last slice is dropped. Waits at most `wait` for the memory.
+    ///
+    /// # Errors
+    /// Fails if the body exceeds `max_bytes`, is incomplete or arrives too slowly, or if no memory for it becomes free
+    /// within `wait`.
     pub async fn read_all(
         mut self,
         max_bytes: usize,
@@ -133,6 +144,9 @@ impl BodyStream {
 
 /// Bounds the memory that peers occupy by not reading: a large response counts in `limit` until it is sent. Does not wait.
 /// Streams do not count; they need buffers with bounds of their own.
+///
+/// # Errors
+/// Fails with 429 if a large response does not fit into `limit`, and with 500 if its body cannot be read.
 pub async fn count_response(limit: &Limit, limit_key: &LimitKey, response: Response) -> Result<Response, Refusal> {
     let size = response.body().size_hint().exact().unwrap_or(0);
     if size <= LARGE_RESPONSE as u64 {

@@ -24,6 +24,9 @@ impl<T, E> Default for Cached<T, E> {
 
 impl<T: Clone, E: Clone> Cached<T, E> {
     /// Runs `fetch` if the last outcome has expired. Other callers wait for it.
+    ///
+    /// # Errors
+    /// Returns the error from `fetch`, or the cached error of an earlier call until that expires.
     pub async fn get(&self, fetch: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let mut last = self.0.lock().await;
         if let Some((outcome, _)) = last.as_ref().filter(|(_, expires)| Instant::now() < *expires) {

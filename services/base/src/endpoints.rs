@@ -46,6 +46,10 @@ impl Endpoints {
     }
 
     /// For a service without a login. Refuses what other machines can reach: directly, or through a proxy.
+    ///
+    /// # Errors
+    /// Returns [`StartError::Anonymous`] if a socket or a public URL is not on loopback. Also fails if a socket's
+    /// address cannot be read.
     pub fn require_loopback(&self, public_urls: &[PublicUrl]) -> Result<(), StartError> {
         for socket in &self.sockets {
             let address = socket.local_addr()?;

@@ -72,6 +72,10 @@ impl Guard {
 
     /// As [`Self::admit`], for a service without a login. Browsers must use an own host also in a network, so that DNS
     /// rebinding cannot read.
+    ///
+    /// # Errors
+    /// Fails with 403 if the request comes from a page of an origin that is not allowed, or if `Host` is checked and
+    /// does not name this service.
     pub fn admit_anonymous(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         self.check(headers, self.is_local || (Self::is_browser(headers) && self.cors_origin(headers).is_none()))
     }
@@ -96,6 +100,10 @@ impl Guard {
     ///
     /// `Host` is checked only on loopback, since programs in a network use many names: of Services, pods and proxies.
     /// There, DNS rebinding can read what needs no login. It cannot write, since each such request has `Origin`.
+    ///
+    /// # Errors
+    /// Fails with 403 if the request comes from a page of an origin that is not allowed, or if `Host` is checked and
+    /// does not name this service.
     pub fn admit(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         self.check(headers, self.is_local)
     }

@@ -208,7 +208,11 @@ impl Limit {
         })
     }
 
-    /// Does not wait. The error says which limit is reached.
+    /// Acquires `amount` without waiting.
+    ///
+    /// # Errors
+    /// Fails with 429 if `amount` exceeds what is left of the key's share or of the total. The error says which limit
+    /// is reached.
     pub fn try_acquire(&self, limit_key: &LimitKey, amount: usize) -> Result<Permit, Refusal> {
         let amount = u32::try_from(amount).unwrap_or(u32::MAX);
         let own = self.share(limit_key).try_acquire_many_owned(amount).map_err(|_| self.share_is_used(limit_key))?;
@@ -217,6 +221,9 @@ impl Limit {
     }
 
     /// Waits for at most `wait`. The requests that exceed a key's share wait behind none but its own.
+    ///
+    /// # Errors
+    /// Fails with 429 if `amount` exceeds a key's whole share, or does not become free within `wait`.
     pub async fn acquire(&self, limit_key: &LimitKey, amount: usize, wait: Duration) -> Result<Permit, Refusal> {
         // An amount that never fits must not hold up the queue.
         if amount > self.share.permits() {

@@ -101,11 +101,18 @@ impl Accounts {
     }
 
     /// Waits until another login may run.
+    ///
+    /// # Errors
+    /// Fails with 429 if too many other logins are still running when the wait times out.
     pub async fn turn(&self, limit_key: &LimitKey) -> Result<Permit, Refusal> {
         self.logins.acquire(limit_key, 1, LOGIN_WAIT).await
     }
 
-    /// Fails with 401 if the listener takes no passwords, and with 502 or 503 if the brokers do not tell.
+    /// Checks that the brokers' listener accepts passwords.
+    ///
+    /// # Errors
+    /// Fails with 401 if the listener accepts no passwords, and with 502 or 503 if the brokers do not report their
+    /// mechanisms.
     pub async fn require_passwords(&self) -> Result<(), Refusal> {
         self.password_mechanisms().await.map(drop)
     }
@@ -122,6 +129,10 @@ impl Accounts {
 
     /// Limits and logs wrong passwords. `browser` is the id of a browser that has proved an earlier login as `user`.
     /// Its attempts count apart from those of its address.
+    ///
+    /// # Errors
+    /// Fails with 401 if the credentials are wrong or the listener accepts no passwords, and with 429 after too many
+    /// wrong passwords or concurrent logins. Also fails if the brokers cannot be reached.
     pub async fn check_password(
         &self,
         peer: &Peer,
@@ -181,6 +192,9 @@ impl Accounts {
     }
 
     /// Needs a [`Self::turn`]. `lifetime` is the time until the token expires, if it cannot be renewed.
+    ///
+    /// # Errors
+    /// Fails with 401 if the brokers reject the token. Also fails if they cannot be reached.
     pub async fn check_token(
         &self,
         peer: &Peer,
@@ -206,6 +220,9 @@ impl Accounts {
         }
     }
 
+    /// Starts a session for an accepted login.
+    ///
+    /// # Errors
     /// Fails with 429 if the table is full of sessions that are in use.
     pub fn start_session(&self, key: SessionKey, accepted: Accepted) -> Result<Caller, Refusal> {
         let Accepted { account, client, lifetime } = accepted;
@@ -217,6 +234,10 @@ impl Accounts {
 
     /// The session of a program, by its header `Authorization`. Its first request logs in. From now on the request
     /// counts for the account, not for the address.
+    ///
+    /// # Errors
+    /// Fails if the header is malformed, the brokers reject its credentials or cannot be reached, the login takes too
+    /// long, or a limit on logins or sessions is reached.
     pub async fn authorize(&self, peer: &Peer, header: &[u8]) -> Result<Caller, Refusal> {
         let key = self.hash(b"header ", header);
         let caller = match self.sessions.find(&key, Use::Request) {

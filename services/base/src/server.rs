@@ -86,6 +86,9 @@ pub struct Server {
 impl Server {
     /// Serves on threads of its own, and returns at once. `build` runs inside of their runtime. Its token is cancelled
     /// when the stop begins, and streams must end then. A service that cannot go on logs the reason, and cancels it.
+    ///
+    /// # Errors
+    /// Fails if the server's thread cannot be started. A later failure to start serving is only logged.
     pub fn start(
         settings: Settings,
         endpoints: Endpoints,

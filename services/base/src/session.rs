@@ -171,11 +171,17 @@ impl Caller {
 
     /// A client of the caller's account, for one handler. Waits while all clients of the session are in
     /// use, so a handler holds only one at a time.
+    ///
+    /// # Errors
+    /// Fails if no client of the session becomes free in time, or if a new client cannot connect or log in.
     pub async fn client(&self) -> Result<PooledClient, Error> {
         PooledClient::take(Arc::clone(&self.session)).await
     }
 
     /// A new client of the caller's account, for records. The service must bound their number.
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, or if TLS or the login fails.
     pub async fn dedicated_client(&self) -> Result<Client, Error> {
         self.session.connect().await
     }

@@ -26,7 +26,11 @@ pub struct ServerCertificate {
 }
 
 impl ServerCertificate {
-    /// `certificate` may be followed by intermediate ones. Fails if the key is encrypted, or belongs to another one.
+    /// `certificate` may be followed by intermediate ones.
+    ///
+    /// # Errors
+    /// Fails if the certificate or the key is missing or malformed, or if the key is encrypted or belongs to another
+    /// certificate.
     pub fn from_pem(certificate: Vec<u8>, key: Vec<u8>) -> Result<Self, TlsFilesError> {
         let (chain, key) = TlsFiles { certificate, key, client_ca: None }.certificate_and_key()?;
         let unusable = |error: &dyn fmt::Display| TlsFilesError::Unusable(error.to_string());

@@ -15,12 +15,21 @@ use serde::Serialize;
 /// error is a message for visitors.
 pub trait Platform: Debug + Send + Sync + 'static {
     /// The status of the `Cluster`. `None` if there is no operator that reports one.
+    ///
+    /// # Errors
+    /// Returns the reason as text if the `Cluster` cannot be read from the platform.
     fn status(&self) -> BoxFuture<'_, Result<Option<ClusterStatus>, String>>;
 
     /// The resources of this cluster's topics and users.
+    ///
+    /// # Errors
+    /// Returns the reason as text if the platform cannot list the resources.
     fn owners(&self) -> BoxFuture<'_, Result<Owners, String>>;
 
     /// The Connectors whose workers use this cluster, by name. `None` if the platform runs no workers.
+    ///
+    /// # Errors
+    /// Returns the reason as text if the platform cannot list the resources.
     fn connectors(&self) -> Option<BoxFuture<'_, Result<Vec<ConnectorSummary>, String>>> {
         None
     }

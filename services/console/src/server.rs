@@ -35,6 +35,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves the console on threads of its own. Returns at once, and does not need the cluster to be reachable: its pages
 /// say so, and it is ready nevertheless. Without `login`, all visitors use the account of `cluster`.
+///
+/// # Errors
+/// Returns [`StartError::Anonymous`] if other machines could reach the service without a login and `allow_anonymous` is
+/// not set. Also fails if a thread cannot be started.
 pub fn start(
     endpoints: Endpoints,
     options: Options,

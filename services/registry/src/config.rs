@@ -99,6 +99,10 @@ pub struct Config {
 
 impl Config {
     /// Reads the body of a `PUT`. Unknown fields are ignored.
+    ///
+    /// # Errors
+    /// Fails if the body is not a JSON object, a setting has the wrong type, or the alias or the compatibility level is
+    /// invalid.
     pub fn parse(body: &[u8]) -> Result<Self, Error> {
         let object = json::parse_request(body)?;
         for (name, shape) in SETTINGS {
@@ -184,6 +188,9 @@ impl Mode {
     const ALL: [Self; 4] = [Self::ReadWrite, Self::ReadOnly, Self::ReadOnlyOverride, Self::Import];
 
     /// Reads the body of a `PUT`.
+    ///
+    /// # Errors
+    /// Fails if the body is not a JSON object that names a known mode.
     pub fn parse(body: &[u8]) -> Result<Self, Error> {
         Self::from_json(&json::parse_request(body)?)
     }

@@ -42,17 +42,29 @@ pub enum Direction {
 /// The two schemas of a call have the same type.
 pub trait Formats {
     /// Counts the store's own work on this many bytes of memory in the budget, if there is one.
+    ///
+    /// # Errors
+    /// Fails if the work exceeds the remaining budget.
     fn count_work(&mut self, _bytes: usize) -> Result<(), Error> {
         Ok(())
     }
 
-    /// The text to store. Fails if the schema is invalid or its type unknown.
+    /// The text to store.
+    ///
+    /// # Errors
+    /// Fails if the schema is invalid, its type is unknown, or the budget runs out.
     fn canonical_text(&mut self, new: &Resolved, normalize: bool) -> Result<String, Error>;
 
     /// Whether both are spellings of one schema. False if `stored` cannot be parsed.
+    ///
+    /// # Errors
+    /// Fails if `new` is invalid, or if the budget runs out.
     fn is_same(&mut self, new: &Resolved, stored: &Resolved, normalize: bool) -> Result<bool, Error>;
 
     /// The messages for the client; none if the schemas are compatible.
+    ///
+    /// # Errors
+    /// Fails if the schemas cannot be compared, for example because `new` is invalid or the budget runs out.
     fn incompatibilities(
         &mut self,
         new: &Resolved,

@@ -215,6 +215,9 @@ impl SchemaRequest {
     }
 
     /// Reads a body in linear time. Unknown fields are ignored.
+    ///
+    /// # Errors
+    /// Fails if the body is not a JSON object, a field is malformed, or the schema is too large.
     pub fn parse(body: &[u8], normalize: bool) -> Result<Self, Error> {
         let object = json::parse_request(body)?;
         METADATA.check_field(&object, "metadata")?;

@@ -73,6 +73,10 @@ impl Store {
     }
 
     /// Applies a record. One of an unknown type or below [`Self::next_offset`] is ignored.
+    ///
+    /// # Errors
+    /// Fails if the key or the value is malformed, or if another schema already has the record's id
+    /// ([`RecordError::IdConflict`]). The store advances past the record in both cases.
     pub fn apply(
         &mut self,
         offset: i64,

@@ -30,11 +30,17 @@ impl Default for Subject {
 
 impl Subject {
     /// The subject in a request.
+    ///
+    /// # Errors
+    /// Fails if the context and the name are too long, contain a control character, or cannot be told apart.
     pub fn parse(text: &str) -> Result<Self, Error> {
         Self::parse_in(DEFAULT_CONTEXT, text)
     }
 
     /// The subject in a request below `/contexts/CONTEXT`. A context in `text` takes precedence.
+    ///
+    /// # Errors
+    /// Fails if the context and the name are too long, contain a control character, or cannot be told apart.
     pub fn parse_in(context: &str, text: &str) -> Result<Self, Error> {
         let mut subject = Self::from_stored(text);
         if !text.starts_with(":.") {
@@ -137,6 +143,9 @@ pub enum VersionSelector {
 
 impl VersionSelector {
     /// The version in a request.
+    ///
+    /// # Errors
+    /// Returns [`ErrorCode::InvalidVersion`] unless the text is a positive 32-bit number, `-1` or `latest`.
     pub fn parse(text: &str) -> Result<Self, Error> {
         match text.trim().parse() {
             Ok(number @ (-1 | 1..)) => Ok(Self::of_number(number)),

@@ -38,6 +38,10 @@ const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 const OPENAPI_PATH: &str = "/openapi.json";
 
 /// Starts a replica on threads of its own. It is ready at once: without brokers, its errors say more than a load balancer's.
+///
+/// # Errors
+/// Returns [`StartError::Anonymous`] if other machines could reach the service without a login and `allow_anonymous` is
+/// not set. Also fails if a thread cannot be started.
 pub fn start(endpoints: Endpoints, options: Options) -> Result<Server, StartError> {
     if options.login.is_none() && !options.allow_anonymous {
         endpoints.require_loopback(&options.public_urls)?;

@@ -108,6 +108,9 @@ impl Sessions {
 
     /// Starts a session for an account that the brokers have accepted. `lifetime` shortens the usual one. The first
     /// request reuses `client`. If the account or the table has too many sessions, one ends.
+    ///
+    /// # Errors
+    /// Fails with 429 if the table is full of sessions that are in use.
     pub fn start(
         &self,
         key: SessionKey,

@@ -60,7 +60,11 @@ impl fmt::Debug for OidcOptions {
 }
 
 impl OidcOptions {
-    /// Checks what is possible without the provider. The error names the option.
+    /// Checks what is possible without the provider.
+    ///
+    /// # Errors
+    /// Returns a message that names the option if the issuer is not a secure URL without a query, or if the scope lacks
+    /// `openid`.
     pub fn check(&self) -> Result<(), String> {
         if secure_url(&self.issuer).is_none_or(|url| url.query().is_some()) {
             return Err(

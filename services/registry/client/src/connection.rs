@@ -59,6 +59,9 @@ impl std::fmt::Debug for Registry {
 
 impl Registry {
     /// `urls` are separated by commas, as in `schema.registry.url`. `USER:PASSWORD@` in a URL replaces `login`.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if a URL is malformed, does not use `http` or `https`, or contains a query.
     pub fn new(urls: &str, tls: Option<Tls>, mut login: Login) -> Result<Self, Error> {
         let invalid = || Error::Invalid("the URL of a schema registry is http://HOST:PORT or https://HOST:PORT".into());
         let mut parsed = Vec::new();

@@ -64,6 +64,9 @@ impl TopicDecoder {
 
     /// A key or a value in [`Notation::Standard`], after [`Decoder::load_schemas`]; `None` if it names no schema. With JSON
     /// Schema these are the stored bytes, which need not be JSON. May block.
+    ///
+    /// # Errors
+    /// Fails if the schema could not be loaded, or if the payload does not match it or is too complex to decode.
     pub fn decode_part(&self, record: &ConsumedRecord<'_>, part: RecordPart) -> Result<Option<Vec<u8>>, Error> {
         let Some((key, frame)) = &self.frames(record)[part as usize] else { return Ok(None) };
         let (schema, payload) = (self.loaded_schema(key)?, frame.payload());

@@ -45,6 +45,10 @@ pub struct Encoder {
 
 impl Encoder {
     /// Loads the schema. `message` names a message of Protobuf; the default is the first one of the file.
+    ///
+    /// # Errors
+    /// Fails if the schema or its references cannot be fetched in time or parsed, or if `message` is given for a format
+    /// other than Protobuf.
     pub async fn load(
         registry: &Registry,
         loader: &Loader,
@@ -66,6 +70,9 @@ impl Encoder {
     }
 
     /// Replaces the key or the value of a record. Null stays null. May block.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the input is malformed, does not match the schema, or is too complex to encode.
     pub fn encode_part(&self, record: &mut NewRecord, part: RecordPart) -> Result<(), Error> {
         let bytes = if part == RecordPart::Key { &mut record.key } else { &mut record.value };
         *bytes = bytes.as_deref().map(|text| self.encode(text)).transpose()?;

@@ -71,6 +71,9 @@ impl Subject {
 
 impl Snapshot {
     /// Reads all subjects that the account may read, in all contexts. Changes nothing.
+    ///
+    /// # Errors
+    /// Fails if the source is unavailable or rejects a request, or if its schemas exceed 1 GiB.
     pub async fn read(source: &Registry) -> Result<Self, Error> {
         let mut names: BTreeSet<String> = source.get("/subjects?deleted=true").await?;
         let mut configs = vec![("/config".to_owned(), source.get("/config").await?)];
@@ -106,7 +109,10 @@ impl Snapshot {
     }
 
     /// Adds what the target lacks, with the same ids and versions. Replaces no schema, and goes on after a refused one.
-    /// After an error, subjects may stay in the mode IMPORT until the next run.
+    ///
+    /// # Errors
+    /// Fails if the target's subjects cannot be read, or on an error that affects all requests, such as an unavailable
+    /// target. After an error, subjects may stay in the mode IMPORT until the next run.
     pub async fn import(&self, target: &Registry) -> Result<ImportReport, Error> {
         let report = ImportReport { subjects: self.subjects.len(), ..ImportReport::default() };
         let mut import = Import { target, opened: BTreeSet::new(), report };

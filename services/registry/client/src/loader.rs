@@ -65,7 +65,10 @@ impl Loader {
         convert(&mut budget)
     }
 
-    /// Fails unless the schema is valid, and its references exist.
+    /// Checks a schema and its references without registering it.
+    ///
+    /// # Errors
+    /// Fails if the schema is invalid, or if a reference does not exist or cannot be fetched in time.
     pub async fn validate(&self, registry: &Registry, subject: &str, definition: Definition) -> Result<(), Error> {
         in_time(self.parse(registry, subject, definition)).await.map(drop)
     }

@@ -69,6 +69,9 @@ impl ResolvedSchema {
     }
 
     /// Encodes JSON in Confluent's wire format. With JSON Schema, the text is validated and stays as it is. May block.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the input is malformed, does not match the schema, or is too complex to encode.
     pub fn encode(&self, notation: Notation, json: &[u8]) -> Result<Bytes, Error> {
         let json = str::from_utf8(json).map_err(|error| Error::Invalid(error.to_string()))?;
         self.loader.convert(|budget| {
@@ -100,12 +103,19 @@ impl Resolver {
     }
 
     /// The result of [`Self::resolve`], if that needs no request.
+    ///
+    /// # Errors
+    /// Returns the cached error if the registry was unavailable during a recent lookup.
     pub fn cached(&self, registry: &Registry, selector: &Arc<Selector>) -> Option<Result<Arc<ResolvedSchema>, Error>> {
         let key = (registry.caller.clone(), Arc::clone(selector));
         self.results().get(&key).filter(|entry| entry.expires > Instant::now()).map(|entry| entry.schema.clone())
     }
 
     /// Finds or registers a schema with the account of `registry`, within 15 s.
+    ///
+    /// # Errors
+    /// Fails if the schema is invalid or is not found, or if the registry rejects the request. An unavailable registry
+    /// is an error only if no earlier result is cached.
     pub async fn resolve(&self, registry: &Registry, selector: &Arc<Selector>) -> Result<Arc<ResolvedSchema>, Error> {
         if let Some(result) = self.cached(registry, selector) {
             return result;

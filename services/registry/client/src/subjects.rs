@@ -120,6 +120,9 @@ fn subject_path(subject: &str) -> String {
 
 impl Registry {
     /// The sorted names of the subjects that the account may read.
+    ///
+    /// # Errors
+    /// Fails if the registry is unavailable or rejects the request, for example because the login is wrong.
     pub async fn subjects(&self) -> Result<Vec<String>, Error> {
         let mut names: Vec<String> = self.get("/subjects").await?;
         names.sort();
@@ -127,6 +130,10 @@ impl Registry {
     }
 
     /// Takes one request for each subject. Leaves out those that were deleted meanwhile.
+    ///
+    /// # Errors
+    /// Fails if the registry is unavailable or rejects the request, for example because the account may not read a
+    /// subject.
     pub async fn summaries(&self, subjects: &[String]) -> Result<Vec<SubjectSummary>, Error> {
         let mut summaries = Vec::new();
         for subject in subjects {
@@ -143,6 +150,10 @@ impl Registry {
     }
 
     /// The versions that are not deleted, in ascending order. Empty if the subject does not exist.
+    ///
+    /// # Errors
+    /// Fails if the registry is unavailable or rejects the request, for example because the account may not read a
+    /// subject.
     pub async fn versions(&self, subject: &str) -> Result<Vec<i32>, Error> {
         self.list_versions(subject, "").await
     }
@@ -160,6 +171,10 @@ impl Registry {
     }
 
     /// A version that is not deleted; by default the latest.
+    ///
+    /// # Errors
+    /// Fails if the registry is unavailable or rejects the request, for example because the subject or the version does
+    /// not exist.
     pub async fn version(&self, subject: &str, version: Option<i32>) -> Result<SubjectVersion, Error> {
         let version = version.map_or_else(|| "latest".to_owned(), |number| number.to_string());
         self.get(&format!("{}/versions/{version}", subject_path(subject))).await
@@ -171,6 +186,9 @@ impl Registry {
     }
 
     /// The subjects and versions that have an id. The subject selects the context.
+    ///
+    /// # Errors
+    /// Fails if the registry is unavailable or rejects the request, for example because no schema has this id.
     pub async fn versions_of_id(&self, id: i32, subject: &str) -> Result<Vec<(String, i64)>, Error> {
         let all: Vec<Value> =
             self.get(&format!("/schemas/ids/{id}/versions?subject={}", percent_encode(subject))).await?;
@@ -178,6 +196,10 @@ impl Registry {
     }
 
     /// A subject with a version; by default the latest.
+    ///
+    /// # Errors
+    /// Fails if the registry is unavailable or rejects the request, for example because the subject or the version does
+    /// not exist.
     pub async fn describe(&self, subject: &str, version: Option<i32>) -> Result<SubjectDescription, Error> {
         let selected = self.version(subject, version).await?;
         let config = match self.get(&format!("/config/{}?defaultToGlobal=true", subject_segment(subject))).await {
@@ -189,6 +211,10 @@ impl Registry {
     }
 
     /// Adds a version unless the subject has this schema already. Returns its id and its version.
+    ///
+    /// # Errors
+    /// Fails if the registry is unavailable or rejects the request, for example because the schema is invalid or
+    /// incompatible.
     pub async fn register(
         &self,
         subject: &str,
@@ -218,6 +244,10 @@ impl Registry {
     }
 
     /// Compares a schema with the versions that the level of the subject names. Changes nothing.
+    ///
+    /// # Errors
+    /// Fails if the registry is unavailable or rejects the request, for example because the account lacks permission.
+    /// An incompatible schema is not an error.
     pub async fn check(&self, subject: &str, definition: &Definition, normalize: bool) -> Result<Compatibility, Error> {
         let (path, body) = (format!("/compatibility{}/versions", subject_path(subject)), json!(definition));
         let query = format!("?verbose=true&normalize={normalize}");
@@ -231,6 +261,10 @@ impl Registry {
     }
 
     /// Deletes a version, or all. Records stay readable unless the deletion is permanent. Returns the versions.
+    ///
+    /// # Errors
+    /// Fails if the registry is unavailable or rejects the request, for example because the version does not exist or
+    /// another schema refers to it.
     pub async fn delete(&self, subject: &str, version: Option<i32>, is_permanent: bool) -> Result<Vec<i32>, Error> {
         let path = subject_path(subject) + &version.map(|number| format!("/versions/{number}")).unwrap_or_default();
         let mut outcome = self.send(Method::DELETE, &path, &Value::Null).await;

@@ -31,6 +31,10 @@ pub enum Json {
 
 impl Json {
     /// Parses a text of up to [`crate::MAX_DEPTH`] levels. A repeated key keeps its first place and its last value.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the text is not JSON, [`Error::TooDeep`] if it is nested too deeply, and
+    /// [`Error::TooComplex`] if `budget` runs out.
     pub fn parse(text: &str, budget: &mut Budget) -> Result<Self, Error> {
         parser::parse(text, parser::Comments::Refused, budget)
     }

@@ -32,6 +32,10 @@ impl Schema {
     /// Parses a schema. The text of Protobuf may also be a `FileDescriptorProto` in base64.
     ///
     /// `dependencies` has the direct and the indirect references: each name once, and after its own dependencies.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the schema breaks a rule of its format, and [`Error::TooLarge`] if it exceeds the
+    /// limits on size or references. Also fails if it is nested too deeply or `budget` runs out.
     pub fn parse(
         format: Format,
         text: &str,
@@ -86,6 +90,9 @@ impl Schema {
     }
 
     /// The text that the registry stores with `normalize=true`: all is sorted whose order has no meaning.
+    ///
+    /// # Errors
+    /// Fails if `budget` runs out, or if the schema is nested too deeply.
     pub fn normalized_text(&self, budget: &mut Budget) -> Result<String, Error> {
         match &self.0 {
             Parsed::Avro(schema) => schema.normalized_text(budget),
@@ -98,6 +105,9 @@ impl Schema {
     /// A text that is equal for two spellings of the same schema. It is for comparing, and must not be stored.
     ///
     /// Avro's includes the types of the dependencies. For the other formats the caller also compares the references.
+    ///
+    /// # Errors
+    /// Fails if `budget` runs out, or if the schema is nested too deeply.
     pub fn identity(&self, budget: &mut Budget) -> Result<String, Error> {
         match &self.0 {
             Parsed::Avro(schema) => schema.identity(budget),
@@ -109,6 +119,9 @@ impl Schema {
 
     /// The text for the API's parameter `format`: Protobuf knows `serialized` (the descriptor in base64), and Avro
     /// `resolved` (with the types of the dependencies). Any other value gives the canonical text.
+    ///
+    /// # Errors
+    /// Fails if `budget` runs out, or if the schema is nested too deeply.
     pub fn formatted_text(&self, format: &str, budget: &mut Budget) -> Result<String, Error> {
         match &self.0 {
             Parsed::Avro(schema) if format.eq_ignore_ascii_case("resolved") => schema.resolved_text(budget),
@@ -119,6 +132,9 @@ impl Schema {
 
     /// Compares this new version with an old one. Returns up to [`MAX_MESSAGES`] incompatibilities in the words of
     /// Confluent's registry, and none if the versions are compatible.
+    ///
+    /// # Errors
+    /// Fails if `budget` runs out, or if the schemas are nested too deeply. An incompatibility is not an error.
     pub fn compare(&self, old: &Self, direction: Direction, budget: &mut Budget) -> Result<Vec<String>, Error> {
         let reader_and_writer = match direction {
             Direction::Backward => (&self.0, &old.0),
@@ -137,11 +153,19 @@ impl Schema {
     /// Decodes the bytes that follow the schema id in a record. Those of Protobuf begin with the message indexes.
     ///
     /// An Avro union gives its value without the name of the branch. An XML document gives a string.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the bytes cannot be decoded with this schema. Also fails if the value is nested
+    /// too deeply or `budget` runs out.
     pub fn decode(&self, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
         self.decode_as(Notation::Plain, bytes, budget)
     }
 
     /// As [`Schema::decode`], in either notation.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the bytes cannot be decoded with this schema. Also fails if the value is nested
+    /// too deeply or `budget` runs out.
     pub fn decode_as(&self, notation: Notation, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
         let text = || str::from_utf8(bytes).map_err(|error| Error::invalid(error.to_string()));
         match &self.0 {
@@ -155,14 +179,22 @@ impl Schema {
         }
     }
 
-    /// The reverse of [`Schema::decode`]. Refuses a value that does not match the schema, except with XSD.
+    /// The reverse of [`Schema::decode`].
     ///
     /// `message` names a message of Protobuf; the default is the first one of the file.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the value does not match the schema (XSD only requires a string), or if the
+    /// Protobuf message is unknown. Also fails if the value is nested too deeply or `budget` runs out.
     pub fn encode(&self, value: &Json, message: Option<&str>, budget: &mut Budget) -> Result<Vec<u8>, Error> {
         self.encode_as(Notation::Plain, value, message, budget)
     }
 
     /// As [`Schema::encode`]. Both notations are accepted; `notation` decides if a value has a meaning in each.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the value does not match the schema (XSD only requires a string), or if the
+    /// Protobuf message is unknown. Also fails if the value is nested too deeply or `budget` runs out.
     pub fn encode_as(
         &self,
         notation: Notation,

@@ -38,6 +38,10 @@ const MAX_BODY_BYTES: usize = 2 * MAX_SCHEMA_BYTES + (256 << 10);
 const MAX_BODIES_BYTES: usize = 6 * MAX_BODY_BYTES;
 
 /// Starts an instance on threads of its own. It listens at once, and is ready when it has read the topic.
+///
+/// # Errors
+/// Returns [`StartError::Anonymous`] if other machines could reach the service without a login and `allow_anonymous` is
+/// not set. Also fails if a thread cannot be started.
 pub fn start(endpoints: Endpoints, options: Options) -> Result<Server, StartError> {
     if options.login.is_none() && !options.allow_anonymous {
         endpoints.require_loopback(&options.public_urls)?;

@@ -41,12 +41,18 @@ impl Store {
     }
 
     /// The versions of a subject, oldest first.
+    ///
+    /// # Errors
+    /// Fails if the subject does not exist, or if it only has soft-deleted versions and `deleted` excludes them.
     pub fn versions(&self, subject: &Subject, deleted: Deleted) -> Result<Vec<&Version>, Error> {
         self.check_exists(subject, deleted)?;
         Ok(self.versions.of_subject(subject).filter(|version| deleted.admits(version.deleted)).collect())
     }
 
     /// One version of a subject.
+    ///
+    /// # Errors
+    /// Fails if the subject or the version does not exist, or if `deleted` excludes it.
     pub fn version(&self, subject: &Subject, selector: VersionSelector, deleted: Deleted) -> Result<&Version, Error> {
         let is_admitted = |version: &&Version| deleted.admits(version.deleted);
         let (found, number) = match selector {
@@ -65,6 +71,9 @@ impl Store {
     }
 
     /// The newest version whose metadata has all these properties.
+    ///
+    /// # Errors
+    /// Fails if the subject does not exist, or if none of its versions has all the properties.
     pub fn latest_with_metadata(
         &self,
         subject: &Subject,
@@ -81,6 +90,9 @@ impl Store {
     ///
     /// The id is that of the hint's context. A hint without a context also finds a subject of its name in another one, as
     /// deserialisers know only the topic.
+    ///
+    /// # Errors
+    /// Returns [`ErrorCode::SchemaNotFound`] if no version that the hint selects has this id.
     pub fn by_id(&self, id: i32, hint: &Subject) -> Result<Vec<&Version>, Error> {
         let mut found: Vec<&Version> = self.versions.with_id(id).collect();
         let rank = |subject: &Subject| match (subject.context() == hint.context(), subject.name() == hint.name()) {
@@ -98,6 +110,9 @@ impl Store {
 
     /// The versions with this GUID in all contexts, also soft-deleted ones: at least one. Any writer can give another schema
     /// the same GUID, so they are sorted by context and id: in a context the original stays first.
+    ///
+    /// # Errors
+    /// Returns [`ErrorCode::SchemaNotFound`] if no version has this GUID.
     pub fn by_guid(&self, guid: Guid) -> Result<Vec<&Version>, Error> {
         let mut found: Vec<&Version> = self.versions.with_guid(guid).collect();
         if found.is_empty() {
@@ -113,6 +128,9 @@ impl Store {
     }
 
     /// The versions that refer to this one directly and are not deleted, sorted by id.
+    ///
+    /// # Errors
+    /// Fails if the subject or the selected version does not exist.
     pub fn referenced_by(&self, subject: &Subject, selector: VersionSelector) -> Result<Vec<&Version>, Error> {
         let deleted = if selector == VersionSelector::Latest { Deleted::Exclude } else { Deleted::Include };
         let target = self.version(subject, selector, deleted)?;
@@ -131,6 +149,10 @@ impl Store {
     }
 
     /// The scope's own configuration, or with `default_to_global` the one that applies to it.
+    ///
+    /// # Errors
+    /// Returns [`ErrorCode::ConfigNotFound`] if a subject has no configuration of its own and `default_to_global` is
+    /// false.
     pub fn config(&self, scope: &Subject, default_to_global: bool) -> Result<Config, Error> {
         let effective = self.effective_config(scope);
         if default_to_global || has_defaults(scope) {
@@ -143,6 +165,9 @@ impl Store {
     }
 
     /// The scope's own mode, or with `default_to_global` the one that applies to it.
+    ///
+    /// # Errors
+    /// Returns [`ErrorCode::ModeNotFound`] if a subject has no mode of its own and `default_to_global` is false.
     pub fn mode(&self, scope: &Subject, default_to_global: bool) -> Result<Mode, Error> {
         let effective = self.effective_mode(scope);
         if default_to_global || has_defaults(scope) || self.modes.contains_key(scope) {

@@ -25,6 +25,9 @@ struct Search<'a> {
 impl Store {
     /// A schema of the subject with its dependencies, also soft-deleted ones. Of two references with one name, the one that
     /// is found first counts, which also ends a cycle.
+    ///
+    /// # Errors
+    /// Fails if a referenced version does not exist, or if the references are too many or too deeply nested.
     pub fn resolve(&self, subject: &Subject, schema: &Arc<Schema>) -> Result<Resolved, Error> {
         let mut search = Search::new(self);
         search.visit(subject, schema, 0)?;

@@ -43,6 +43,10 @@ struct Candidate<'a> {
 
 impl Store {
     /// The newest version of the subject that has the request's schema.
+    ///
+    /// # Errors
+    /// Fails if the subject does not exist, the schema or a reference is invalid, no version has the schema, or the
+    /// budget of `formats` runs out.
     pub fn look_up(
         &self,
         subject: &Subject,
@@ -59,6 +63,10 @@ impl Store {
 
     /// Why the schema is incompatible with one version, or else with those that the subject's level selects. No messages
     /// mean that it is compatible.
+    ///
+    /// # Errors
+    /// Fails if the version with the selected number does not exist, the schema or a reference is invalid, or the
+    /// budget of `formats` runs out.
     pub fn check_compatibility(
         &self,
         subject: &Subject,
@@ -77,6 +85,10 @@ impl Store {
 
     /// Checks a request to register. A schema that the subject has is found in every mode, so that producers go on while
     /// the registry is read-only.
+    ///
+    /// # Errors
+    /// Fails if the subject's name or mode does not allow the registration, the schema is invalid, too large or
+    /// incompatible, the requested version is not allowed, or the budget of `formats` runs out.
     pub fn prepare(
         &self,
         subject: &Subject,
