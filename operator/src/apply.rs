@@ -101,6 +101,10 @@ fn same_quantities(live: &Value, desired: &Value) -> bool {
 }
 
 /// Creates or updates an object. `observed` is the existing one, if it is known.
+///
+/// # Errors
+/// Fails if the existing object belongs to another owner or is being deleted, or if a call to the API server fails or
+/// times out.
 pub async fn apply<K>(
     client: &Client,
     desired: &K,

@@ -51,6 +51,9 @@ impl CallError {
 }
 
 /// Runs a call with a timeout.
+///
+/// # Errors
+/// Returns [`CallError::Api`] if the call returns an error, and [`CallError::Timeout`] if it does not complete in time.
 pub async fn with_timeout<T>(
     what: impl Into<String>,
     call: impl Future<Output = Result<T, kube::Error>>,

@@ -42,6 +42,10 @@ const RESYNC: Duration = Duration::from_mins(5);
 const MAX_PODS: u32 = 128;
 
 /// Reconciles a Connect. `cluster` is the one that it refers to.
+///
+/// # Errors
+/// Fails if the Connect or its workers cannot be read, or if its status cannot be written. Other problems are reported
+/// in the status.
 pub async fn reconcile(
     cached: &Connect,
     cluster: Option<&Cluster>,

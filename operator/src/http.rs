@@ -39,6 +39,9 @@ impl Health {
 }
 
 /// Binds the port. `[::]` stands for all addresses, also on a host without IPv6.
+///
+/// # Errors
+/// Fails if the port is in use or not permitted, or if the address is not local.
 pub async fn bind(address: SocketAddr) -> anyhow::Result<TcpListener> {
     use anyhow::Context as _;
     let bound = match TcpListener::bind(address).await {

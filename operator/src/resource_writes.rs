@@ -19,6 +19,10 @@ use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 
 /// Adds or removes the operator's finalizer, if that changes anything. A deleted resource needs none.
+///
+/// # Errors
+/// Fails if the API server does not respond or rejects the patch, for example because the resource has changed
+/// meanwhile.
 pub async fn sync_finalizer<K>(resource: &K, wanted: bool, client: &Client) -> Result<(), CallError>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
@@ -37,6 +41,9 @@ where
 }
 
 /// Writes the whole status; false if the resource has been deleted.
+///
+/// # Errors
+/// Fails if the API server rejects the status or does not respond in time.
 pub async fn write_status<K>(resource: &K, status: &impl Serialize, client: &Client) -> Result<bool, CallError>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
@@ -57,6 +64,9 @@ where
 }
 
 /// Writes the status if it has changed, and publishes a warning for each new problem; true if it has changed.
+///
+/// # Errors
+/// Fails if the API server rejects the status or does not respond in time.
 pub async fn update_status<K, S: PartialEq + Serialize>(
     resource: &K,
     previous: Option<&S>,

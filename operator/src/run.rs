@@ -25,7 +25,7 @@ use crate::options::Options;
 /// restart of the process, Kubernetes would wait up to 5 minutes before the next one.
 ///
 /// # Errors
-/// Without a kubeconfig, or if the port is in use.
+/// Fails if there is no kubeconfig, or if the port is in use.
 pub async fn run(options: Options, version: &str) -> anyhow::Result<()> {
     if rustls::crypto::CryptoProvider::get_default().is_none() {
         // Fails only if another thread has installed the same provider.

@@ -82,20 +82,31 @@ pub type KafkaFuture<'a, T> = BoxFuture<'a, Result<T, KafkaError>>;
 /// Requests about groups of any type. A group can have settings before its first member joins. All calls have a timeout.
 pub trait KafkaGroups: Send + Sync {
     /// The settings of the group itself, without the brokers' defaults.
+    ///
+    /// # Errors
+    /// Returns [`KafkaError::Unreachable`] if the brokers do not respond, and [`KafkaError::Refused`] if they return an
+    /// error code.
     fn group_settings<'a>(
         &'a self,
         cluster: &'a ClusterKey,
         group: &'a str,
     ) -> KafkaFuture<'a, BTreeMap<String, String>>;
     /// Changes settings, all of them or none. `None` removes a setting.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because a setting is unknown or its
+    /// value is invalid.
     fn alter_group_settings<'a>(
         &'a self,
         cluster: &'a ClusterKey,
         group: &'a str,
         changes: &'a BTreeMap<String, Option<String>>,
     ) -> KafkaFuture<'a, ()>;
-    /// Deletes a group with its offsets and settings; false if it has neither. While it has members, the error is retriable and
-    /// nothing changes.
+    /// Deletes a group with its offsets and settings; false if it has neither.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the deletion. While the group has members, the error is
+    /// retriable and nothing changes.
     fn delete_group<'a>(&'a self, cluster: &'a ClusterKey, group: &'a str) -> KafkaFuture<'a, bool>;
 }
 
@@ -104,8 +115,14 @@ pub trait KafkaGroups: Send + Sync {
 /// `ask` lists the ids of the brokers that may be asked, those that are most likely to answer first.
 pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
     /// Describes the cluster.
+    ///
+    /// # Errors
+    /// Fails if none of the brokers in `ask` gives a usable response.
     fn view<'a>(&'a self, cluster: &'a ClusterKey, ask: &'a [i32]) -> KafkaFuture<'a, ClusterView>;
     /// Asks the controller whether a broker may stop; `None` if no such broker is registered.
+    ///
+    /// # Errors
+    /// Fails if none of the brokers in `ask` gives a usable response.
     fn may_stop<'a>(
         &'a self,
         cluster: &'a ClusterKey,
@@ -113,11 +130,21 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
         broker: i32,
     ) -> KafkaFuture<'a, Option<StopCheck>>;
     /// Connects through the bootstrap Service, like a client. Returns the ids of all registered brokers.
+    ///
+    /// # Errors
+    /// Fails if no broker gives a usable response through the bootstrap Service.
     fn bootstrap<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, Vec<i32>>;
     /// Moves the leadership of all partitions to their preferred replicas, if those are in sync.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request as a whole. An error of a single partition does not
+    /// fail the call.
     fn elect_preferred_leaders<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, ()>;
 
     /// Changes the operator's settings through this broker, all of them or none. `None` removes a setting.
+    ///
+    /// # Errors
+    /// Fails if the broker cannot be reached or rejects one of the changes.
     fn alter_operator_settings<'a>(
         &'a self,
         cluster: &'a ClusterKey,
@@ -126,12 +153,27 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
     ) -> KafkaFuture<'a, ()>;
 
     /// Describes a topic; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached, or return an error other than an unknown topic.
     fn topic<'a>(&'a self, cluster: &'a ClusterKey, name: &'a str) -> KafkaFuture<'a, Option<TopicView>>;
     /// Creates a topic.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the topic already exists or a
+    /// setting is invalid.
     fn create_topic<'a>(&'a self, cluster: &'a ClusterKey, topic: &'a NewTopic) -> KafkaFuture<'a, TopicView>;
     /// Adds partitions to a topic, up to this number.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the topic does not exist or
+    /// already has more partitions.
     fn add_partitions<'a>(&'a self, cluster: &'a ClusterKey, topic: &'a str, partitions: i32) -> KafkaFuture<'a, ()>;
     /// Changes settings of a topic. `None` removes a setting, so that the brokers' default applies.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the topic does not exist or a
+    /// setting is invalid.
     fn alter_settings<'a>(
         &'a self,
         cluster: &'a ClusterKey,
@@ -139,11 +181,21 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
         changes: &'a BTreeMap<String, Option<String>>,
     ) -> KafkaFuture<'a, ()>;
     /// Deletes the topic with this id; false if it does not exist. A newer topic with the same name is kept.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the deletion.
     fn delete_topic<'a>(&'a self, cluster: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool>;
 
     /// Describes where all replicas are.
+    ///
+    /// # Errors
+    /// Returns [`KafkaError::Unreachable`] if the brokers do not respond, and [`KafkaError::Refused`] if they return an
+    /// error code.
     fn layout<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, Layout>;
     /// The space on the volumes of these brokers, as far as they answer.
+    ///
+    /// # Errors
+    /// The implementation for real brokers never fails: it leaves out the brokers that do not respond.
     fn space<'a>(&'a self, cluster: &'a ClusterKey, brokers: &'a [i32]) -> KafkaFuture<'a, BTreeMap<i32, Space>>;
     /// The damage that each of these brokers has found on its volume. A broker that does not answer has no entry.
     fn findings<'a>(
@@ -153,6 +205,10 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
     ) -> BoxFuture<'a, BTreeMap<i32, LogDirFindings>>;
     /// Starts reassignments. Returns the refused ones, each with the reason. Unless `changes_replication` is true, a
     /// partition must have as many replicas afterwards as before.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request as a whole. An error of a single partition does not
+    /// fail the call.
     fn reassign<'a>(
         &'a self,
         cluster: &'a ClusterKey,
@@ -160,10 +216,19 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
         changes_replication: bool,
     ) -> KafkaFuture<'a, Vec<String>>;
     /// Keeps new replicas off a broker, or allows them again.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the change of the setting.
     fn cordon<'a>(&'a self, cluster: &'a ClusterKey, broker: i32, cordoned: bool) -> KafkaFuture<'a, ()>;
     /// Limits the bytes per second that each broker copies for reassignments; `None` removes the limit.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the change of the setting.
     fn limit_copying<'a>(&'a self, cluster: &'a ClusterKey, rate: Option<i64>) -> KafkaFuture<'a, ()>;
     /// Removes the registration of a broker that does not return.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached, or if the controller rejects the removal.
     fn unregister<'a>(&'a self, cluster: &'a ClusterKey, broker: i32) -> KafkaFuture<'a, ()>;
 
     /// Closes the connections of a deleted Cluster.

@@ -75,6 +75,10 @@ fn controller(object: &impl Resource) -> Option<&OwnerReference> {
 }
 
 /// Checks the owner of an existing object.
+///
+/// # Errors
+/// Returns [`OwnershipError::NameTaken`] if the object does not belong to this owner, and [`OwnershipError::Deleting`]
+/// if it is being deleted or belongs to an earlier owner of the same name.
 pub fn check_owner<K>(live: &K, ownership: &Ownership) -> Result<(), OwnershipError>
 where
     K: Resource<DynamicType = ()>,

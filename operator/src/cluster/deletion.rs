@@ -27,12 +27,19 @@ use crate::resource_writes;
 const PODS_AT_ONCE: u32 = 200;
 
 /// Adds the finalizer if the policy is `Delete`, and removes it otherwise.
+///
+/// # Errors
+/// Fails if the API server does not respond or rejects the patch, for example because the resource has changed
+/// meanwhile.
 pub async fn sync_finalizer(cluster: &Cluster, context: &Context) -> Result<(), ReconcileError> {
     let wanted = cluster.deletion_policy() == DeletionPolicy::Delete;
     Ok(resource_writes::sync_finalizer(cluster, wanted, &context.client).await?)
 }
 
 /// Deletes the data if the policy is `Delete`, then removes the finalizer. Reports in the status what it waits for.
+///
+/// # Errors
+/// Fails if a call to the API server fails while deleting the data, writing the status or removing the finalizer.
 pub async fn finalize(cluster: &Cluster, context: &Context) -> Result<Action, ReconcileError> {
     let namespace = cluster.namespace().unwrap_or_default();
     let name = cluster.name_any();

@@ -29,6 +29,9 @@ const MAX_OBJECTS: u32 = 4000;
 const NODES_AT_ONCE: u32 = 50;
 
 /// Reads the existing objects.
+///
+/// # Errors
+/// Fails if the API server rejects a read or does not respond in time.
 pub async fn fetch(cluster: &Cluster, client: &Client) -> Result<ObservedCluster, CallError> {
     let namespace = cluster.namespace().unwrap_or_default();
     let name = cluster.name_any();

@@ -69,6 +69,10 @@ const CONCURRENT_CALLS: usize = 8;
 
 /// Reconciles a Cluster. Reads it again first, since the cached one may lack the status that the previous
 /// reconciliation has written.
+///
+/// # Errors
+/// Fails if the Cluster or its objects cannot be read, its finalizer or status cannot be written, or its deletion
+/// fails. Other problems are reported in the status.
 pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<Action, ReconcileError> {
     let namespace = cluster.namespace().unwrap_or_default();
     let name = cluster.name_any();

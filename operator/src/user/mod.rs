@@ -58,6 +58,10 @@ const WAITING_FOR_AUTHORIZER: &str = "WaitingForAuthorizer";
 const CACHE_RETRY: Duration = Duration::from_secs(1);
 
 /// Reconciles a User. `cluster` may be outdated.
+///
+/// # Errors
+/// Fails if a call to the API server fails, for example while reading the Users or writing the status. An invalid spec
+/// is reported in the status instead.
 pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -> Result<Action, ReconcileError> {
     let (name, key) = (user.name_any(), validate::cluster_key(user));
     // Locks the username until the status is written: the next reconciliation reads its owner from that status.

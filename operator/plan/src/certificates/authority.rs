@@ -53,6 +53,9 @@ pub struct GeneratedAuthority {
 
 impl GeneratedAuthority {
     /// The CA as it has to be now. Creates it if there is none.
+    ///
+    /// # Errors
+    /// Fails if a stored certificate or key cannot be parsed, or if a new one cannot be generated.
     pub fn update(
         present: Option<Self>,
         settings: &AuthoritySettings,
@@ -84,6 +87,9 @@ impl GeneratedAuthority {
     }
 
     /// The certificates that brokers and clients have to trust.
+    ///
+    /// # Errors
+    /// Fails if one of the CA's stored certificates is missing or malformed.
     pub fn trusted(&self) -> Result<Vec<Certificate>, CertificateError> {
         let identities = std::iter::once(&self.current).chain(&self.next).map(|identity| &identity.certificate);
         let mut trusted: Vec<Certificate> = Vec::new();

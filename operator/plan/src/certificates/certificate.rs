@@ -35,6 +35,10 @@ pub struct Certificate {
 
 impl Certificate {
     /// Reads all certificates of a PEM file; at least one. Ignores keys and comments.
+    ///
+    /// # Errors
+    /// Returns [`CertificateError::NoCertificate`] if the text contains no certificate or an unterminated one. Also
+    /// fails if a certificate is malformed.
     pub fn parse_all(text: &str) -> Result<Vec<Self>, CertificateError> {
         let mut all = Vec::new();
         for (start, _) in text.match_indices(BEGIN) {

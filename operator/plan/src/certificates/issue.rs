@@ -63,27 +63,44 @@ fn first_of(identity: &Identity) -> Option<Certificate> {
 }
 
 /// Checks that a private key in PEM belongs to a certificate.
+///
+/// # Errors
+/// Returns [`CertificateError::OtherKey`] if the key belongs to another certificate. Also fails if the key cannot be
+/// parsed.
 pub fn check_key(certificate: &Certificate, key: &str) -> Result<(), CertificateError> {
     let is_own = KeyPair::from_pem(key)?.subject_public_key_info() == certificate.public_key;
     if is_own { Ok(()) } else { Err(CertificateError::OtherKey) }
 }
 
 /// Creates a private key, in PEM.
+///
+/// # Errors
+/// Fails if the cryptography library cannot generate a key pair.
 pub fn generate_key() -> Result<String, CertificateError> {
     Ok(KeyPair::generate()?.serialize_pem())
 }
 
 /// The public key that belongs to a private one, both in PEM.
+///
+/// # Errors
+/// Fails if `key` is not a supported private key in PEM.
 pub fn public_key(key: &str) -> Result<String, CertificateError> {
     Ok(KeyPair::from_pem(key)?.public_key_pem())
 }
 
 /// Creates a key, and a certificate for it.
+///
+/// # Errors
+/// Fails if no key can be generated, and in the same cases as [`sign_key`].
 pub fn sign(signer: &Identity, request: &CertificateRequest, now: Timestamp) -> Result<Identity, CertificateError> {
     sign_key(signer, request, &generate_key()?, now)
 }
 
 /// Creates a certificate for a private key. `signer` is the certificate of the CA, followed by intermediate ones.
+///
+/// # Errors
+/// Returns [`CertificateError::NotAnAuthority`] if the signer is not a CA, and [`CertificateError::OtherKey`] if its
+/// key does not match its certificate. Also fails if a certificate, a key or a host name is malformed.
 pub fn sign_key(
     signer: &Identity,
     request: &CertificateRequest,

@@ -91,7 +91,11 @@ impl ClusterState {
         })
     }
 
-    /// Returns the Cluster if its brokers can be reached, otherwise reason and message.
+    /// Returns the Cluster if its brokers can be reached.
+    ///
+    /// # Errors
+    /// Returns a reason and a message for the condition if the Cluster does not exist, is being deleted, or has no
+    /// ready broker.
     pub fn reachable(&self, key: &ClusterKey) -> Result<&ReferencedCluster, (&'static str, String)> {
         let ClusterKey { namespace, name } = key;
         match self {
@@ -189,6 +193,9 @@ impl NameKind {
 /// Checks whether a resource in `namespace` may use these names of the Cluster. In the namespace of the Cluster it may
 /// use all. In others one entry of `spec.access` has to admit the namespace and all names: the union of two entries
 /// could allow more than each of them was meant to. Returns the limits of the first such entry.
+///
+/// # Errors
+/// Fails if no entry of `spec.access` admits the namespace, or if none of the entries that admit it covers all names.
 pub fn check_access(
     cluster: &ReferencedCluster,
     key: &ClusterKey,

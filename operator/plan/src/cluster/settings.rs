@@ -63,7 +63,11 @@ pub(super) fn broker_settings(config: &BTreeMap<String, Value>, brokers: i32) ->
     CheckedSettings { accepted, refused, errors: limit_errors(errors) }
 }
 
-/// The value as text, or why it is refused whatever the other settings are.
+/// Checks one broker setting independently of the others, and returns its value as text.
+///
+/// # Errors
+/// Returns the reason if the setting is unsupported or controlled by the operator, the value is invalid, or
+/// `min.insync.replicas` exceeds `brokers`.
 pub fn broker_setting(name: &str, value: &Value, brokers: i32) -> Result<String, String> {
     if let Some(source) = controlled_by(name) {
         return Err(format!("set by {source}; remove it"));

@@ -67,6 +67,10 @@ fn acls(connect: &Connect) -> Vec<AclRule> {
 }
 
 /// Checks that the brokers know the `live` User, and that its Secret has the files for this listener.
+///
+/// # Errors
+/// Fails if the User is not ready in its current generation, or if its Secret is missing, has another owner or does not
+/// match the listener.
 pub fn check(live: &User, secret: Option<&Secret>, listener: &ClientListener) -> Result<(), PhaseFailure> {
     let all = live.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     let current = |type_| conditions::find(all, type_).filter(|of| of.observed_generation == live.metadata.generation);

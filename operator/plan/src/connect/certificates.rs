@@ -42,6 +42,9 @@ pub const PASSWORD: &str = "password";
 const YEAR: Duration = Duration::from_hours(365 * 24);
 
 /// The Secret as it has to be now. It keeps the files of `present` that are not due. `random` is for a new password.
+///
+/// # Errors
+/// Fails if the stored CA is unusable, or if a certificate or the key store cannot be created.
 pub fn secret(
     connect: &Connect,
     present: Option<&Secret>,

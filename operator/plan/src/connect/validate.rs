@@ -37,6 +37,10 @@ pub fn cluster_key(connect: &Connect) -> ClusterKey {
 }
 
 /// Validates a Connect. `siblings` are the Connects of the same Cluster, and `present_listener` is that of existing workers.
+///
+/// # Errors
+/// Fails if the spec is invalid, is not admitted by the Cluster, conflicts with a sibling, or has no suitable listener.
+/// Also fails, without stalling, while the Cluster or the listener is not available.
 pub fn validate(
     connect: &Connect,
     cluster: Option<&Cluster>,

@@ -40,6 +40,9 @@ pub fn pause(connect: &Connect) -> Option<String> {
 }
 
 /// Checks that none of the resources for the same connector has a stronger claim.
+///
+/// # Errors
+/// Returns a stalled failure that names the owner if another Connector manages the connector.
 pub fn check_rivals(resource: &Connector, rivals: &[Arc<Connector>]) -> Result<(), PhaseFailure> {
     let Some(owner) = reference::other_owner(resource, rivals.iter(), claim) else { return Ok(()) };
     let message = format!(
@@ -66,6 +69,9 @@ pub(super) fn is_established(resource: &Connector) -> bool {
 
 /// Checks that the resource may change an existing connector. The marker of any Connect counts, since a renamed Connect
 /// keeps its topics. The status counts too, since a manual change of the settings can remove the marker.
+///
+/// # Errors
+/// Returns a stalled failure if the operator has not created the connector and the resource does not ask to adopt it.
 pub fn check_existing(resource: &Connector, observed: &ObservedConnector) -> Result<(), PhaseFailure> {
     let name = resource.connector_name();
     let is_marked = observed.setting(MARKER).and_then(|marker| marker.rsplit('/').next()) == Some(name);

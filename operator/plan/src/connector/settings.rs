@@ -30,6 +30,10 @@ pub fn controlled_by(setting: &str) -> Option<&'static str> {
 }
 
 /// The settings of the connector. `spec.config` overrides those for clients.
+///
+/// # Errors
+/// Fails if `spec.config` is invalid or contains a setting that the operator controls, the workers lack the class or
+/// version, or the Connect has not reported the needed client settings yet.
 pub fn build(resource: &Connector, connect: &Connect, plugins: &[PluginStatus]) -> Result<Settings, PhaseFailure> {
     let (spec, name) = (&resource.spec, resource.connector_name());
     let given = normalized(&spec.config, |setting, value| match controlled_by(setting) {
@@ -96,6 +100,9 @@ fn find_plugin<'a>(resource: &Connector, plugins: &'a [PluginStatus]) -> Result<
 
 /// Checks the references to Secrets, since a worker takes one that it cannot resolve as the value. `secrets` are the
 /// existing ones that the workers mount.
+///
+/// # Errors
+/// Fails if a reference is malformed, or if its Secret is not mounted by the workers, does not exist or lacks the key.
 pub fn check_references(resource: &Connector, connect: &Connect, secrets: &[Secret]) -> Result<(), PhaseFailure> {
     for (setting, value) in &resource.spec.config {
         for rest in value.as_str().unwrap_or_default().split("${secret:").skip(1) {

@@ -31,6 +31,9 @@ impl ValidatedGroup {
 }
 
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Groups for the same group.
+///
+/// # Errors
+/// Fails if the Cluster does not admit the Group, another Group manages the same group, or `spec.config` is invalid.
 pub fn validate(
     group: &Group,
     siblings: &[Arc<Group>],

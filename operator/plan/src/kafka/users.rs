@@ -56,8 +56,14 @@ pub struct UserChanges {
 /// Requests about users. All calls have a timeout.
 pub trait KafkaUsers: Send + Sync {
     /// Describes a user.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached, or reject a request for the user's credentials, ACLs or quotas.
     fn user<'a>(&'a self, cluster: &'a ClusterKey, name: &'a str) -> KafkaFuture<'a, UserView>;
-    /// Changes a user. If a change fails, the later ones are not made.
+    /// Changes a user.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject a change. The later changes are then not made.
     fn alter_user<'a>(
         &'a self,
         cluster: &'a ClusterKey,

@@ -48,7 +48,7 @@ pub trait Addresses: Send + Sync {
     /// Reads the operator's certificate for these brokers.
     ///
     /// # Errors
-    /// The reason, for people.
+    /// Returns a message for the user if the certificate cannot be read or is unusable.
     fn certificate<'a>(&'a self, cluster: &'a ClusterKey) -> BoxFuture<'a, Result<TlsClient, String>>;
 }
 

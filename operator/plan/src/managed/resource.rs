@@ -32,6 +32,9 @@ pub trait ManagedResource:
     fn fields(&self) -> Fields<'_>;
 
     /// Deletes the object with this [`Fields::id`]; false if it does not exist.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the deletion.
     fn delete<'a>(kafka: &'a dyn Kafka, cluster: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool>;
 }
 

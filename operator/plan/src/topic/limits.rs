@@ -24,6 +24,9 @@ struct Usage {
 
 /// `neighbours` returns the other Topics with the same namespace and Cluster. What is free goes to the oldest Topics that fit, so
 /// that concurrent reconciliations do not grant it twice.
+///
+/// # Errors
+/// Fails if the Cluster does not admit the Topic, or if the Topic would exceed a limit in `spec.access`.
 pub fn check(
     topic: &Topic,
     neighbours: impl FnOnce() -> Vec<Arc<Topic>>,

@@ -28,11 +28,14 @@ pub struct TopicUpdate {
     pub settings: BTreeMap<String, Option<String>>,
 }
 
-/// Returns the topic to create, or the outcome if it cannot be created now. `registered` is the number of registered
-/// brokers.
+/// Returns the topic to create. `registered` is the number of registered brokers.
 ///
 /// Without `spec.replicas` all brokers of a new Cluster have to be registered: the first ones would otherwise get all replicas.
 /// A broker that is added later delays no topic, since it may never start.
+///
+/// # Errors
+/// Returns `Rejected` if `spec.replicas` exceeds the number of brokers, and `Retrying` while the topic has to wait for
+/// brokers to register.
 pub fn new_topic(
     valid: &ValidatedTopic,
     cluster: &ReferencedCluster,

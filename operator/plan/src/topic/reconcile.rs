@@ -14,6 +14,9 @@ use crate::managed::settings;
 
 /// Creates the topic, or brings the existing one in line with the spec. `changes` gets what has changed, also if a
 /// later step fails.
+///
+/// # Errors
+/// Fails if a request to describe, create or change the topic cannot reach the brokers or is rejected.
 pub async fn reconcile(
     topic: &Topic,
     valid: &ValidatedTopic,

@@ -23,6 +23,10 @@ pub struct ValidatedTopic {
 }
 
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Topics for the same topic.
+///
+/// # Errors
+/// Fails if the Cluster does not admit the Topic, another Topic manages the same topic, the name is invalid or
+/// internal, or `spec.config` is invalid.
 pub fn validate(
     topic: &Topic,
     siblings: &[Arc<Topic>],

@@ -7,7 +7,10 @@ use odradek_crds::user::{AclOperation, AclPatternType, AclResourceType, AclRule,
 use odradek_model::Principal;
 use odradek_security::acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
-/// The access control lists of a user, or an error message for each invalid rule.
+/// The access control lists of a user.
+///
+/// # Errors
+/// Returns one message for each rule that yields an invalid ACL, for example with an empty name or a malformed host.
 pub fn acls(username: &str, rules: &[AclRule]) -> Result<BTreeSet<Acl>, Vec<String>> {
     let principal = Principal::user(username).to_string();
     let mut acls = BTreeSet::new();

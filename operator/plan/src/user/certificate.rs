@@ -38,6 +38,9 @@ pub struct UserCertificate {
 
 /// Determines the certificate. `present` is the User's Secret. Its certificate is kept until it expires soon, the key
 /// of the CA has changed, or the user requests another one.
+///
+/// # Errors
+/// Fails if a new certificate is due and `signer` cannot sign it, or if the certificate cannot be parsed.
 pub fn determine(
     user: &User,
     authority: &ClientsAuthority,

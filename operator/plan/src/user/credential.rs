@@ -80,7 +80,8 @@ pub fn determine(user: &User, chosen: Option<String>, present: Option<&Secret>, 
 /// The password that the spec refers to. `secret` is the Secret with that name, if it exists.
 ///
 /// # Errors
-/// Reason and message for the condition.
+/// Returns a reason and a message for the condition if the Secret or its key is missing, or if the value is not a valid
+/// password.
 pub fn chosen(source: &SecretKeyRef, secret: Option<&Secret>) -> Result<String, (&'static str, String)> {
     let SecretKeyRef { name, key } = source;
     let refuse = |reason, problem: String| (reason, format!("spec.authentication.password.secretKeyRef: {problem}"));
@@ -105,7 +106,8 @@ pub fn generate(random: &[u8; 32]) -> String {
 /// each client's configuration.
 ///
 /// # Errors
-/// What is wrong, without the password.
+/// Fails if the password is empty or too long, or contains a space, a double quote, a backslash or a character that is
+/// not printable ASCII. The message never contains the password.
 pub fn check(password: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\');
     if password.is_empty() || password.len() > MAX_PASSWORD_LENGTH {

@@ -8,6 +8,9 @@ use rcgen::KeyPair;
 use crate::certificates::{Certificate, CertificateError, Identity};
 
 /// Builds the file. `authorities` are in PEM.
+///
+/// # Errors
+/// Fails if a certificate or the key cannot be parsed, or if the PKCS #12 file cannot be encoded.
 pub fn build(
     identity: Option<&Identity>,
     authorities: Option<&str>,

@@ -14,6 +14,9 @@ use crate::kafka::{ClusterKey, Kafka, KafkaError};
 
 /// Brings password, access control lists and quotas in line with the spec. Returns what the brokers had before, and a
 /// description of the changes without secrets, if they reveal any.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached or reject a request. The changes made before the error remain.
 pub async fn apply(
     valid: &ValidatedUser,
     credential: Option<&Credential>,
@@ -26,6 +29,9 @@ pub async fn apply(
 }
 
 /// Removes password, access control lists and quotas of a user.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached or reject a request. The changes made before the error remain.
 pub async fn revoke(cluster: &ClusterKey, username: &str, kafka: &dyn Kafka) -> Result<(), KafkaError> {
     let nothing = DesiredUser { name: username.to_owned(), ..DesiredUser::default() };
     alter(cluster, &nothing, None, kafka).await.map(drop)
@@ -33,6 +39,9 @@ pub async fn revoke(cluster: &ClusterKey, username: &str, kafka: &dyn Kafka) -> 
 
 /// Lowers the quotas of a User whose spec is not applied to the limits of its namespace. Otherwise a tenant could escape a
 /// new limit with a pause or an invalid spec.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached, or reject the request to read or change the quotas.
 pub async fn enforce_quota_limits(
     user: &User,
     siblings: &[Arc<User>],

@@ -28,6 +28,9 @@ const KEY_STORE_PASSWORD: &str = "user.password";
 ///
 /// If there are certificates, a key store is added. It differs each time that it is built, so that of the `present`
 /// Secret is kept as long as the certificates are the same. `random` is for its password.
+///
+/// # Errors
+/// Fails if the key store cannot be built, for example because a certificate or the key is malformed.
 pub fn build(
     user: &User,
     own_annotations: BTreeMap<String, String>,

@@ -42,6 +42,10 @@ pub struct DesiredUser {
 
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Users with this name in
 /// this Cluster.
+///
+/// # Errors
+/// Fails if [`check_name`] rejects the User, or if an ACL is invalid or grants more than the Cluster allows the
+/// namespace.
 pub fn validate(
     user: &User,
     siblings: &[Arc<User>],
@@ -73,6 +77,9 @@ pub fn validate(
 
 /// Checks whether this User may manage the user of its name. Otherwise it must not change what the brokers have, not
 /// even when it is deleted.
+///
+/// # Errors
+/// Fails if the Cluster does not admit the User, the name belongs to a super user, or another User manages the name.
 pub fn check_name(user: &User, siblings: &[Arc<User>], cluster: &ClusterState) -> Result<(), ValidationError> {
     let (key, name) = (cluster_key(user), user.username());
     if let ClusterState::Exists(cluster) = cluster {
