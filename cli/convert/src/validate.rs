@@ -141,7 +141,10 @@ pub(crate) fn pod_field(name: &str, value: &Value) -> Result<(), String> {
     first_refusal(&cluster_with(&[("template", json!({"pod": {name: value}}))]), "spec.template.pod")
 }
 
-/// Checks one setting of a Topic. The error says what is wrong.
+/// Checks one setting of a Topic.
+///
+/// # Errors
+/// Returns the reason if the setting is unknown or its value is not allowed.
 pub fn topic_setting(name: &str, value: &Value) -> Result<(), String> {
     setting(Kind::Topic, name, value)
 }
@@ -159,7 +162,10 @@ pub fn is_internal_topic(name: &str) -> bool {
     odradek_model::TopicName::new(name).is_ok_and(|name| name.is_internal())
 }
 
-/// Checks one entry of `spec.authorization.acls` of a User. The error says what is wrong.
+/// Checks one entry of `spec.authorization.acls` of a User.
+///
+/// # Errors
+/// Returns the first reason for which a User with this rule would be rejected.
 pub fn acl_rule(rule: &Value) -> Result<(), String> {
     let spec = json!({
         "clusterRef": {"name": "cluster"},
