@@ -31,7 +31,7 @@ impl BrokerAccess {
         let (own, trusted) =
             try_join(read(names::operator_certificate(&cluster.name)), read(names::private_trust(&cluster.name)))
                 .await?;
-        let incomplete = || "the operator's certificate, or that of the CA, is missing in its Secret".to_owned();
+        let incomplete = || "the operator's certificate or the CA certificate is missing from its Secret".to_owned();
         let identity = tls_identity(&own).ok_or_else(incomplete)?;
         let files = TlsFiles {
             certificate: identity.certificate.into_bytes(),

@@ -124,7 +124,8 @@ impl Reconciler<'_> {
         let present: Option<Secret> = self.get(&name).await.map_err(failed)?;
         let own = present.as_ref().filter(|live| check_owner(*live, &build::ownership(self.connect)).is_ok());
         let desired = certificates::secret(self.connect, own, &random::bytes(), Context::now().0).map_err(|error| {
-            let message = format!("Secret {name}: {error}; delete it, and the workers restart with new certificates");
+            let message =
+                format!("Secret {name}: {error}; delete the Secret to make the workers restart with new certificates");
             PhaseFailure { reason: "InvalidCertificate", message, stalled: true }
         })?;
         self.write_over(&desired, present.as_ref()).await

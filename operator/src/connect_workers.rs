@@ -197,7 +197,7 @@ impl Poll {
         client: &Client,
     ) -> Result<(), PhaseFailure> {
         let Ok(_permit) = self.changes.try_acquire() else {
-            let message = format!("the workers are busy with changes of {MAX_CHANGES} other connectors");
+            let message = format!("the workers are busy applying changes to {MAX_CHANGES} other connectors");
             return Err(PhaseFailure { reason: WORKERS_UNAVAILABLE, message, stalled: false });
         };
         let Err(error) = Connection::new(self.worker.clone()).change(connector, request).await else { return Ok(()) };

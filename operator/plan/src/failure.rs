@@ -27,7 +27,8 @@ pub struct PhaseFailure {
 /// Reason if other objects have names that a resource needs.
 pub const NAME_TAKEN: &str = "NameTaken";
 /// Begins the message about such objects, which then lists all of them.
-const NAMES_TAKEN: &str = "choose another name for this resource, since others have the names of its objects: ";
+const NAMES_TAKEN: &str =
+    "choose another name for this resource, since the names of the objects that it needs are already taken: ";
 
 impl From<&OwnershipError> for PhaseFailure {
     fn from(error: &OwnershipError) -> Self {

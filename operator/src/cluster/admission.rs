@@ -55,6 +55,6 @@ pub(super) async fn try_pod(
 }
 
 fn refused(cause: &str) -> PhaseFailure {
-    let message = format!("{cause}; the present pod stays until the spec or the policy is corrected");
+    let message = format!("{cause}; the current pod is kept until the spec or the policy is corrected");
     PhaseFailure { reason: REFUSED, message, stalled: true }
 }

@@ -56,7 +56,7 @@ impl Restarter<'_> {
         let mut last = None;
         for broker in &plan.replace {
             if let Some(live) = observed.pods.get(broker) {
-                let reason = "it does not run, and has an old revision";
+                let reason = "it is not running and has an old revision";
                 let result = self.stop(*broker, live, Means::Deletion, reason).await;
                 last = Some(Attempt { broker: *broker, result });
             }
@@ -137,7 +137,9 @@ impl Restarter<'_> {
         }
         let reason = match unavailable {
             None => "it has an old revision".to_owned(),
-            Some(partitions) => format!("it has an old revision; unavailable until it is back: {partitions}"),
+            Some(partitions) => {
+                format!("it has an old revision; these partitions are unavailable until it is back: {partitions}")
+            }
         };
         let means = if is_ready { Means::Eviction } else { Means::Deletion };
         self.stop(broker, live, means, &reason).await.inspect_err(|_| self.context.rollout_slots.free(&key))
@@ -201,8 +203,8 @@ impl Restarter<'_> {
             Some(429) => Some(PhaseFailure {
                 reason: "WaitingForDisruptionBudget",
                 message: format!(
-                    "the PodDisruptionBudget does not allow to evict pod {name}: another one is not ready, or was \
-                     evicted shortly before{}",
+                    "the PodDisruptionBudget does not allow evicting pod {name}: another broker pod is not ready, or \
+                     was evicted a moment ago{}",
                     self.valid
                         .omitted
                         .former_budget(&self.valid.name)

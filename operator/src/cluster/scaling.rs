@@ -51,7 +51,7 @@ impl Scaler<'_> {
             match self.context.kafka.layout(&key(self.cluster)).await {
                 Ok(found) => layout = Some(found),
                 Err(error) => {
-                    report.failure = Some(kafka_failure("cannot read where the replicas are", &error));
+                    report.failure = Some(kafka_failure("cannot read the current placement of the replicas", &error));
                 }
             }
         }
@@ -152,7 +152,7 @@ impl Scaler<'_> {
                 let admitted = self.context.kafka.cordon(&key(self.cluster), broker.id, false).await;
                 admitted.map_err(|error| kafka_failure("cannot allow new replicas on a broker", &error))?;
                 self.mark(&service, names::CORDONED_ANNOTATION, false).await?;
-                self.publish("AdmittedBroker", format!("broker {} gets new replicas again", broker.id)).await;
+                self.publish("AdmittedBroker", format!("broker {} accepts new replicas again", broker.id)).await;
             }
         }
         Ok(())

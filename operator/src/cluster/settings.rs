@@ -32,7 +32,7 @@ pub(super) async fn apply(
     }
     context.metrics.count_write(KIND);
     info!(cluster = valid.name, namespace = valid.namespace, settings = names, "changed settings without a restart");
-    let note = format!("changed without a restart: {names}");
+    let note = format!("changed these broker settings without a restart: {names}");
     context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "ChangedSettings", "Apply", note).await;
     None
 }

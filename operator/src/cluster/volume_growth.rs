@@ -38,7 +38,10 @@ pub(super) async fn grow(writer: &Writer<'_>, report: &ReconcileReport, ask: &[i
             growth = match request(writer, claim, size).await.map_err(call_failure) {
                 Ok(enlarged) => decide(&enlarged, None, max_size),
                 Err(failure) if failure.stalled => refused(&failure.message),
-                Err(failure) => Growth::Wait { reason: GROWING, problem: format!("has to grow: {}", failure.message) },
+                Err(failure) => Growth::Wait {
+                    reason: GROWING,
+                    problem: format!("needs to grow, but the request to expand it failed: {}", failure.message),
+                },
             };
         }
         claims.insert(claim.name_any(), growth);
@@ -67,7 +70,7 @@ async fn request(
     info!(cluster = valid.name, namespace = valid.namespace, claim = name, before, size, "requested a larger volume");
     // With the version, each growth has its own event.
     let related = ObjectReference { resource_version: enlarged.resource_version(), ..claim.object_ref(&()) };
-    let note = format!("PersistentVolumeClaim {name} grows from {before} to {size}");
+    let note = format!("PersistentVolumeClaim {name} is growing from {before} to {size}");
     context
         .publish_event(&cluster.object_ref(&()), Some(related), EventType::Normal, "GrowingVolume", "Grow", note)
         .await;

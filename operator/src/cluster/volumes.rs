@@ -72,7 +72,7 @@ pub(super) async fn recreate_unbound(writer: &Writer<'_>, report: &mut Reconcile
             Ok(()) => {
                 writer.publish_write("Deleted", &claim).await;
                 let name = claim.name_any();
-                let message = format!("PersistentVolumeClaim {name} never had a volume, and is created again");
+                let message = format!("PersistentVolumeClaim {name} never had a volume, and is being created again");
                 PhaseFailure { reason: "RecreatingVolume", message, stalled: false }
             }
             Err(error) => call_failure(error),
@@ -155,7 +155,8 @@ pub(super) async fn refill(
             broker.held_back = false;
             broker.releasing = request.map(|(_, request)| volume::with_request(broker.released.as_deref(), request));
             refilled = Some(broker.id);
-            let note = format!("broker {} gets an empty volume and copies its replicas from others", broker.id);
+            let note =
+                format!("broker {} will get an empty volume and copy its replicas from other brokers", broker.id);
             info!(cluster = valid.name, namespace = valid.namespace, "{note}");
             let about = cluster.object_ref(&());
             context.publish_event(&about, None, EventType::Warning, "RefillingBroker", "Refill", note).await;

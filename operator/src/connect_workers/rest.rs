@@ -51,8 +51,8 @@ impl RestError {
             Self::Refused(StatusCode::BAD_REQUEST, Some(text)) if has_settings => {
                 // Kafka's last line refers to an endpoint that users do not reach.
                 let text = redactor.message(text.split("\nYou can also find").next().unwrap_or_default());
-                let next = "correct them, or the system that they refer to";
-                (INVALID_CONFIG, format!("spec.config: the workers refuse the settings: {text}; {next}"))
+                let next = "correct the settings, or the external system that they refer to";
+                (INVALID_CONFIG, format!("spec.config: the workers rejected the settings: {text}; {next}"))
             }
             // Jetty's page for an `Error` of Java, such as `NoClassDefFoundError`.
             Self::Refused(StatusCode::INTERNAL_SERVER_ERROR, None) if has_settings => (
@@ -144,7 +144,7 @@ impl Connection {
         let body = self.send(Method::GET, path, None).await?;
         parse(&body).ok_or_else(|| {
             RestError::NoResponse(format!(
-                "worker {} has an unknown format or too many values in {path}",
+                "worker {} returned an unknown format or too many values for {path}",
                 self.worker.pod
             ))
         })
@@ -156,7 +156,7 @@ impl Connection {
         let failed = |problem: String| RestError::NoResponse(format!("worker {} {problem}", self.worker.pod));
         let (code, body) = response
             .map_err(|_| failed(format!("has not responded within {limit:?}")))?
-            .map_err(|error| failed(format!("cannot be asked: {error}")))?;
+            .map_err(|error| failed(format!("cannot be queried: {error}")))?;
         if code.is_success() {
             return Ok(body);
         }

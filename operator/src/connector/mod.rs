@@ -103,7 +103,7 @@ impl Reconciliation<'_> {
             return Ok(Action::requeue(CACHE_RETRY));
         }
         if planned.iter().any(Request::has_settings) && self.has_new_spec() {
-            let message = "the workers validate the settings".to_owned();
+            let message = "the workers are validating the connector's settings".to_owned();
             let failure = Some(PhaseFailure { reason: APPLYING, message, stalled: false });
             self.write_status(&Report { observed, failure, ..Report::default() }, redactor).await?;
         }

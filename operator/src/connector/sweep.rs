@@ -101,7 +101,8 @@ async fn delete(connector: String, connect: &Connect, poll: &Poll, context: &Con
         }
     };
     info!(connector, connect = name, namespace, "{note}");
-    let (about, note) = (connect.object_ref(&()), format!("{connector} has no resource any more: {note}"));
+    let (about, note) =
+        (connect.object_ref(&()), format!("connector {connector} no longer has a Connector resource: {note}"));
     let related = ObjectReference { name: Some(connector), ..ObjectReference::default() };
     context.publish_event(&about, Some(related), type_, reason, "Delete", note).await;
 }

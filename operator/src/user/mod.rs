@@ -148,7 +148,7 @@ async fn refuse(
     let live = live_cluster::find(&key, context).await?;
     let state = live.as_ref().map_or(ClusterState::NotFound, ClusterState::of);
     let Err(errors) = validate::validate(user, siblings, &state) else {
-        let message = "the Cluster has changed meanwhile".to_owned();
+        let message = "the Cluster changed while this User was being reconciled".to_owned();
         return Ok(UserOutcome::WaitingForCluster { reason: CLUSTER_NOT_AVAILABLE, message });
     };
     let ClusterState::Exists(cluster) = &state else { return Ok(UserOutcome::Invalid(errors)) };
@@ -221,7 +221,7 @@ async fn manage(
             // Unlike other outages, this one ends `Ready`.
             view = alter(user, valid, Some(&credential), context).await.map_err(|error| UserOutcome::Retrying {
                 reason: "PasswordPending",
-                message: format!("the Secret has a new password, which the brokers lack: {error}"),
+                message: format!("the Secret contains a new password that is not set on the brokers yet: {error}"),
             })?;
         } else {
             view = alter(user, valid, Some(&credential), context).await?;
@@ -253,13 +253,14 @@ async fn manage(
         return Err(UserOutcome::Retrying { reason: WAITING_FOR_AUTHORIZER, message: message.into() });
     }
     if awaits_trust {
-        let message =
-            "its certificate is of a new clients CA, which all brokers trust five minutes after it was published";
+        let message = "this User's certificate is signed by a new clients CA; all brokers trust that CA \
+                       five minutes after it was published";
         return Err(UserOutcome::Retrying { reason: "WaitingForTrust", message: message.into() });
     }
     if let Some(ClientListener { name, .. }) = pending {
         let message = format!(
-            "its Secret is for listener {name}, which not all brokers serve yet; see the rollout of the Cluster"
+            "this User's Secret is for listener {name}, which not all brokers serve yet; see the rollout of the \
+             Cluster"
         );
         return Err(UserOutcome::WaitingForCluster { reason: "WaitingForListener", message });
     }
@@ -274,7 +275,9 @@ async fn renew_certificates(user: &User, cluster: &ClusterState, context: &Conte
     }
     let Some(live) = own_secret::read(user, context).await? else {
         let Some(name) = user.status.as_ref().and_then(|status| status.secret.as_ref()) else { return Ok(()) };
-        let message = format!("Secret {name} was deleted; restore it, or end the pause to get a new one");
+        let message = format!(
+            "Secret {name} was deleted; restore it, or end the pause so that the operator creates a new Secret"
+        );
         return Err(UserOutcome::Rejected { reason: "SecretMissing", message });
     };
     let lacks_authority = |proof: &Proof<'_>| {
@@ -352,9 +355,11 @@ async fn write_secret(
     info!(user = name, namespace = user.namespace().unwrap_or_default(), "wrote Secret of the user");
     let (type_, reason, note) = match user.status.as_ref().and_then(|status| status.secret.as_ref()) {
         None => return Ok(obstacle),
-        Some(_) if outcome == ApplyOutcome::Created => {
-            (EventType::Warning, "SecretRecreated", format!("Secret {name} was deleted; clients need the new one"))
-        }
+        Some(_) if outcome == ApplyOutcome::Created => (
+            EventType::Warning,
+            "SecretRecreated",
+            format!("Secret {name} was deleted; clients need the credentials from the new Secret"),
+        ),
         Some(_) => (EventType::Normal, "Updated", format!("updated Secret {name}")),
     };
     context.publish_event(&user.object_ref(&()), Some(new.object_ref(&())), type_, reason, "Apply", note).await;

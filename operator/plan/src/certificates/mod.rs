@@ -58,7 +58,7 @@ pub enum CertificateError {
     #[error("invalid certificate: {0}")]
     Invalid(String),
     /// The certificate may not sign others.
-    #[error("the certificate is not that of a CA (basicConstraints lacks CA:TRUE)")]
+    #[error("the certificate is not a CA certificate (basicConstraints lacks CA:TRUE)")]
     NotAnAuthority,
     /// The key belongs to another certificate.
     #[error("the key does not belong to the certificate")]

@@ -87,8 +87,8 @@ pub fn determine(cluster: &Cluster, observed: &ObservedCluster, own_id: &str) ->
     } else if found.values().any(|of| *of != cluster_id) {
         let listed = found.iter().map(|(id, of)| format!("{} ({of})", names::volume_claim(&cluster.name_any(), *id)));
         Some(format!(
-            "the volumes belong to different Kafka clusters: {}; correct the annotation {} of those where it is wrong, or \
-             choose another name for this Cluster",
+            "the volumes belong to different Kafka clusters: {}; correct the annotation {} on the \
+             PersistentVolumeClaims where it is wrong, or choose another name for this Cluster",
             listed.take(MAX_NAMED).collect::<Vec<_>>().join(", "),
             names::CLUSTER_ID_ANNOTATION
         ))
@@ -130,8 +130,9 @@ fn unidentified_volumes(cluster: &Cluster, unidentified: &[i32], found: &BTreeMa
     let known: BTreeSet<&str> = found.values().copied().collect();
     let id = known.first().filter(|_| known.len() == 1).copied().unwrap_or("true");
     format!(
-        "volumes with the names of this Cluster exist, and it is unknown whose records they have: {}; if they are those of a \
-         former Cluster, run: kubectl annotate odc {} {}={id}; otherwise choose another name for this Cluster",
+        "volumes with the names that this Cluster needs already exist, and it is unknown whose records they contain: \
+         {}; if they belong to a former Cluster, run: kubectl annotate odc {} {}={id}; otherwise choose another name \
+         for this Cluster",
         claim_names(cluster, unidentified.iter()),
         cluster.name_any(),
         names::ADOPT_VOLUMES_ANNOTATION

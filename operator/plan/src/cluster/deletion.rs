@@ -36,11 +36,13 @@ pub fn of_cluster(cluster: &Cluster, stateful_sets: &[PartialObjectMeta<Stateful
     }
     let remaining = || stateful_sets.iter().filter(|live| live.metadata.deletion_timestamp.is_none());
     if remaining().any(is_orphan) {
-        return Deletion::Keep("the brokers go on without an owner, as after --cascade=orphan");
+        return Deletion::Keep(
+            "the brokers keep running without an owner, as they do after a deletion with --cascade=orphan",
+        );
     }
     if cluster.spec.paused == Some(true) && (has_volumes || remaining().next().is_some()) {
-        let message = "the deletion waits, since spec.paused is true; to delete the volumes, end the pause; to keep them, set \
-                       spec.deletionPolicy to Retain";
+        let message = "the deletion is on hold, since spec.paused is true; to delete the volumes, \
+                       set spec.paused to false; to keep them, set spec.deletionPolicy to Retain";
         return Deletion::Wait(PhaseFailure { reason: DELETION_PAUSED, message: message.into(), stalled: true });
     }
     Deletion::Delete
@@ -76,7 +78,7 @@ pub fn of_released_volume(
         Some(live) if pod::is_scheduled(live) => Deletion::Wait(PhaseFailure {
             reason: "ReleasingVolume",
             message: format!(
-                "pod {} may still write to the volume that is given up; waiting until it has ended",
+                "pod {} may still write to the volume that is being released; waiting until the pod has terminated",
                 live.name_any()
             ),
             stalled: false,

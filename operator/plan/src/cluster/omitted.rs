@@ -36,8 +36,8 @@ impl OmittedKinds {
         let policy = self.network_policies.then(|| {
             let name = names::network_policy(cluster);
             format!(
-                "the operator writes no NetworkPolicy, and a former one closes the ports of new listeners: kubectl \
-                 delete networkpolicy {name} --ignore-not-found"
+                "the operator writes no NetworkPolicy, but one that it wrote earlier would block the ports of new \
+                 listeners; delete it with: kubectl delete networkpolicy {name} --ignore-not-found"
             )
         });
         let notes = policy.into_iter().chain(self.former_budget(cluster));
@@ -49,8 +49,8 @@ impl OmittedKinds {
         self.disruption_budgets.then(|| {
             let name = names::disruption_budget(cluster);
             format!(
-                "the operator writes no PodDisruptionBudget, and a former one may block drains and rollouts: kubectl \
-                 delete pdb {name} --ignore-not-found"
+                "the operator writes no PodDisruptionBudget, but one that it wrote earlier may block drains and \
+                 rollouts; delete it with: kubectl delete pdb {name} --ignore-not-found"
             )
         })
     }

@@ -246,7 +246,7 @@ impl Faults {
             } else if let Some(own) = RESERVED_PATHS.into_iter().find(overlaps) {
                 format!("overlaps {own}, which the broker needs")
             } else if !used.insert(path) {
-                "has another mount".to_owned()
+                "is already used by another mount".to_owned()
             } else {
                 continue;
             };

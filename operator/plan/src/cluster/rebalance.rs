@@ -103,15 +103,15 @@ impl Reasons {
             reasons.push(format!("replicas leave broker(s) {}", list(&self.leaving)));
         }
         if !self.joined.is_empty() {
-            reasons.push(format!("new broker(s) {} get their share", list(&self.joined)));
+            reasons.push(format!("new broker(s) {} are receiving their share of the replicas", list(&self.joined)));
         }
         if self.request.is_some() && !self.is_dry_run() {
             reasons.push(format!(
-                "replicas are spread evenly, as the annotation {} requests",
+                "replicas are being spread evenly, as the annotation {} requests",
                 names::REBALANCE_ANNOTATION
             ));
         }
-        if reasons.is_empty() { "moves that began earlier end".into() } else { reasons.join("; ") }
+        if reasons.is_empty() { "replica moves that began earlier are finishing".into() } else { reasons.join("; ") }
     }
 }
 
@@ -296,7 +296,7 @@ fn blocked(leaving: &BTreeSet<i32>, obstacles: &[Obstacle]) -> Option<PhaseFailu
         ),
         Obstacle::TooFewRacks { partition, present, left } => (
             "TooFewRacks",
-            format!("the replicas of {partition} are in {present} zones, and would be in {left}"),
+            format!("the replicas of {partition} are in {present} zones, but would be in only {left} afterwards"),
             "keep a broker in each zone, or reduce the replication factor",
         ),
         Obstacle::TooLittleSpace { partition, bytes } => (

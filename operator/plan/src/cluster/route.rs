@@ -277,7 +277,7 @@ impl ObservedRoutes {
         let is_usable = |live: &&TlsRoute| live.metadata.deletion_timestamp.is_none() && live.spec.name() == name;
         let own = match self.by_name.get(&name).filter(is_usable) {
             Some(live) => wanted.parent_refs.iter().find_map(|parent| live.obstacle(parent))?,
-            None => Obstacle { reason: WAITING, message: format!("TLSRoute {name} is not written yet") },
+            None => Obstacle { reason: WAITING, message: format!("the operator has not written TLSRoute {name} yet") },
         };
         let has_host = |live: &&TlsRoute| live.spec.conflicts_with(wanted, &live.namespace().unwrap_or_default());
         let Some(other) = self.by_name.values().find(has_host) else {

@@ -43,7 +43,11 @@ pub fn step<'a>(
         }
         None => return Step::Remove,
         Some(Err(ValidationError { reason, message })) => {
-            let kept = if has_service { format!("; until then the {title} keeps its settings") } else { String::new() };
+            let kept = if has_service {
+                format!("; until this is corrected, the {title} keeps its current settings")
+            } else {
+                String::new()
+            };
             return Step::Report(condition::not_ready(kind, reason, format!("{message}{kept}")));
         }
         Some(Ok(service)) => service,

@@ -346,8 +346,8 @@ fn storage_ready(valid: &ValidatedCluster, report: &ReconcileReport) -> NewCondi
             return pending(
                 "Resizing",
                 &format!(
-                    "has {capacity} and is being resized to {size}; if that does not end, kubectl describe pvc {name} shows \
-                     why, and a smaller spec.storage.volumes[0].size takes it back"
+                    "has {capacity} and is being resized to {size}; if the resize does not finish, kubectl describe \
+                     pvc {name} shows why, and setting a smaller spec.storage.volumes[0].size takes it back"
                 ),
             );
         }

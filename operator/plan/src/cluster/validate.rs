@@ -60,8 +60,8 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     if needs_zones && set.zones.iter().any(|(id, zone)| zone.is_none() && !observed.stateful_sets.contains_key(id)) {
         errors.push(invalid(
             "NoZones",
-            "spec.rack.zones: required, since no node with a zone admits the brokers (check nodeSelector, tolerations and \
-             affinity in spec.template.pod), or the operator may not read nodes",
+            "spec.rack.zones: required, since the brokers cannot be scheduled on any node that has a zone (check \
+             nodeSelector, tolerations and affinity in spec.template.pod), or the operator may not read nodes",
         ));
         may_create = false;
     }

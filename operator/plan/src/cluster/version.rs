@@ -55,7 +55,7 @@ pub fn target(cluster: &Cluster, observed: &ObservedCluster, newest: &str) -> Ta
 fn refusal(wanted: &str, running: Option<&str>, level: Option<i32>, newest: &str) -> Option<ValidationError> {
     let refuse = |reason, message| Some(ValidationError { reason, message });
     let (Some([major, minor]), Some(own)) = (minor_of(wanted), minor_of(newest)) else {
-        return refuse("UnknownVersion", format!("spec.version: {wanted:?} is no version such as {newest}"));
+        return refuse("UnknownVersion", format!("spec.version: {wanted:?} is not a version number such as {newest}"));
     };
     let supported = supported_minors(own);
     if [major, minor] > own {

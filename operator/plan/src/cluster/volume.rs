@@ -125,7 +125,8 @@ pub fn difference(cluster: &str, storage: &Storage, brokers: &[Broker], observed
     }
     let others = if others > 0 { format!(", and {others} more") } else { String::new() };
     Some(format!(
-        "the spec holds for new volumes: {}{others}; to replace these volumes, list their brokers in spec.decommission",
+        "the spec holds for new volumes only, and existing volumes differ: {}{others}; to replace these volumes, list \
+         their brokers in spec.decommission",
         named.join(", ")
     ))
 }
@@ -183,8 +184,9 @@ pub fn find_fault(
             "VolumeLost",
             true,
             format!(
-                "PersistentVolumeClaim {name} has lost its PersistentVolume; restore that with the same name. If it is \
-                 permanently lost, annotate the Cluster with {}=\"{broker}\": the broker then copies its replicas from others",
+                "PersistentVolumeClaim {name} has lost its PersistentVolume; restore the PersistentVolume with the \
+                 same name. If it is permanently lost, annotate the Cluster with {}=\"{broker}\": the broker then \
+                 copies its replicas from other brokers",
                 names::RELEASE_VOLUME_ANNOTATION
             ),
         );
@@ -266,8 +268,9 @@ pub fn refill_obstacle(
     // Who gives up the records need not wait: the other broker may have lost its volume too.
     let (unready, request) = unready.zip(request)?;
     wait(format!(
-        "broker {broker} gets an empty volume and copies its replicas, once broker {unready} is ready; if that does not \
-         return, give up what only this volume had with the annotation {}=\"{request}\"",
+        "broker {broker} will get an empty volume and copy its replicas once broker {unready} is ready; if the \
+         unready broker does not return, give up the records that only the missing volume contained with the \
+         annotation {}=\"{request}\"",
         names::RELEASE_VOLUME_ANNOTATION
     ))
 }

@@ -63,8 +63,8 @@ pub fn decide(claim: &PersistentVolumeClaim, space: Option<Space>, max_size: &st
     if bytes(present) < bytes(requested) {
         let step = format!("from {present} to {requested}");
         return match expansion_error(claim) {
-            Some(error) => wait("ExpansionFailed", format!("does not grow {step}: {error}; see {describe}")),
-            None => wait(GROWING, format!("grows {step}; if that does not end, {describe} shows why")),
+            Some(error) => wait("ExpansionFailed", format!("could not be expanded {step}: {error}; see {describe}")),
+            None => wait(GROWING, format!("is growing {step}; if the expansion does not finish, {describe} shows why")),
         };
     }
     let Some(space) = space else { return Growth::NotMeasured };
@@ -73,8 +73,8 @@ pub fn decide(claim: &PersistentVolumeClaim, space: Option<Space>, max_size: &st
     }
     let share = space.total as f64 / bytes(present);
     if share < MIN_FILE_SYSTEM_SHARE {
-        let next = "if that does not end, restart the broker";
-        return wait(GROWING, format!("has {present}, but its file system has not grown yet; {next}"));
+        let next = "if the file system does not grow, restart the broker";
+        return wait(GROWING, format!("has a capacity of {present}, but its file system has not grown yet; {next}"));
     }
     let full = format!("at least {GROW_AT_PERCENT} % full");
     if share > MAX_FILE_SYSTEM_SHARE {
@@ -83,7 +83,7 @@ pub fn decide(claim: &PersistentVolumeClaim, space: Option<Space>, max_size: &st
     }
     if bytes(present) >= bytes(max_size) {
         let next = format!("raise spec.storage.autoGrow.maxSize ({max_size}), add brokers, or shorten the retention");
-        return wait("MaxSizeReached", format!("has {present} and is {full}; {next}"));
+        return wait("MaxSizeReached", format!("has a capacity of {present} and is {full}; {next}"));
     }
     // Whole Gi are easier to read, and add at most a tenth from this size on.
     let unit = if bytes(present) < bytes("10Gi") { "Mi" } else { "Gi" };
@@ -137,7 +137,7 @@ pub fn condition(claims: &BTreeMap<String, Growth>, previous: &[Condition]) -> N
         return new_condition(CONDITION, false, reason, message);
     }
     if claims.values().all(|growth| *growth == Growth::NotMeasured) {
-        let message = "no volume grows while no broker responds, or spec.paused is true";
+        let message = "volumes are not expanded while no broker responds or while spec.paused is true";
         return new_condition(CONDITION, ConditionStatus::Unknown, "NotMeasured", message);
     }
     new_condition(

@@ -31,13 +31,13 @@ pub fn obstacle(claim: &str, pod: Option<&Pod>) -> PhaseFailure {
     match pod.and_then(|pod| Some((pod, ended(pod)?))) {
         None => PhaseFailure {
             reason: READING,
-            message: format!("reading from volume {claim} to which Kafka cluster it belongs"),
+            message: format!("reading volume {claim} to find out which Kafka cluster it belongs to"),
             stalled: false,
         },
         Some((pod, ended)) => PhaseFailure {
             reason: "VolumeUnreadable",
             message: format!(
-                "cannot read from volume {claim} to which Kafka cluster it belongs: {}; correct this, then run: kubectl \
+                "cannot find out which Kafka cluster volume {claim} belongs to: {}; correct this, then run: kubectl \
                  delete pod {} --namespace {}",
                 truncated(ended.message.as_deref().unwrap_or_default()),
                 pod.name_any(),

@@ -29,7 +29,7 @@ pub fn lost_node(observed: &ObservedCluster, now: &Time) -> Option<PhaseFailure>
     Some(PhaseFailure {
         reason: "PodStuck",
         message: format!(
-            "the pod of broker {id} does not end, since node {node} does not answer; if that node is permanently \
+            "the pod of broker {id} cannot terminate, since node {node} does not answer; if that node is permanently \
              shut down, run: kubectl taint nodes {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
         ),
         stalled: false,

@@ -27,8 +27,10 @@ pub(super) fn problem(pod: &Pod) -> Option<PhaseFailure> {
     if let (state, Some(cause)) = describe_container(pod, CONTAINER)
         && state == UNSCHEDULABLE
     {
-        let message =
-            format!("no node fits pod {name}: {cause}; change spec.resources or spec.template.pod, or add a node");
+        let message = format!(
+            "pod {name} cannot be scheduled on any node: {cause}; change spec.resources or spec.template.pod, or \
+                 add a node"
+        );
         return Some(PhaseFailure { reason: UNSCHEDULABLE, message, stalled: false });
     }
     let downloader = status.init_container_statuses.iter().flatten().find(|found| found.name == DOWNLOADER);

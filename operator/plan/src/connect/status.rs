@@ -75,13 +75,16 @@ pub fn refused_pod(refusal: &str, is_canary: bool) -> PhaseFailure {
 }
 
 fn without_canary() -> String {
-    format!("a change needs room for one more worker, unless the annotation {} is true", names::SKIP_DRY_RUN_ANNOTATION)
+    format!(
+        "testing a change needs capacity for one more worker, unless the annotation {} is true",
+        names::SKIP_DRY_RUN_ANNOTATION
+    )
 }
 
 fn of_failure(failure: &PhaseFailure, workers: &Workers) -> Vec<NewCondition> {
     let PhaseFailure { reason, message, stalled } = failure;
     match (stalled, workers.pods.iter().any(is_running)) {
-        (true, true) => summary::stalled(reason, &format!("{message}; the running workers go on")),
+        (true, true) => summary::stalled(reason, &format!("{message}; the current workers keep running")),
         (true, false) => summary::stalled(reason, message),
         (false, _) => summary::reconciling(reason, message),
     }
@@ -95,7 +98,10 @@ fn of_canary(connect: &Connect, wanted: &Revision, workers: &Workers) -> Vec<New
         Some(problem) => of_failure(&problem, workers),
         None => {
             let canary = names::connect_canary(&connect.name_any());
-            summary::reconciling(ROLLING_UPDATE, &format!("pod {canary} tries the change before the workers get it"))
+            summary::reconciling(
+                ROLLING_UPDATE,
+                &format!("pod {canary} is testing the change before it is rolled out to the workers"),
+            )
         }
     }
 }
@@ -121,6 +127,6 @@ fn of_pods(connect: &Connect, workers: &Workers) -> Vec<NewCondition> {
         )
     } else {
         let name = names::connect(&connect.name_any());
-        summary::reconciling("Starting", &format!("{progress}; if that lasts, see kubectl describe pod {name}"))
+        summary::reconciling("Starting", &format!("{progress}; if this persists, see kubectl describe pod {name}"))
     }
 }

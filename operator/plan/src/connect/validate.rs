@@ -83,7 +83,7 @@ pub fn check_fields(connect: &Connect) -> Vec<ValidationError> {
     let mut refuse = |reason, message| errors.push(ValidationError { reason, message });
     for (key, value) in &spec.config {
         let problem = if key.is_empty() || !key.chars().all(|of| of.is_ascii_alphanumeric() || "._-".contains(of)) {
-            "a name has only letters, digits, '.', '_' and '-'; correct it".to_owned()
+            "a name may contain only letters, digits, '.', '_' and '-'; correct it".to_owned()
         } else if let Some(next) = config::alternative(key) {
             format!("the operator manages this setting; {next}")
         } else if text(value).is_none() {
@@ -96,7 +96,9 @@ pub fn check_fields(connect: &Connect) -> Vec<ValidationError> {
     if json!([spec.config, spec.plugins]).to_string().len() > MAX_CONTENT_BYTES {
         refuse(
             "InvalidConfig",
-            format!("spec.config and spec.plugins: more than {MAX_CONTENT_BYTES} bytes; shorten them"),
+            format!(
+                "spec.config and spec.plugins: together they contain more than {MAX_CONTENT_BYTES} bytes; shorten them"
+            ),
         );
     }
     let [configs, offsets, status] = connect.topic_names();
@@ -207,7 +209,8 @@ fn choose_listener<'a>(
             Some(name) if !known.is_empty() => {
                 format!("has no listener {name} without oauth; use one of {}", known.join(", "))
             }
-            _ => "has only listeners with oauth, for which the workers have no tokens; add another one".to_owned(),
+            _ => "has only listeners with oauth, for which the workers have no tokens; add a listener without oauth"
+                .to_owned(),
         };
         let message = format!("spec.listener: Cluster {} {problem}", connect.spec.cluster_ref.name);
         ValidationError { reason: "UnknownListener", message }

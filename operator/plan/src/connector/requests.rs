@@ -49,7 +49,7 @@ impl Request<'_> {
             Self::SetState(TargetState::Paused) => ("Paused", "paused the connector"),
             Self::SetState(TargetState::Stopped) => ("Stopped", "stopped the connector"),
             Self::Restart => ("Restarted", "restarted the connector and its tasks on request"),
-            Self::RestartFailed => ("AutoRestarted", "restarted the failed tasks or connector"),
+            Self::RestartFailed => ("AutoRestarted", "restarted the failed tasks or the failed connector"),
             Self::Delete => ("ConnectorDeleted", "deleted the connector and kept its offsets"),
         }
     }

@@ -81,7 +81,7 @@ pub fn derive(resource: &Connector, report: &Report<'_>, redactor: &Redactor, no
         (_, _, Some(observed)) if !is_applying => {
             of_failure(resource, &previous, &status, now).unwrap_or_else(|| of_states(resource, observed, &previous))
         }
-        _ => summary::reconciling(APPLYING, "the workers have accepted a change, and carry it out"),
+        _ => summary::reconciling(APPLYING, "the workers have accepted a change to the connector and are applying it"),
     };
     status.conditions = conditions::merge(&previous.conditions, new, resource.metadata.generation, now);
     status.truncated()
@@ -146,10 +146,10 @@ fn of_failure(
         let next = "spec.autoRestart is false, so remove the cause and run `odradek connector restart`";
         summary::stalled(FAILED, &format!("{failure}; {next}"))
     } else if count >= STALLING_RESTARTS {
-        let next = "correct spec.config or remove the cause; the restarts go on";
+        let next = "correct spec.config or remove the cause; the operator keeps trying to restart it";
         summary::stalled(FAILED, &format!("{failure}; {count} restarts have not helped, so {next}"))
     } else {
-        summary::reconciling(RESTARTING, &format!("{failure}; the operator restarts it"))
+        summary::reconciling(RESTARTING, &format!("{failure}; the operator will restart it"))
     })
 }
 

@@ -42,12 +42,13 @@ pub fn decide<K: ManagedResource, State>(resource: &K, siblings: &[Arc<K>], clus
     }
     if claim(resource) != Claim::Owner || check_owner(resource, siblings, cluster).is_err() {
         return Deletion::Keep(format!(
-            "this {kind} has lost it to another one, or the Cluster has stopped admitting it"
+            "another {kind} has taken it over, or the Cluster no longer admits this resource"
         ));
     }
     let (noun, how_to_keep) = (K::OBJECT.description(), how_to_keep::<K>());
     if let Some(pause) = reference::pause(fields.paused, &key, cluster) {
-        let message = format!("the deletion waits, since {pause}; to delete the {noun}, end the pause; {how_to_keep}");
+        let message =
+            format!("the deletion is on hold, since {pause}; to delete the {noun}, end the pause; {how_to_keep}");
         return Deletion::Wait(Outcome::Rejected { reason: DELETION_PAUSED, message });
     }
     match cluster.reachable(&key) {

@@ -72,19 +72,20 @@ fn grant(topic: &Topic, usage: Usage, limits: &AccessLimits, default_replicas: O
         && replicas < lowest
         && topic.status.as_ref().and_then(|status| status.replicas).is_none_or(|present| replicas < present)
     {
-        return Err(format!("spec.replicas: this namespace needs at least {lowest}"));
+        return Err(format!("spec.replicas: this namespace needs a replication factor of at least {lowest}"));
     }
     if let Some(limit) = limits.topics.filter(|limit| present.is_none() && usage.topics >= i64::from(*limit)) {
-        return Err(format!("this namespace may have {limit} topics; delete another one"));
+        return Err(format!("this namespace may have at most {limit} topics; delete another topic first"));
     }
     let added = topic.spec.partitions.map_or(0, |wanted| i64::from(wanted - present.unwrap_or(0)).max(0));
     match limits.partitions {
         Some(limit) if present.or(topic.spec.partitions).is_none() => {
             Err(format!("spec.partitions: required, since this namespace may have only {limit} partitions"))
         }
-        Some(limit) if added > 0 && usage.partitions + added > i64::from(limit) => {
-            Err(format!("spec.partitions: with {added} more, this namespace would exceed its {limit} partitions"))
-        }
+        Some(limit) if added > 0 && usage.partitions + added > i64::from(limit) => Err(format!(
+            "spec.partitions: with {added} more partitions, this namespace would exceed its limit of {limit} \
+                 partitions"
+        )),
         _ => Ok(Usage { topics: usage.topics + i64::from(present.is_none()), partitions: usage.partitions + added }),
     }
 }

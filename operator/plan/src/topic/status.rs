@@ -87,7 +87,10 @@ pub fn status(topic: &Topic, outcome: &TopicOutcome, now: &Time) -> TopicStatus 
         TopicState::Managed { .. } => summary::reconciled("the topic matches the spec"),
         TopicState::Reassigning { partitions_left, bytes_left, .. } => summary::reconciling(
             "Reassigning",
-            &format!("{partitions_left} partitions get another replication factor; {} to copy", size(*bytes_left)),
+            &format!(
+                "the replication factor of {partitions_left} partitions is being changed; {} left to copy",
+                size(*bytes_left)
+            ),
         ),
     });
     new_conditions.extend(surplus(topic, outcome));

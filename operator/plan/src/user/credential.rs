@@ -89,7 +89,7 @@ pub fn chosen(source: &SecretKeyRef, secret: Option<&Secret>) -> Result<String, 
         return Err(refuse("SecretNotFound", format!("Secret {name} does not exist; create it")));
     };
     let Some(password) = text_of(secret, key) else {
-        return Err(refuse("InvalidPassword", format!("Secret {name} has no key {key}, or its value is no text")));
+        return Err(refuse("InvalidPassword", format!("Secret {name} has no key {key}, or its value is not text")));
     };
     match check(&password) {
         Ok(()) => Ok(password),

@@ -196,8 +196,8 @@ fn check_acl_access(user: &User, cluster: &ReferencedCluster) -> Result<(), Vali
                 return Err(ValidationError {
                     reason: "ClusterAclNotAllowed",
                     message: format!(
-                        "spec.authorization.acls: a User in namespace {namespace} cannot have rights for the whole \
-                         cluster; create it in namespace {}",
+                        "spec.authorization.acls: a User in namespace {namespace} cannot have permissions for the \
+                         whole cluster; create it in namespace {}",
                         key.namespace
                     ),
                 });
@@ -226,7 +226,8 @@ pub fn exceeded_quota(user: &User, cluster: &ReferencedCluster) -> Option<Valida
     Some(ValidationError {
         reason: LIMIT_EXCEEDED,
         message: format!(
-            "spec.quotas: the user has {}={}, the limit of this namespace in spec.access of Cluster {}; ask for no more",
+            "spec.quotas: the user gets {}={}, which is the limit for this namespace in spec.access of Cluster {}; \
+             lower the quota to at most that value",
             key.name(),
             highest.get(),
             user.spec.cluster_ref.name

@@ -235,7 +235,7 @@ fn the_condition_says_why_the_console_does_not_run() {
     let available = |status: &str| condition::of_available(&console, &deployment(status)).as_ref().map(text);
     assert_eq!(
         available("{observedGeneration: 2, replicas: 1, updatedReplicas: 1, availableReplicas: 1}").unwrap(),
-        "True/Available: visitors log in with their accounts of listener scram; open http://localhost:9080 after kubectl \
+        "True/Available: visitors log in with their accounts for listener scram; open http://localhost:9080 after kubectl \
          port-forward -n shop service/c-console 9080"
     );
     assert_eq!(available("{observedGeneration: 1, replicas: 1, updatedReplicas: 1, availableReplicas: 1}"), None);

@@ -172,7 +172,7 @@ fn brokers_present_the_cluster_ca_until_the_own_certificate_exists_and_then_foll
     let stalled = condition(&status, "Stalled").unwrap();
     let expected =
         "True/InvalidListenerCertificate: listener web: configuration.brokerCertChainAndKey: Secret public: it";
-    assert!(stalled.starts_with(expected) && stalled.ends_with("one of the cluster CA"), "{stalled}");
+    assert!(stalled.starts_with(expected) && stalled.ends_with("signed by the cluster CA"), "{stalled}");
     assert_eq!(store.file(1, "listener-web.crt"), store.file(1, "tls.crt"));
     assert_eq!(status.listeners[0].certificates, [text_of(&store.secrets["c-cluster-ca-cert"], "ca.crt").unwrap()]);
 
@@ -206,7 +206,7 @@ fn an_invalid_secret_is_named_and_all_brokers_keep_the_last_valid_certificate() 
         let status = store.reconcile();
         let message = condition(&status, "CertificatesValid").unwrap();
         assert!(message.contains(&format!("Secret public: {problem}")), "{message}");
-        assert!(message.ends_with("the last valid one"), "{message}");
+        assert!(message.ends_with("the last valid certificate"), "{message}");
         assert_eq!(status.listeners[0].certificates, std::slice::from_ref(&chain));
         assert!((0..4).all(|broker| store.file(broker, "listener-web.key").as_ref() == Some(&key)));
     }

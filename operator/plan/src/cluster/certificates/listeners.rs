@@ -74,7 +74,11 @@ impl Planner<'_> {
                 Ok(own) => Some(own),
                 Err(problem) => {
                     let last = self.last_copy(&listener.name);
-                    let present = if last.is_some() { "the last valid one" } else { "one of the cluster CA" };
+                    let present = if last.is_some() {
+                        "the last valid certificate"
+                    } else {
+                        "a certificate signed by the cluster CA"
+                    };
                     let message = format!(
                         "listener {}: configuration.brokerCertChainAndKey: Secret {}: {problem}; correct the Secret or \
                          this field. Until then the brokers present {present}",

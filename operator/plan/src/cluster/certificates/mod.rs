@@ -308,7 +308,8 @@ impl Planner<'_> {
         let is_repeated = source.replacement == KeyReplacement::Use && was_replaced && is_idle;
         if is_repeated {
             self.state.replacement = Some(format!(
-                "{}=use has no effect, since that replacement has ended; remove it, or begin another one with publish",
+                "{}=use has no effect, since the key replacement has already finished; remove the annotation, or set \
+                 it to publish to begin another replacement",
                 of.replacement_annotation
             ));
         }

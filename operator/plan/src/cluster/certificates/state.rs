@@ -87,8 +87,8 @@ impl CertificateState {
             ));
         } else if authority.previous.is_some() {
             self.replacement = Some(format!(
-                "the new key of the {ca} signs certificates; annotate the Cluster with {annotation}=finish once no client \
-                 needs the old one"
+                "the new key of the {ca} now signs certificates; annotate the Cluster with {annotation}=finish once \
+                 no client needs the old key"
             ));
         }
     }
@@ -118,7 +118,12 @@ impl CertificateState {
                 let message = format!("the first certificate to expire is that of {name}, at {expires_at}");
                 new_condition(type_, true, "Valid", message)
             }
-            None => new_condition(type_, ConditionStatus::Unknown, "NotChecked", "the certificates were not read yet"),
+            None => new_condition(
+                type_,
+                ConditionStatus::Unknown,
+                "NotChecked",
+                "the operator has not read the certificates yet",
+            ),
         }
     }
 }

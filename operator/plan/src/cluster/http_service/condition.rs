@@ -117,7 +117,7 @@ fn find_cause(kind: ServiceKind, live: &Deployment, pods: &[Pod]) -> (&'static s
         (state, Some(cause)) => ("PodNotReady", format!("pod {name} is {state}: {cause}")),
         (state, None) => (
             STARTING,
-            format!("pod {name} is {state}; if that lasts, its log or kubectl describe pod {name} shows why"),
+            format!("pod {name} is {state}; if this persists, its log or kubectl describe pod {name} shows why"),
         ),
     }
 }

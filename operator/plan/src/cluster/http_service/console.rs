@@ -34,8 +34,9 @@ pub(super) fn validate(
     if service.access == Access::Anonymous && spec.allow_anonymous != Some(true) {
         if spec.public_url.is_some() {
             let problem = format!(
-                "publicUrl: listener {} has no authentication, so only kubectl port-forward reaches the console; use a \
-                 listener with authentication, or set spec.console.allowAnonymous to admit everyone",
+                "publicUrl: listener {} has no authentication, so the console is reachable only through kubectl \
+                 port-forward; use a listener with authentication, or set spec.console.allowAnonymous to admit \
+                 everyone",
                 listener.name
             );
             return Err(refusal(KIND, "AnonymousNotAllowed", &problem));
@@ -106,8 +107,10 @@ fn rules(cluster: &str) -> Vec<PolicyRule> {
 fn usage(service: &HttpService, name: &str, namespace: &str) -> String {
     let listener = &service.listener;
     let visitors = match service.access {
-        Access::Login => format!("visitors log in with their accounts of listener {listener}"),
-        Access::Loopback => format!("listener {listener} has no authentication, so the Service reaches no console"),
+        Access::Login => format!("visitors log in with their accounts for listener {listener}"),
+        Access::Loopback => {
+            format!("listener {listener} has no authentication, so the console is not reachable through its Service")
+        }
         Access::Anonymous => format!("everyone who reaches Service {name} uses listener {listener} without a login"),
     };
     let address = service.public_url.clone().unwrap_or_else(|| {

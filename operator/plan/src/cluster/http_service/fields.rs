@@ -25,13 +25,13 @@ pub(super) fn validate(
 ) -> Result<HttpService, ValidationError> {
     let has_login = listener.authentication.is_some();
     if has_login && public_url.is_some_and(|url| url.starts_with("http://")) {
-        let problem = "publicUrl: a login needs HTTPS; let the Ingress end TLS, and use its https:// address";
+        let problem = "publicUrl: a login needs HTTPS; let the Ingress terminate TLS, and use its https:// address";
         return Err(refusal(kind, "HttpsRequired", problem));
     }
     if authentication(listener) == Some(AuthenticationType::Tls) {
         let problem = format!(
-            "listener: listener {} asks for client certificates, with which callers cannot log in; use a listener \
-                 with authentication by scram-sha-512, scram-sha-256, plain or oauth",
+            "listener: listener {} asks for client certificates, which callers cannot use to log in to this service; \
+             use a listener with authentication by scram-sha-512, scram-sha-256, plain or oauth",
             listener.name
         );
         return Err(refusal(kind, "NoLogin", &problem));

@@ -34,7 +34,7 @@ pub(super) fn validate(
     // Otherwise the service would be a way around the policy of the listener.
     service.peers.get_or_insert_with(|| listener.network_policy_peers.clone());
     let url = kind.url(&kind.host(&cluster.name_any(), &cluster.namespace().unwrap_or_default()), service.has_tls);
-    let login = if has_login { "with their accounts of" } else { "without a login, like" };
+    let login = if has_login { "with their accounts for" } else { "without a login, as they do on" };
     service.usage = format!("clients use {url} {login} listener {}", listener.name);
     Ok(service)
 }

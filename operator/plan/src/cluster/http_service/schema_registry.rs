@@ -40,6 +40,9 @@ fn check_feature_level(cluster: &Cluster) -> Result<(), ValidationError> {
         return Ok(());
     };
     let field = KIND.field();
-    let message = format!("{field}: needs feature level {MIN_FEATURE_LEVEL}, and the cluster has {level}; raise it");
+    let message = format!(
+        "{field}: needs feature level {MIN_FEATURE_LEVEL}, but the cluster is at level {level}; raise the cluster's \
+         feature level"
+    );
     Err(ValidationError { reason: "FeatureLevelTooLow", message })
 }

@@ -55,7 +55,9 @@ fn broker_status(valid: &ValidatedCluster, broker: &Broker, report: &ReconcileRe
         Some(live) => pod::describe(live),
         None if observed.foreign_pods.contains(&id) => {
             let name = names::pod(&valid.name, id);
-            let problem = format!("pod {name} of another owner, or of a deleted StatefulSet, has not ended yet");
+            let problem = format!(
+                "pod {name}, which belongs to another owner or to a deleted StatefulSet, has not terminated yet"
+            );
             ("Missing".into(), Some(problem))
         }
         None => ("Missing".into(), None),

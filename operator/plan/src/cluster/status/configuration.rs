@@ -38,7 +38,7 @@ pub(super) fn refused(valid: &ValidatedCluster, report: &ReconcileReport) -> Opt
     let kept: BTreeSet<String> = present.flat_map(|present| valid.settings.postponed_removals(&present)).collect();
     if !kept.is_empty() {
         let kept = Vec::from_iter(kept);
-        messages.push(format!("until then the brokers keep {}, which spec.config no longer has", kept.join(", ")));
+        messages.push(format!("until then the brokers keep {}, which spec.config no longer contains", kept.join(", ")));
     }
     Some((reason, messages.join("; ")))
 }
@@ -71,7 +71,7 @@ pub(super) fn condition(
     if additions.is_empty() {
         return written;
     }
-    let message = format!("{}; kafka-configs has set {additions}, which spec.config does not have", written.message);
+    let message = format!("{}; kafka-configs has set {additions}, which spec.config does not contain", written.message);
     new_condition(TYPE, true, written.reason, message)
 }
 
@@ -88,8 +88,8 @@ fn overridden(valid: &ValidatedCluster, view: &ClusterView) -> Option<String> {
             None => ("all brokers".to_owned(), "--entity-default".to_owned()),
         };
         format!(
-            "spec.config[{key:?}]: a dynamic setting of {brokers} takes precedence; remove that with kafka-configs --alter \
-             --entity-type brokers {entity} --delete-config {name}"
+            "spec.config[{key:?}]: a dynamic setting of {brokers} takes precedence; remove that setting with \
+             kafka-configs --alter --entity-type brokers {entity} --delete-config {name}"
         )
     };
     let mut messages: Vec<String> = overrides.iter().take(MAX_OVERRIDES).map(describe).collect();

@@ -32,9 +32,9 @@ fn node_shared(spread: HostSpread, observed: &ObservedCluster) -> Option<NewCond
         shared.map(|(node, brokers)| format!("brokers {} run on node {node}", brokers.join(", "))).collect();
     let next_step = match spread {
         HostSpread::Preferred => "provide a node for each broker, and set spec.hostSpread to Required",
-        HostSpread::Required => "the rollout of spec.hostSpread separates them",
+        HostSpread::Required => "the rollout of spec.hostSpread will move these brokers to separate nodes",
     };
-    let message = format!("{}; the failure of one node stops several brokers; {next_step}", shared.join("; "));
+    let message = format!("{}; the failure of one node would stop several brokers; {next_step}", shared.join("; "));
     (!shared.is_empty()).then(|| new_condition("NodeShared", true, "BrokersShareNode", message))
 }
 

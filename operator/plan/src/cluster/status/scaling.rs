@@ -37,7 +37,8 @@ pub(super) fn scaled_in(valid: &ValidatedCluster, report: &ReconcileReport) -> N
         );
     }
     let reason = report.scaling.kept.get(first).cloned();
-    let message = reason.unwrap_or_else(|| format!("broker {first} leaves once the brokers can be asked"));
+    let message =
+        reason.unwrap_or_else(|| format!("broker {first} cannot be removed until the operator can query the brokers"));
     new_condition(type_, false, "DrainingBrokers", message)
 }
 

@@ -67,7 +67,7 @@ impl WireKafka {
             // Workers that are deleted together with their Group leave within a session timeout.
             Some(code @ ErrorCode::NonEmptyGroup) => Err(KafkaError::Refused {
                 code: code.name().to_owned(),
-                message: Some(format!("group {group} has members; stop them")),
+                message: Some(format!("group {group} has members; stop these consumers")),
                 retriable: true,
             }),
             _ => check_error(result.error_code, result.error_message.as_deref()).map(|()| true),
