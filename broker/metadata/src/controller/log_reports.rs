@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, TopicIdPartition};
+use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
 use super::partition_updates::is_active;
 use super::{Heartbeat, LeaderlessLog, MonotonicMs, ReplicaLog};
@@ -45,6 +45,8 @@ pub(super) struct Report {
 pub(super) struct ReportedLogs {
     pub(super) key: TopicIdPartition,
     reports: BTreeMap<BrokerId, Report>,
+    /// The replicas whose brokers know that the partition has no leader, and still report no log. They cannot open it.
+    unreadable: Vec<BrokerId>,
     now: MonotonicMs,
     /// The time since the first report of any replica.
     pub(super) waited_ms: i64,
@@ -64,9 +66,12 @@ impl ReportedLogs {
         self.of(broker).filter(|_| is_intact && is_active(image, broker))
     }
 
-    /// Whether both brokers have reported their logs, and the first one ends later.
-    pub(super) fn is_ahead(&self, broker: BrokerId, other: BrokerId) -> bool {
-        self.of(broker).zip(self.of(other)).is_some_and(|(report, other)| report.log.end > other.log.end)
+    /// Whether the log of `broker` ends later than the reported log of `other`, or may do so because its report has not arrived.
+    pub(super) fn may_be_ahead(&self, broker: BrokerId, other: BrokerId) -> bool {
+        match self.of(broker).zip(self.of(other)) {
+            Some((report, other)) => report.log.end > other.log.end,
+            None => !self.unreadable.contains(&broker),
+        }
     }
 
     /// How long the broker of this report has waited for an election.
@@ -79,6 +84,8 @@ impl ReportedLogs {
 struct PartitionReports {
     leader_epoch: LeaderEpoch,
     first_at: MonotonicMs,
+    /// A broker that has applied the metadata below this offset knows of the leader epoch.
+    metadata_end: Offset,
     reports: BTreeMap<BrokerId, Report>,
 }
 
@@ -87,6 +94,8 @@ struct PartitionReports {
 pub(super) struct LogReports {
     /// At most twice as many as there are partitions without a leader.
     by_partition: BTreeMap<TopicIdPartition, PartitionReports>,
+    /// The broker epoch and the end of the applied metadata in the last heartbeat of each registered broker.
+    heartbeats: BTreeMap<BrokerId, (BrokerEpoch, Offset)>,
 }
 
 impl LogReports {
@@ -103,12 +112,20 @@ impl LogReports {
         if self.by_partition.len() > 2 * image.leaderless_count() {
             self.by_partition.retain(|key, reports| epoch_without_leader(*key) == Some(reports.leader_epoch));
         }
+        if self.heartbeats.insert(heartbeat.broker_id, (heartbeat.broker_epoch, heartbeat.metadata_end)).is_none() {
+            self.heartbeats.retain(|id, _| image.broker(*id).is_some());
+        }
         let mut reported = Vec::new();
         for LeaderlessLog { key, leader_epoch, log } in &heartbeat.leaderless_logs {
             if epoch_without_leader(*key) != Some(*leader_epoch) {
                 continue;
             }
-            let new = || PartitionReports { leader_epoch: *leader_epoch, first_at: now, reports: BTreeMap::new() };
+            let new = || PartitionReports {
+                leader_epoch: *leader_epoch,
+                first_at: now,
+                metadata_end: image.end_offset(),
+                reports: BTreeMap::new(),
+            };
             let known = self.by_partition.entry(*key).or_insert_with(new);
             if known.leader_epoch != *leader_epoch {
                 *known = new();
@@ -120,7 +137,13 @@ impl LogReports {
             let report = Report { log: log.clone(), broker_epoch: heartbeat.broker_epoch, first_at };
             known.reports.insert(heartbeat.broker_id, report);
             let (reports, waited_ms) = (known.reports.clone(), now - known.first_at);
-            reported.push(ReportedLogs { key: *key, reports, now, waited_ms, timeout_ms });
+            let knows_epoch = |id: &BrokerId| {
+                let last = self.heartbeats.get(id).zip(image.broker(*id));
+                last.is_some_and(|((epoch, applied), broker)| *epoch == broker.epoch && *applied >= known.metadata_end)
+            };
+            let replicas = image.partition(*key).into_iter().flat_map(|partition| partition.replicas.iter().copied());
+            let unreadable = replicas.filter(|id| !reports.contains_key(id) && knows_epoch(id)).collect();
+            reported.push(ReportedLogs { key: *key, reports, unreadable, now, waited_ms, timeout_ms });
         }
         reported
     }

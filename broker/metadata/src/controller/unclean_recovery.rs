@@ -59,8 +59,9 @@ pub(super) fn decide(
             let min_isr = effective_min_isr(topic, partition, &settings.topic_defaults);
             let Some((leader, missing)) = most_advanced(image, settings, partition, min_isr, logs) else { continue };
             change.election = Election::MostAdvanced(leader);
-            change.skips_replicas =
-                missing.iter().any(|broker| !partition.lost_logs.contains(broker) || logs.is_ahead(*broker, leader));
+            change.skips_replicas = missing
+                .iter()
+                .any(|broker| !partition.lost_logs.contains(broker) || logs.may_be_ahead(*broker, leader));
             (leader, Some(missing))
         };
         let record = change.build(|broker| is_active(image, broker));
@@ -117,7 +118,7 @@ fn most_advanced(
     let is_dispensable = |broker: &BrokerId| {
         is_lost(broker)
             && is_active(image, *broker)
-            && (is_late || !logs.is_ahead(*broker, leader))
+            && (is_late || !logs.may_be_ahead(*broker, leader))
             && (has_last_leader
                 || has_intact_copy
                 || had_no_further_records(partition, logs, *broker, leader, &present))

@@ -271,3 +271,41 @@ fn a_lost_log_is_no_candidate() {
     assert_eq!(test.report(3, 0, 97), Some(vec![1]));
     assert_eq!(test.leader(), Some(2));
 }
+
+/// Brokers 2 and 3 have reported logs that end at offset 50. Broker 1 is back with a damaged log, but has not reported it.
+fn awaiting_a_damaged_log() -> PowerLoss {
+    let mut test = PowerLoss::new();
+    let damaged = vec![test.cluster.key("t", 0)];
+    test.boot_all(&[2, 3]);
+    test.boot_with(1, |start| start.damaged_logs = damaged);
+    assert_eq!([2, 3].map(|id| test.report(id, 0, 50)), [None, None]);
+    test
+}
+
+#[test]
+fn a_damaged_log_is_not_given_up_before_its_report_has_arrived() {
+    assert_eq!(awaiting_a_damaged_log().report(1, 0, 50), Some(vec![1]));
+    assert_eq!(awaiting_a_damaged_log().report(1, 0, 51), None);
+
+    let mut test = awaiting_a_damaged_log();
+    let unclean_epoch = test.cluster.partition("t", 0).unclean_epoch;
+    test.now += UNCLEAN_RECOVERY_TIMEOUT_MS;
+    assert_eq!(test.report(2, 0, 50), Some(vec![1]));
+    assert_eq!(test.cluster.partition("t", 0).unclean_epoch, unclean_epoch, "broker 1 keeps any further records");
+}
+
+#[test]
+fn a_log_that_its_broker_cannot_open_is_not_waited_for() {
+    let mut test = awaiting_a_damaged_log();
+    for (metadata_end, missing) in [(test.metadata_end.end, None), (test.cluster.image.end_offset(), Some(vec![1]))] {
+        test.handle(&Heartbeat {
+            broker_id: BrokerId(1),
+            broker_epoch: test.cluster.epoch(1),
+            metadata_end,
+            wants_fence: false,
+            wants_shutdown: false,
+            leaderless_logs: Vec::new(),
+        });
+        assert_eq!(test.report(2, 0, 50), missing);
+    }
+}
