@@ -14,6 +14,7 @@
 //!
 //! There is no time. To simulate a slow disk, block in [`SimulatedDisk::before_calls`].
 
+mod path_map;
 mod shortage;
 mod state;
 

@@ -5,12 +5,12 @@
 //! since the sync. For the names, it stores the current directory tree, the synced tree, and the ordered list of
 //! changes that leads from the synced tree to the current one.
 
+use super::path_map::PathMap;
 use super::{DiskCall, Fault, OperationCounts, Outage, Resource, Shortage};
 use crate::{DirEntry, DiskError, DiskOperation, Inodes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
-use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -93,8 +93,8 @@ impl fmt::Debug for Hook {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) hook: Option<Hook>,
-    names: BTreeMap<PathBuf, Node>,
-    synced_names: BTreeMap<PathBuf, Node>,
+    names: PathMap<Node>,
+    synced_names: PathMap<Node>,
     unsynced_names: Vec<NameChange>,
     inodes: BTreeMap<u64, Inode>,
     /// Number of open handles by file. They keep the space of deleted files allocated.
@@ -118,8 +118,7 @@ pub(super) struct State {
 
 impl State {
     pub(super) fn new(seed: u64) -> Self {
-        let root: BTreeMap<PathBuf, Node> =
-            [(PathBuf::from("/"), Node::Dir), (PathBuf::new(), Node::Dir)].into_iter().collect();
+        let root: PathMap<Node> = [(PathBuf::from("/"), Node::Dir), (PathBuf::new(), Node::Dir)].into_iter().collect();
         Self {
             hook: None,
             names: root.clone(),
@@ -229,7 +228,9 @@ impl State {
         if !self.is_dir(dir) {
             return None;
         }
-        let mut entries: Vec<DirEntry> = subtree(&self.names, dir)
+        let mut entries: Vec<DirEntry> = self
+            .names
+            .subtree(dir)
             .filter(|(path, _)| path.parent() == Some(dir))
             .filter_map(|(path, node)| {
                 let name = path.file_name()?.to_str()?.to_owned();
@@ -249,13 +250,13 @@ impl State {
     /// `None` without a limit. The roots and deleted files do not count.
     pub(super) fn inode_counts(&self) -> Option<Inodes> {
         let total = self.max_inodes?;
-        let used = self.names.keys().filter(|path| path.parent().is_some()).count() as u64;
+        let used = self.names.iter().filter(|(path, _)| path.parent().is_some()).count() as u64;
         Some(Inodes { total, free: total.saturating_sub(used) })
     }
 
     /// Fails unless there are inodes for `path` and its missing parents.
     pub(super) fn check_free_inodes(&self, operation: DiskOperation, path: &Path) -> Result<(), DiskError> {
-        let missing = || path.ancestors().take_while(|path| !self.names.contains_key(*path)).count() as u64;
+        let missing = || path.ancestors().take_while(|path| !self.names.contains_key(path)).count() as u64;
         if self.inode_counts().is_some_and(|inodes| inodes.free < missing()) {
             return Err(DiskError::new(operation, path, Resource::Space.error()));
         }
@@ -269,7 +270,7 @@ impl State {
 
     pub(super) fn create_dir_all(&mut self, path: &Path) {
         let missing: Vec<PathBuf> =
-            path.ancestors().take_while(|path| !self.names.contains_key(*path)).map(Path::to_path_buf).collect();
+            path.ancestors().take_while(|path| !self.names.contains_key(path)).map(Path::to_path_buf).collect();
         for dir in missing.into_iter().rev() {
             self.change(NameChange::Set(dir, Node::Dir));
         }
@@ -293,8 +294,8 @@ impl State {
 
     /// All entries below `path`, and `path` itself, deepest first.
     pub(super) fn tree_below(&self, path: &Path) -> Vec<PathBuf> {
-        let names: Vec<&PathBuf> = subtree(&self.names, path).map(|(name, _)| name).collect();
-        names.into_iter().rev().cloned().collect()
+        let names: Vec<&Path> = self.names.subtree(path).map(|(name, _)| name).collect();
+        names.into_iter().rev().map(Path::to_path_buf).collect()
     }
 
     /// Makes the name changes in a directory durable. Earlier changes in other directories may still be lost.
@@ -317,26 +318,19 @@ impl State {
     }
 }
 
-/// The entry at `root` and those below it. Paths are ordered by their components, so these are adjacent.
-fn subtree<'a>(names: &'a BTreeMap<PathBuf, Node>, root: &'a Path) -> impl Iterator<Item = (&'a PathBuf, &'a Node)> {
-    names
-        .range::<Path, _>((Bound::Included(root), Bound::Unbounded))
-        .take_while(move |(name, _)| name.starts_with(root))
-}
-
-fn apply_change(names: &mut BTreeMap<PathBuf, Node>, change: &NameChange) {
+fn apply_change(names: &mut PathMap<Node>, change: &NameChange) {
     match change {
         NameChange::Set(path, node) => {
-            names.insert(path.clone(), *node);
+            names.insert(path, *node);
         }
         NameChange::Remove(path) => {
             names.remove(path);
         }
         NameChange::Rename(from, to) => {
-            let moved: Vec<PathBuf> = subtree(names, from).map(|(name, _)| name.clone()).collect();
+            let moved: Vec<PathBuf> = names.subtree(from).map(|(name, _)| name.to_path_buf()).collect();
             for name in moved {
                 let Some(node) = names.remove(&name) else { continue };
-                names.insert(renamed(&name, from, to), node);
+                names.insert(&renamed(&name, from, to), node);
             }
         }
     }
@@ -516,7 +510,7 @@ impl State {
         self.synced_names = names
             .iter()
             .filter(|(path, _)| path.ancestors().all(|above| names.contains_key(above)))
-            .map(|(path, node)| (path.clone(), *node))
+            .map(|(path, node)| (path.to_path_buf(), *node))
             .collect();
         self.names = self.synced_names.clone();
     }
