@@ -24,7 +24,6 @@ use odradek_model::BrokerId;
 use odradek_net::budget::Budget;
 use odradek_peers::Peers;
 use odradek_peers::controller::{self, ControllerHandle};
-use odradek_platform::health::Phase;
 use odradek_replication_tasks::folder::ReplicaFolder;
 use odradek_server::broker::{Broker, BrokerParts};
 use odradek_server::fetch_limits::FetchLimits;
@@ -41,6 +40,7 @@ use crate::config::Config;
 use crate::coordination::ConfiguredLease;
 use crate::error::StartError;
 use crate::host_resources::HostResources;
+use crate::serving;
 
 pub use self::running::RunningBroker;
 use self::sockets::{Addresses, Sockets};
@@ -123,11 +123,7 @@ async fn start_process(
     };
 
     let connections = listeners.clients.open()?;
-    broker.spawn_tasks(&process.tasks, &process.stopping);
-    broker.transactions.spawn_tasks(&process.runtime, &process.tasks, &process.stopping);
-    broker.queues.spawn_tasks(&process.runtime, &process.tasks, &process.stopping);
-    broker.schemas.spawn_task(&process.runtime, &process.tasks, &process.stopping);
-    process.health.enter(Phase::Serving);
+    serving::begin(&broker, &process.runtime, &process.tasks, &process.stopping);
     let listeners = &addresses.listeners;
     tracing::info!(broker = %broker.id, cluster = %broker.cluster.id, ?listeners, "serving clients");
     Ok(RunningBroker { broker, storage, leases, lifecycle, addresses, connections, private_connections, process })

@@ -6,8 +6,8 @@
 //! passes a `Config` to `start` and gets a `RunningBroker`. Start reading in `broker.rs`, which starts the parts in
 //! order.
 //!
-//! Most of this crate does I/O, but [`metadata_node`] and [`lifecycle`] are built around state machines. They are
-//! public because the simulation drives them too.
+//! Most of this crate does I/O, but [`metadata_node`], [`lifecycle`] and [`serving`] reach the outside only through
+//! ports. They are public because the simulation runs them too.
 //!
 //! This crate must not parse or answer requests, which is the job of `odradek-server`.
 mod broker;
@@ -27,6 +27,7 @@ mod listener_security;
 pub mod logging;
 pub mod memory;
 pub mod metadata_node;
+pub mod serving;
 mod set_aside;
 mod shared;
 pub mod signals;

@@ -14,7 +14,7 @@
 //!   applied the metadata. Once that offset covers the broker's own registration, the controller unfences the broker.
 //! - The broker serves clients once it has applied its own unfencing, so that it knows which partitions it leads.
 //! - If recovery finds damaged logs, the broker registers again to report them before it can be elected.
-pub(crate) mod task;
+pub mod task;
 
 use odradek_metadata::{Heartbeat, HeartbeatReply, Image, RegisterBroker, RegisterBrokerError};
 use odradek_model::{BrokerEpoch, BrokerId, Offset};

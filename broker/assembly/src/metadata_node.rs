@@ -15,6 +15,8 @@ mod thread;
 #[cfg(test)]
 mod tests;
 
+pub use lease::{LeaseCallback, LeaseClient};
 pub use node::{InputContext, MetadataNode, NodeEffect, NodeIdentity, NodeInput, NodeSettings};
 pub use storage::{QuorumLog, QuorumLogError};
-pub(crate) use thread::{NodeParts, spawn};
+pub(crate) use thread::spawn;
+pub use thread::{NodeParts, NodeThread};

@@ -34,7 +34,7 @@ pub enum ReadExclusionError {
 }
 
 #[derive(Debug)]
-pub(crate) struct VoterExclusion {
+pub struct VoterExclusion {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     pub(crate) voters: BTreeSet<Voter>,

@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use odradek_groups::{GroupCoordinator, Job, JobResult};
+use odradek_platform::simulation::{self, WorkKind};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_share_state::StateError;
 use tokio::sync::mpsc;
@@ -44,6 +45,7 @@ impl GroupCoordinators {
                 if stopping.is_cancelled() {
                     return;
                 }
+                simulation::take_time(WorkKind::GroupJob).await;
                 let this = Arc::clone(&self);
                 on_blocking_thread(move || this.complete_job(job, Job::run)).await;
             }

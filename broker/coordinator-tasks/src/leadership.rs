@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex};
 use odradek_coordinator::{Coordinator, CoordinatorMachine, LoadError, load};
 use odradek_model::{LeaderEpoch, MonotonicTime};
 use odradek_partition::ProduceOutcome;
+use odradek_platform::failure::catch_panic;
+use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::Replica;
 use odradek_replication_tasks::folder::ReplicaOffsets;
 
@@ -156,7 +158,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
             Some(ProduceOutcome::StorageFailed) | None => return self.retry_load_later(&hosted),
         }
         let this = Arc::clone(&self);
-        let loaded = self.runtime.spawn_blocking(move || this.load_one(&hosted));
+        let loaded = catch_panic(on_blocking_thread(move || this.load_one(&hosted)));
         if let Err(error) = loaded.await {
             tracing::error!(topic = M::TOPIC, %error, "loading a journal failed");
         }

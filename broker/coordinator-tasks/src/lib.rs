@@ -36,6 +36,7 @@ use odradek_metadata::Image;
 use odradek_model::{BrokerId, CoordinatorKind, LeaderEpoch, MonotonicTime, TopicId};
 use odradek_partition::Acks;
 use odradek_platform::clock::Clock;
+use odradek_platform::simulation;
 use odradek_replication_tasks::{PendingAppend, Replica};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
@@ -117,7 +118,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Action<M>>) {
         let (actions, receiver) = mpsc::unbounded_channel();
         let coordinators = Self {
-            settings,
+            settings: simulation::adjusted(settings),
             actions,
             clock,
             runtime,
@@ -153,6 +154,11 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         let partitions = self.partitions.read();
         let count = i32::try_from(partitions.len()).ok().filter(|count| *count > 0)?;
         partitions[journal_partition(key, count) as usize].clone()
+    }
+
+    /// The leader epoch in which this broker coordinates a group or another key, as far as it knows.
+    pub fn leader_epoch_of(&self, key: &str) -> Option<LeaderEpoch> {
+        Some(self.coordinator_of(key)?.leader_epoch())
     }
 
     fn coordinator_with(&self, journal: i32) -> Option<Arc<HostedCoordinator<M>>> {
@@ -213,9 +219,10 @@ impl<M: CoordinatorMachine> Coordinators<M> {
             self.next_wakeup.fetch_min(next.0, Ordering::SeqCst);
             let sleep = Duration::from_millis(next.millis_since(now).max(1) as u64).min(LONGEST_SLEEP);
             tokio::select! {
+                biased;
+                () = stopping.cancelled() => return,
                 () = tokio::time::sleep(sleep) => {}
                 () = self.wakeup_changed.notified() => {}
-                () = stopping.cancelled() => return,
             }
         }
     }

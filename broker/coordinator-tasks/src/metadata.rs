@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The metadata as coordinators read it, in a broker and in the simulation.
+//! The metadata as coordinators read it.
 use std::sync::Arc;
 
 use odradek_coordinator::ClusterMetadata;

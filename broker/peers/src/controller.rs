@@ -417,6 +417,11 @@ impl ControllerInbox {
         }
     }
 
+    /// Takes the next event if there is one, without waiting.
+    pub fn try_next(&self) -> Option<NodeEvent> {
+        self.queue.lock().pop()
+    }
+
     /// The number of waiting events that go before the commands of clients.
     pub fn urgent_events(&self) -> usize {
         let events = self.queue.lock();

@@ -260,7 +260,7 @@ impl ControllerClient {
         let header = odradek_wire::RequestHeader { key: R::KEY, version, correlation_id: 0, client_id: None };
         let malformed = |what| ControllerClientError::Malformed(MalformedMessage(what));
         let segments = frame::encode_request(&header, request).map_err(|_| malformed("request"))?;
-        let bytes = Bytes::from(segments.concat()).slice(frame::SIZE_LENGTH..);
+        let bytes = frame::join(segments);
         let Forwarded { response, end, .. } = self.forward(peer, bytes, deadline).await?;
         let response = response.ok_or(malformed("missing response"))?;
         let (_, body) =

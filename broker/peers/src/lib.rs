@@ -26,10 +26,11 @@ mod probe;
 mod quorum_lane;
 pub mod quorum_messages;
 mod replica_client;
+mod transport;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, ProbeOutcome};
@@ -57,6 +58,7 @@ use lane::{Address, LaneConnection};
 use liveness::LivenessChecks;
 use losses::Losses;
 use quorum_lane::Outbox;
+pub use transport::{PeerTransport, ResponseFrame};
 
 /// The listener for brokers and the operator, the only one that accepts private messages.
 pub const PRIVATE_LISTENER: &str = "PRIVATE";
@@ -236,6 +238,8 @@ pub struct Peers {
     outboxes: Mutex<HashMap<BrokerId, Arc<Outbox>>>,
     /// At most one for each broker and lane.
     lanes: Mutex<Lanes>,
+    /// Set only in a simulation.
+    transport: OnceLock<Arc<dyn PeerTransport>>,
 }
 
 type Lanes = HashMap<(BrokerId, PeerLane), Arc<tokio::sync::Mutex<LaneConnection>>>;
@@ -266,6 +270,7 @@ impl Peers {
             this: Weak::clone(this),
             outboxes: Mutex::default(),
             lanes: Mutex::default(),
+            transport: OnceLock::new(),
         })
     }
 
@@ -293,6 +298,11 @@ impl Peers {
     /// The identity that this broker authenticates with.
     pub fn identity(&self) -> &PeerIdentity {
         &self.identity
+    }
+
+    /// Makes [`Self::call`] use this transport instead of sockets. Further calls have no effect.
+    pub fn set_transport(&self, transport: Arc<dyn PeerTransport>) {
+        let _ = self.transport.set(transport);
     }
 
     /// The certificates of the connections, if they are encrypted.
@@ -323,6 +333,10 @@ impl Peers {
         let not_sent = PeerError::TimedOut { may_have_arrived: false };
         let connection = self.lane(to, lane);
         let Ok(mut connection) = timeout_at(until, connection.lock()).await else { return Err(not_sent) };
+        if let Some(transport) = self.transport.get() {
+            let left = until.saturating_duration_since(Instant::now());
+            return transport::call(&**transport, (to, lane), request, left).await;
+        }
         let Ok(ready) = timeout_at(until, connection.ready(self, to)).await else { return Err(not_sent) };
         let ready = ready?;
         // The broker would close the connection, which looks like the end of its process.

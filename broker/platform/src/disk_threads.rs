@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use odradek_model::MonotonicTime;
 use tokio::runtime::{Handle, Id};
-use tokio::task::JoinHandle;
 
 use crate::clock::Clock;
-use crate::threads::ThreadPool;
+use crate::simulation::WorkKind;
+use crate::threads::{RunningWork, ThreadPool};
 
 /// Maximum threads of each kind. Each partition has one append and one fsync at a time; more threads would only queue
 /// at the disk.
@@ -60,13 +60,13 @@ impl DiskThreads {
     }
 
     /// Runs an append on a thread that may wait for the disk.
-    pub fn append<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-        self.appends.run(work)
+    pub fn append<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> RunningWork<T> {
+        self.appends.run_as(WorkKind::Append, work)
     }
 
     /// Runs an fsync on a thread that may wait for the disk.
-    pub fn fsync<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-        self.fsyncs.run(work)
+    pub fn fsync<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> RunningWork<T> {
+        self.fsyncs.run_as(WorkKind::Fsync, work)
     }
 
     /// Whether the calling thread, which serves sockets, may append. `None` if it must use [`Self::append`].

@@ -13,6 +13,8 @@ use std::task::Poll;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use crate::threads::spawn_detached;
+
 /// A fatal error of the broker, set once.
 #[derive(Debug, Default)]
 pub struct FatalFailure {
@@ -29,7 +31,6 @@ impl FatalFailure {
     }
 
     /// Spawns a task without which the broker does not work. A panic in it is a fatal error.
-    #[expect(clippy::disallowed_methods, reason = "the wrapper that all other tasks use")]
     pub fn spawn(
         self: &Arc<Self>,
         runtime: &Handle,
@@ -37,7 +38,7 @@ impl FatalFailure {
         task: impl Future<Output = ()> + Send + 'static,
     ) {
         let failure = Arc::clone(self);
-        runtime.spawn(async move {
+        spawn_detached(runtime, async move {
             if let Err(message) = catch_panic(task).await {
                 failure.fail(format!("panic in task \"{name}\": {message}"));
             }

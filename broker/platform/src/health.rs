@@ -4,9 +4,10 @@
 //! While the broker starts, the state includes the progress of recovery. This module must not depend on HTTP or on what
 //! is being recovered.
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// A start without progress for this long is stuck. 60 s are six times the slowest known step (reading a 1 GiB
 /// segment at 100 MB/s), and six probe periods of 10 s.

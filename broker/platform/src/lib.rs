@@ -7,4 +7,5 @@ pub mod clock;
 pub mod disk_threads;
 pub mod failure;
 pub mod health;
+pub mod simulation;
 pub mod threads;

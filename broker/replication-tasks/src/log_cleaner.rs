@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use odradek_log::{CleanerOptions, CleaningStats};
 use odradek_metadata::BrokerSettings;
+use odradek_platform::simulation;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::jobs::{Compaction, CompactionProgress, LogCleaner};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::events::{self, ReplicaEvent};
 use crate::metrics::ReplicaMetrics;
 use crate::replica::Replica;
 use crate::replicas::Replicas;
@@ -39,7 +41,14 @@ impl CleanerTask {
         hash_secret: [u64; 2],
         default_bytes: usize,
     ) -> Self {
-        Self { replicas, settings, metrics, hash_secret, default_bytes, cleaner: LogCleaner::new(RETRY_MS) }
+        Self {
+            replicas,
+            settings,
+            metrics,
+            hash_secret,
+            default_bytes,
+            cleaner: simulation::adjusted(LogCleaner::new(RETRY_MS)),
+        }
     }
 
     /// The current value of a setting, which can be changed without a restart.
@@ -52,7 +61,7 @@ impl CleanerTask {
             ..0 => self.default_bytes,
             configured => configured as usize,
         };
-        CleanerOptions { offset_map_bytes, hash_secret: self.hash_secret }
+        simulation::adjusted(CleanerOptions { offset_map_bytes, hash_secret: self.hash_secret })
     }
 
     /// Waits until `time` has passed since `start`, or until the broker stops. `time` may depend on settings and is
@@ -63,8 +72,9 @@ impl CleanerTask {
             applied.borrow_and_update();
             let end = start + time();
             tokio::select! {
-                () = tokio::time::sleep_until(end) => return end,
+                biased;
                 () = stopping.cancelled() => return end,
+                () = tokio::time::sleep_until(end) => return end,
                 Ok(()) = applied.changed() => {}
             }
         }
@@ -99,8 +109,15 @@ impl CleanerTask {
 
     async fn start_pass(&mut self) -> Option<Compaction<Replica>> {
         let options = self.options();
-        let (compaction, survey) =
-            self.run_blocking(move |cleaner, mut replicas| cleaner.start_pass(&mut replicas, options)).await;
+        let (compaction, survey) = self
+            .run_blocking(move |cleaner, mut replicas| {
+                let (compaction, survey) = cleaner.start_pass(&mut replicas, options);
+                events::report(|| {
+                    compaction.as_ref().map(|started| ReplicaEvent::CompactionStarted(started.replica.key()))
+                });
+                (compaction, survey)
+            })
+            .await;
         let metrics = &self.metrics.log_cleaner;
         metrics.failures.inc_by(survey.failures as u64);
         metrics.max_dirty_percent.set((100.0 * survey.max_dirty_ratio) as i64);
@@ -119,7 +136,9 @@ impl CleanerTask {
             let progress;
             (progress, compaction) = self
                 .run_blocking(move |cleaner, mut replicas| {
-                    (cleaner.run_step(&mut replicas, &mut compaction), compaction)
+                    let progress = cleaner.run_step(&mut replicas, &mut compaction);
+                    events::report(|| [ReplicaEvent::CompactionAdvanced(compaction.replica.key(), progress)]);
+                    (progress, compaction)
                 })
                 .await;
             let (metrics, stats) = (&self.metrics.log_cleaner, compaction.pass.stats());

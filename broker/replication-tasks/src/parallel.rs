@@ -2,6 +2,7 @@
 //! Runs work in parallel, so that several logs can be opened or closed at the same time.
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use odradek_platform::simulation;
 use parking_lot::Mutex;
 
 /// Maximum number of threads that open or close logs. More would wait for the same disk.
@@ -9,7 +10,7 @@ const DISK_THREADS: usize = 8;
 
 /// Runs work that waits for the disk for several items at a time. The results have the order of the items.
 pub(crate) fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
-    if items.len() <= 1 {
+    if items.len() <= 1 || simulation::current().is_some() {
         return items.iter().map(work).collect();
     }
     let next = AtomicUsize::new(0);

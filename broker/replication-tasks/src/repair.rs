@@ -16,6 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::events::{self, ReplicaEvent};
 use crate::metrics::ReplicaMetrics;
 use crate::repair_steps;
 use crate::replica::Replica;
@@ -129,6 +130,7 @@ impl RepairTask {
                 RepairAction::Wait => break,
                 RepairAction::End { is_repaired, has_old_directories } => {
                     self.parts.metrics.repair.repairs.inc_by(is_repaired.into());
+                    events::report(|| is_repaired.then_some(ReplicaEvent::Repaired(key)));
                     if has_old_directories {
                         self.remove_old_directories(key).await;
                     }

@@ -2,8 +2,7 @@
 //! Both ends of the reads that a repair sends to another broker: the response of the replica that supplies the batches,
 //! and what the damaged replica does with it.
 //!
-//! The repair task and the simulation share these functions, all of which block. This module must not depend on tasks
-//! or connections.
+//! All of these functions block. This module must not depend on tasks or connections.
 use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError, SegmentRepair};
 use odradek_model::Offset;
 use odradek_replication::RepairOutcome;

@@ -33,12 +33,14 @@ use odradek_partition::{
 use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::failure::FatalFailure;
+use odradek_platform::simulation::{self, WorkKind};
 use odradek_records::ProduceError;
 use odradek_replication::jobs::{FetchEpochs, ReplicaHandle};
 use odradek_replication::{LeadershipCheck, Watchers};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, oneshot};
 
+use crate::events::{self, ReplicaEvent};
 use crate::folder::ReplicaOffsets;
 use crate::metrics::{ReplicaMetrics, TopicMetrics};
 use crate::worklists::{Membership, PeriodicTask};
@@ -187,6 +189,7 @@ impl Replica {
         let ReplicaParts { topic, topic_id, index, settings, metrics, partition } = parts;
         let status = PublishedStatus::default();
         status.store(&partition);
+        events::report(|| [ReplicaEvent::Opened(TopicIdPartition { topic: topic_id, partition: index })]);
         Arc::new(Self {
             topic,
             topic_id,
@@ -332,12 +335,12 @@ impl Replica {
     }
 
     /// Reads the partition under its lock.
-    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&Partition) -> T) -> T {
+    pub fn inspect<T>(&self, read: impl FnOnce(&Partition) -> T) -> T {
         read(&self.lock())
     }
 
     /// Changes the partition under its lock.
-    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Partition) -> T) -> T {
+    pub fn update<T>(&self, change: impl FnOnce(&mut Partition) -> T) -> T {
         change(&mut self.lock())
     }
 
@@ -378,6 +381,7 @@ impl Replica {
                 }
                 PartitionEffect::Checkpoint => self.context.replicator.schedule_checkpoint(Arc::clone(self)),
                 PartitionEffect::ProposeIsr(change) => {
+                    events::report(|| [ReplicaEvent::IsrChangeSubmitted(self.key(), change.clone())]);
                     self.context.replicator.submit_isr_change(self.key(), change, self.context.clock.monotonic());
                 }
                 // At most one fsync of a partition runs at a time, and its end triggers the next one if needed. At
@@ -387,7 +391,11 @@ impl Replica {
                         let replica = Arc::clone(self);
                         self.context.disk_threads.fsync(move || {
                             replica.is_flush_scheduled.store(false, Ordering::Release);
-                            replica.flush();
+                            if let Some(flush) = replica.with_log(Partition::start_flush) {
+                                simulation::continue_with(WorkKind::FsyncCompletion, move || {
+                                    replica.run_flush(flush);
+                                });
+                            }
                         });
                     }
                 }

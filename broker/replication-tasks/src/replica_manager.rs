@@ -31,6 +31,7 @@ use self::creations::DeferredCreations;
 pub use self::creations::LOGS_PER_CREATION_STEP;
 use self::metadata_applier::Applier;
 use self::shortages::Shortages;
+use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas as _, ReplicaFolder, Strays};
 use crate::log_cleaner::CleanerTask;
 use crate::metadata_cache::MetadataCache;
@@ -169,12 +170,15 @@ impl ReplicaManager {
         self.check_start()?;
         self.replicas.folder.release_previous_offsets(self.replicas.offline_replicas());
         self.store_boot_id_if_recovered()?;
-        Ok(std::mem::take(&mut self.damaged.lock()))
+        let damaged = std::mem::take(&mut *self.damaged.lock());
+        events::report(|| [ReplicaEvent::Recovered(damaged.clone())]);
+        Ok(damaged)
     }
 
     /// Removes the markers of damaged logs after they were reported to the controller, so that the next start does
     /// not report them again. Must be called before these replicas can rejoin the ISR. Blocks on the disk.
     pub fn clear_damage_markers(&self, reported: &[TopicIdPartition]) {
+        events::report(|| [ReplicaEvent::DamageReported(reported.to_vec())]);
         let image = self.replicas.image();
         in_parallel(reported, |key| {
             // The folder of a deleted topic is deleted too.

@@ -11,9 +11,11 @@ use odradek_metadata::Image;
 use odradek_model::{BrokerId, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
+use odradek_platform::simulation;
 use odradek_replication::jobs::{self, Deletion, DeletionError};
 use parking_lot::RwLock;
 
+use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use crate::metadata_cache::MetadataCache;
 use crate::replica::{PendingDeletion, Replica};
@@ -163,12 +165,14 @@ impl Replicas {
         self.maps.read().offline
     }
 
-    /// All topics, in no particular order.
+    /// All topics, ordered by id, so that a simulation visits them in the same order in each run.
     pub fn topics(&self) -> Vec<Arc<TopicReplicas>> {
-        self.maps.read().by_id.values().cloned().collect()
+        let mut topics: Vec<_> = self.maps.read().by_id.values().cloned().collect();
+        topics.sort_unstable_by_key(|topic| topic.id);
+        topics
     }
 
-    /// All replicas, in no particular order.
+    /// All replicas, ordered by topic id and partition.
     pub fn all(&self) -> Vec<Arc<Replica>> {
         self.topics().iter().flat_map(|topic| topic.partitions.iter().flatten().cloned()).collect()
     }
@@ -270,7 +274,14 @@ impl Replicas {
     pub fn apply_retention(&self, now_ms: Timestamp) {
         self.worklists.list_due_retention(now_ms);
         for replica in self.take_worklist(PeriodicTask::Retention) {
-            match jobs::apply_retention(&mut &*self, &replica, now_ms) {
+            // A write that is in progress may raise the log start too, so a simulation waits for it.
+            let start = simulation::current().and_then(|_| replica.borrow_log(|_| replica.status().log_start_offset));
+            let applied = jobs::apply_retention(&mut &*self, &replica, now_ms);
+            let (key, has_failed) = (replica.key(), applied.is_err());
+            events::report(|| {
+                start.map(|log_start_before| ReplicaEvent::RetentionApplied { key, log_start_before, has_failed })
+            });
+            match applied {
                 Ok(Some(due_ms)) => self.worklists.schedule_retention(replica.key(), due_ms),
                 Ok(None) => {}
                 Err(error) => tracing::warn!(

@@ -15,7 +15,7 @@ mod isr_changes;
 mod ports;
 mod read_barrier;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicIdPartiti
 use odradek_partition::IsrChange;
 use odradek_platform::clock::Clock;
 use odradek_platform::failure::FatalFailure;
+use odradek_platform::simulation;
 use odradek_replication::{
     AlterPartitionManager, FetchSettings, Fetcher, FetcherChange, FetcherId, FetcherManager, Lane, LeadershipCheck,
     ResponseLoad, Throttle,
@@ -93,7 +94,7 @@ impl TaskContext {
 
 #[derive(Debug, Default)]
 struct Fetchers {
-    by_id: HashMap<FetcherId, Arc<SharedFetcher>>,
+    by_id: BTreeMap<FetcherId, Arc<SharedFetcher>>,
     manager: FetcherManager,
 }
 
@@ -131,14 +132,14 @@ impl Replication {
     pub fn new(settings: &BrokerSettings) -> Self {
         let bytes = |name: &str| usize::try_from(settings.number(name)).unwrap_or(0);
         Self {
-            settings: FetchSettings {
+            settings: simulation::adjusted(FetchSettings {
                 request_bytes: bytes("replica.fetch.response.max.bytes"),
                 partition_bytes: bytes("replica.fetch.max.bytes"),
                 min_bytes: bytes("replica.fetch.min.bytes"),
                 wait_ms: settings.number("replica.fetch.wait.max.ms"),
                 backoff_ms: settings.number("replica.fetch.backoff.ms"),
                 ..FetchSettings::default()
-            },
+            }),
             lanes: u8::try_from(settings.number("num.replica.fetchers")).unwrap_or(1),
             fetchers: Mutex::default(),
             leader_throttle: Mutex::default(),

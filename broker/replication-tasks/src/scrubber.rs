@@ -11,6 +11,7 @@ use odradek_replication::jobs::LogScrubber;
 use odradek_replication::{ScrubPosition, ScrubStep, ScrubberSettings};
 use tokio_util::sync::CancellationToken;
 
+use crate::events::{self, ReplicaEvent};
 use crate::metrics::ReplicaMetrics;
 use crate::replicas::Replicas;
 
@@ -50,7 +51,9 @@ pub(crate) async fn run(parts: ScrubberParts, stopping: CancellationToken) {
     while !stopping.is_cancelled() {
         if scrubber.has_new_suspects(&&*parts.replicas) {
             let (replicas, stopping) = (Arc::clone(&parts.replicas), stopping.clone());
-            on_blocking_thread(move || LogScrubber::verify_suspects(&mut &*replicas, || stopping.is_cancelled())).await;
+            let verify = move || LogScrubber::verify_suspects(&mut &*replicas, || stopping.is_cancelled());
+            let damaged = on_blocking_thread(verify).await;
+            events::report(|| damaged.into_iter().map(ReplicaEvent::DamageVerified));
         }
         match scrubber.next_step(&&*parts.replicas, parts.current_settings()) {
             ScrubStep::Wait(until) => {
@@ -65,6 +68,7 @@ pub(crate) async fn run(parts: ScrubberParts, stopping: CancellationToken) {
                 (result, scrubber) =
                     on_blocking_thread(move || (scrubber.verify(&mut &*replicas, position, max_bytes), scrubber)).await;
                 parts.metrics.repair.scrubber_bytes.inc_by(result.bytes);
+                events::report(|| result.has_damage.then_some(ReplicaEvent::DamageVerified(position.key)));
             }
         }
     }

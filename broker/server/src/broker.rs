@@ -265,8 +265,9 @@ impl Broker {
                 return self.platform.health.set_in_sync();
             }
             tokio::select! {
-                Ok(()) = applied.changed() => {}
+                biased;
                 () = stopping.cancelled() => return,
+                Ok(()) = applied.changed() => {}
             }
         }
     }

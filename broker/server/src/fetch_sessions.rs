@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Translates between the messages of Fetch and the fetch sessions (KIP-227).
 //!
-//! [`odradek_replication::FetchSessions`] makes all decisions about sessions, so that the simulation runs them too. This
-//! module must not make any.
+//! [`odradek_replication::FetchSessions`] makes all decisions about sessions. This module must not make any.
 use std::sync::Arc;
 
 use odradek_model::MonotonicTime;

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_platform::clock::Clock;
+use odradek_platform::threads::spawn_detached;
 use odradek_transactions::{PART_TIMEOUT_MS, SharedResponses};
 use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -42,8 +44,8 @@ impl<O: Send + 'static> SharedRequests<O> {
         let has_parts = !begun.parts.is_empty();
         for part in begun.parts {
             let (requests, running) = (Arc::clone(self), start(part.index));
-            #[expect(clippy::disallowed_methods, reason = "a panic fails only this part, which the sender retries")]
-            tokio::spawn(async move {
+            // A panic fails only this part, which the sender retries.
+            spawn_detached(&Handle::current(), async move {
                 if let Ok((outcome, is_success)) = timeout(millis(PART_TIMEOUT_MS), running).await {
                     respond(requests.lock().complete(&part, outcome, is_success, requests.clock.monotonic()));
                 }

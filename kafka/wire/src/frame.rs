@@ -55,6 +55,12 @@ pub fn encode_request<M: Message>(header: &RequestHeader, body: &M) -> Result<Ve
     encoder.finish()
 }
 
+/// Joins the segments of an encoded frame into the bytes that its receiver decodes, which lack the size.
+pub fn join(mut segments: Vec<Bytes>) -> Bytes {
+    let frame = if segments.len() == 1 { segments.remove(0) } else { segments.concat().into() };
+    frame.slice(SIZE_LENGTH..)
+}
+
 /// Encodes a response frame as segments for a vectored write.
 ///
 /// Use `version` 0 for the response to an ApiVersions request of an unsupported version.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::process::Process;
 use super::sockets::Addresses;
 use crate::capacity::limit_by_inodes;
-use crate::error::{RunError, StartError};
+use crate::error::StartError;
 use crate::lifecycle::task::{self as lifecycle, LifecycleHandle, LifecycleParts};
 use crate::storage::Storage;
 
@@ -50,27 +50,14 @@ pub(super) async fn start(
     process: &Process,
     broker: &Arc<Broker>,
 ) -> Result<LifecycleHandle, StartError> {
-    let mut lifecycle = lifecycle::spawn(LifecycleParts {
+    let parts = LifecycleParts {
         broker: Arc::clone(broker),
         registration,
         images,
         failure: Arc::clone(&process.failure),
         tasks: process.tasks.clone(),
+        stopping: process.stopping.clone(),
         stopped: process.stopped.clone(),
-    });
-    let serving = tokio::select! {
-        serving = &mut lifecycle.serving => {
-            serving.unwrap_or_else(|_| Err(StartError::Thread("the lifecycle task ended early".into())))
-        }
-        reason = process.failure.wait() => Err(RunError(reason).into()),
-        () = process.stop_request.cancelled() => Err(StartError::Stopped),
     };
-    if let Err(error) = serving {
-        process.stopping.cancel();
-        process.stopped.cancel();
-        // This broker may have become the controller.
-        broker.cluster.controller.stop(matches!(error, StartError::Stopped)).await;
-        return Err(error);
-    }
-    Ok(lifecycle)
+    lifecycle::start(parts, &process.stop_request).await
 }

@@ -3,21 +3,24 @@
 //! images on a separate thread.
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use odradek_metadata::{BrokerImage, Heartbeat, Image, RegisterBroker, RegisterBrokerError, leaderless_logs};
 use odradek_model::{BrokerId, TopicIdPartition};
 use odradek_peers::PRIVATE_LISTENER;
-use odradek_platform::failure::FatalFailure;
+use odradek_platform::failure::{FatalFailure, catch_panic};
+use odradek_platform::simulation::{self, WorkKind};
+use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::DamageReport;
 use odradek_server::broker::Broker;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{BrokerLifecycle, HeartbeatError, LifecycleEffect, LifecycleInput, OwnRegistration};
-use crate::error::StartError;
+use crate::error::{RunError, StartError};
 use crate::storage::StorageError;
 use crate::virtual_process::spawn_thread;
 
@@ -27,22 +30,23 @@ const EVENT_QUEUE: usize = 8;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parameters of the task.
-pub(crate) struct LifecycleParts {
-    pub(crate) broker: Arc<Broker>,
-    pub(crate) registration: RegisterBroker,
+#[derive(Debug)]
+pub struct LifecycleParts {
+    pub broker: Arc<Broker>,
+    pub registration: RegisterBroker,
     /// Committed images of the metadata node.
-    pub(crate) images: watch::Receiver<Arc<Image>>,
-    pub(crate) failure: Arc<FatalFailure>,
-    pub(crate) tasks: TaskTracker,
+    pub images: watch::Receiver<Arc<Image>>,
+    pub failure: Arc<FatalFailure>,
+    pub tasks: TaskTracker,
+    /// Ends the broker's background tasks, and the requests that wait.
+    pub stopping: CancellationToken,
     /// Cancels the task.
-    pub(crate) stopped: CancellationToken,
+    pub stopped: CancellationToken,
 }
 
 /// A handle of the running task.
 #[derive(Debug)]
-pub(crate) struct LifecycleHandle {
-    /// Completes when the broker may serve clients, or with the error that prevents it.
-    pub(crate) serving: oneshot::Receiver<Result<(), StartError>>,
+pub struct LifecycleHandle {
     stop: CancellationToken,
     over: CancellationToken,
 }
@@ -55,18 +59,39 @@ impl LifecycleHandle {
     }
 }
 
-/// Starts the task.
-pub(crate) fn spawn(parts: LifecycleParts) -> LifecycleHandle {
+/// Starts the task, and returns when the broker may serve clients.
+///
+/// # Errors
+/// The controller has rejected the registration, the recovery has failed, or `stop_request` was cancelled. The tasks and the
+/// metadata node have then been stopped.
+pub async fn start(parts: LifecycleParts, stop_request: &CancellationToken) -> Result<LifecycleHandle, StartError> {
     let (serving, is_serving) = oneshot::channel();
     let (stop, over) = (CancellationToken::new(), CancellationToken::new());
-    let handle = LifecycleHandle { serving: is_serving, stop: stop.clone(), over: over.clone() };
+    let handle = LifecycleHandle { stop: stop.clone(), over: over.clone() };
     let (tasks, failure) = (parts.tasks.clone(), Arc::clone(&parts.failure));
+    let (stopping, stopped) = (parts.stopping.clone(), parts.stopped.clone());
+    let controller = parts.broker.cluster.controller.clone();
     let task = tasks.track_future(async move {
         let _over = over.drop_guard();
         run(parts, serving, &stop).await;
     });
     failure.spawn(&Handle::current(), "lifecycle", task);
-    handle
+    let serving = tokio::select! {
+        biased;
+        reason = failure.wait() => Err(RunError(reason).into()),
+        serving = is_serving => {
+            serving.unwrap_or_else(|_| Err(StartError::Thread("the lifecycle task ended early".into())))
+        }
+        () = stop_request.cancelled() => Err(StartError::Stopped),
+    };
+    if let Err(error) = serving {
+        stopping.cancel();
+        stopped.cancel();
+        // This broker may have become the controller.
+        controller.stop(matches!(error, StartError::Stopped)).await;
+        return Err(error);
+    }
+    Ok(handle)
 }
 
 async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), StartError>>, stop: &CancellationToken) {
@@ -121,6 +146,12 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
         }
         let wake = Duration::from_millis(lifecycle.wake_at().saturating_sub(now_ms).min(3_600_000));
         input = tokio::select! {
+            biased;
+            () = parts.stopped.cancelled() => return,
+            () = stop.cancelled(), if !is_stopping => {
+                is_stopping = true;
+                LifecycleInput::Stop
+            }
             Some(input) = events.recv() => match input {
                 LifecycleEvent::Input(input) => {
                     let has_live_session =
@@ -156,12 +187,7 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
                 applied.borrow_and_update();
                 LifecycleInput::ImageApplied(OwnRegistration::of(&parts.broker.image(), &parts.registration))
             }
-            () = stop.cancelled(), if !is_stopping => {
-                is_stopping = true;
-                LifecycleInput::Stop
-            }
             () = tokio::time::sleep(wake) => LifecycleInput::Tick,
-            () = parts.stopped.cancelled() => return,
         };
     }
 }
@@ -194,10 +220,8 @@ async fn register(broker: Arc<Broker>, registration: RegisterBroker) -> Lifecycl
     let outcome = result.inspect_err(|error| tracing::debug!(%error, "registration failed; retrying")).ok();
     if matches!(outcome, Some(Ok(_))) && !registration.damaged_logs.is_empty() {
         // If this fails, the next start reports the remaining markers again.
-        let _ = tokio::task::spawn_blocking(move || {
-            broker.replica_manager.clear_damage_markers(&registration.damaged_logs);
-        })
-        .await;
+        let clear = move || broker.replica_manager.clear_damage_markers(&registration.damaged_logs);
+        let _ = catch_panic(on_blocking_thread(clear)).await;
     }
     LifecycleInput::Registered(outcome)
 }
@@ -246,26 +270,31 @@ pub(crate) fn private_addresses(image: &Image) -> BTreeMap<BrokerId, (String, u1
 
 /// Starts the thread that recovers the replicas of the newest image and then applies all newer images.
 fn recover(parts: &mut LifecycleParts, event_sender: &mpsc::Sender<LifecycleEvent>) {
-    let mut images = parts.images.clone();
-    let (broker, event_sender) = (Arc::clone(&parts.broker), event_sender.clone());
+    let work = apply_images(Arc::clone(&parts.broker), parts.images.clone(), event_sender.clone());
+    if let Some(simulator) = simulation::current() {
+        return simulator.spawn(Box::pin(work));
+    }
     let runtime = Handle::current();
-    let spawned = spawn_thread("images", Arc::clone(&parts.failure), move || {
-        let image = Arc::clone(&images.borrow_and_update());
-        let outcome = broker.recover(image).map_err(|error| StartError::from(StorageError::from(error)));
-        let recovered = outcome.is_ok();
-        let events = match outcome {
-            Ok(damaged) => LifecycleEvent::Recovered(damaged),
-            Err(error) => LifecycleEvent::RecoveryFailed(error),
-        };
-        let _ = event_sender.blocking_send(events);
-        // Images that arrive while one is being applied are skipped, except for the newest. The loop ends with the
-        // metadata node.
-        while recovered && runtime.block_on(images.changed()).is_ok() {
-            let image = Arc::clone(&images.borrow_and_update());
-            broker.publish_until(&image, || images.has_changed().unwrap_or(true));
-        }
-    });
-    if let Err(error) = spawned {
+    if let Err(error) = spawn_thread("images", Arc::clone(&parts.failure), move || runtime.block_on(work)) {
         parts.failure.fail(format!("cannot start the thread that applies metadata images: {error}"));
+    }
+}
+
+/// Blocks on the disk, so it needs a thread of its own. Ends with the metadata node.
+async fn apply_images(
+    broker: Arc<Broker>,
+    mut images: watch::Receiver<Arc<Image>>,
+    events: mpsc::Sender<LifecycleEvent>,
+) {
+    simulation::take_time(WorkKind::Recovery).await;
+    let image = Arc::clone(&images.borrow_and_update());
+    let outcome = broker.recover(image).map_err(|error| StartError::from(StorageError::from(error)));
+    let is_recovered = outcome.is_ok();
+    let _ = events.send(outcome.map_or_else(LifecycleEvent::RecoveryFailed, LifecycleEvent::Recovered)).await;
+    // Images that arrive while one is being applied are skipped, except for the newest.
+    while is_recovered && images.changed().await.is_ok() {
+        simulation::take_time(WorkKind::MetadataImage).await;
+        let image = Arc::clone(&images.borrow_and_update());
+        broker.publish_until(&image, || images.has_changed().unwrap_or(true));
     }
 }

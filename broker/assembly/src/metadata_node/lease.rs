@@ -9,10 +9,10 @@ use odradek_platform::clock::Random;
 use odradek_quorum::{ControllerLease, LeaseChange, LeaseError, LeaseView, WriteOutcome};
 
 /// Receives the result of a call.
-pub(crate) type LeaseCallback<T> = Box<dyn FnOnce(Result<T, String>) + Send>;
+pub type LeaseCallback<T> = Box<dyn FnOnce(Result<T, String>) + Send>;
 
 /// Accesses the controller Lease.
-pub(crate) trait LeaseClient: Send + Debug {
+pub trait LeaseClient: Send + Debug {
     /// Reads the Lease.
     fn read(&self, done: LeaseCallback<Option<LeaseView>>);
 

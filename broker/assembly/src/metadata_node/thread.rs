@@ -3,7 +3,7 @@
 //! thread accesses the metadata log, so it may block on the disk. Another thread writes snapshots, which are large.
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use odradek_disk::Gate;
 use odradek_metadata::{CorrelationId, Image, RecoveredPartition, SnapshotJob};
@@ -18,6 +18,7 @@ use odradek_platform::health::{Health, VitalThread};
 use odradek_quorum::quorum::QuorumInput;
 use odradek_server::metrics::Metrics;
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 use super::lease::LeaseClient;
 use super::node::{InputContext, MetadataNode, NodeEffect, NodeInput};
@@ -32,24 +33,24 @@ const RESIGN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Parameters of the thread.
 #[derive(Debug)]
-pub(crate) struct NodeParts {
-    pub(crate) node: MetadataNode,
-    pub(crate) inbox: ControllerInbox,
+pub struct NodeParts {
+    pub node: MetadataNode,
+    pub inbox: ControllerInbox,
     /// Returns the results of asynchronous calls to the inbox.
-    pub(crate) handle: ControllerHandle,
-    pub(crate) lease: Box<dyn LeaseClient>,
-    pub(crate) network: Arc<dyn QuorumNetwork>,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) random: Arc<dyn Random>,
+    pub handle: ControllerHandle,
+    pub lease: Box<dyn LeaseClient>,
+    pub network: Arc<dyn QuorumNetwork>,
+    pub clock: Arc<dyn Clock>,
+    pub random: Arc<dyn Random>,
     /// Publishes images of the committed metadata. Receivers may skip all but the newest.
-    pub(crate) images: watch::Sender<Arc<Image>>,
-    pub(crate) failure: Arc<FatalFailure>,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) health: Arc<Health>,
+    pub images: watch::Sender<Arc<Image>>,
+    pub failure: Arc<FatalFailure>,
+    pub metrics: Arc<Metrics>,
+    pub health: Arc<Health>,
     /// The request to exclude voters, if there is one.
-    pub(crate) exclusion: Option<VoterExclusion>,
+    pub exclusion: Option<VoterExclusion>,
     /// Blocks the thread while its broker is paused, and ends it after a kill.
-    pub(crate) gate: Arc<Gate>,
+    pub gate: Arc<Gate>,
 }
 
 /// Starts the threads.
@@ -69,7 +70,9 @@ pub(crate) fn spawn(parts: NodeParts) -> std::io::Result<()> {
     spawn_thread("metadata", Arc::clone(&parts.failure), move || NodeThread::new(parts, snapshots).run())
 }
 
-struct NodeThread {
+/// The state of the thread. The simulation calls [`Self::poll`] instead of running it on a thread.
+#[derive(Debug)]
+pub struct NodeThread {
     parts: NodeParts,
     snapshots: mpsc::Sender<SnapshotJob>,
     started: Instant,
@@ -82,8 +85,9 @@ struct NodeThread {
 }
 
 impl NodeThread {
-    fn new(parts: NodeParts, snapshots: mpsc::Sender<SnapshotJob>) -> Self {
-        Self {
+    /// The receiver of `snapshots` has to run each job, and to report it with [`NodeEvent::SnapshotWritten`].
+    pub fn new(parts: NodeParts, snapshots: mpsc::Sender<SnapshotJob>) -> Self {
+        let mut thread = Self {
             parts,
             snapshots,
             started: Instant::now(),
@@ -92,37 +96,66 @@ impl NodeThread {
             heartbeats: BTreeMap::new(),
             stopping: None,
             has_ended: false,
-        }
+        };
+        thread.step(NodeInput::Tick);
+        thread
     }
 
     fn run(mut self) {
-        self.step(NodeInput::Tick);
         while !self.has_ended {
-            let until_wake = Duration::from_millis(self.parts.node.wake_at().saturating_sub(self.now_ms()));
-            let until_end = self.stopping.as_ref().map_or(MAX_WAIT, |(_, by)| by.duration_since(Instant::now()));
             self.parts.health.end_steps(VitalThread::MetadataNode);
-            let next = self.parts.inbox.next(until_wake.min(until_end));
+            let next = self.parts.inbox.next(self.time_until_due());
             // The broker may have been paused or killed during the wait.
             if self.parts.gate.wait().is_err() {
                 break;
             }
-            self.parts.health.begin_step(VitalThread::MetadataNode);
-            match next {
-                NextEvent::Event(event) => self.handle_event(event),
-                NextEvent::TimedOut | NextEvent::Closed => {}
-            }
-            if self.parts.node.wake_at() <= self.now_ms() {
-                self.tick();
-            }
-            if let Some((_, by)) = &self.stopping
-                && !self.has_ended
-                && Instant::now() >= *by
-            {
-                tracing::warn!("timed out while releasing the controller Lease; another broker will acquire it");
-                self.has_ended = true;
-            }
+            self.handle_event_and_timers(if let NextEvent::Event(event) = next { Some(event) } else { None });
         }
         self.end();
+    }
+
+    /// Handles the next event, if one is waiting, and the timers that are due. Returns whether there was an event.
+    pub fn poll(&mut self) -> bool {
+        let event = self.parts.inbox.try_next();
+        let has_event = event.is_some();
+        if has_event || self.time_until_due().is_zero() {
+            self.handle_event_and_timers(event);
+            self.parts.health.end_steps(VitalThread::MetadataNode);
+        }
+        has_event
+    }
+
+    /// The time until the next timer is due.
+    pub fn time_until_due(&self) -> Duration {
+        let until_wake = Duration::from_millis(self.parts.node.wake_at().saturating_sub(self.now_ms()));
+        until_wake.min(self.stopping.as_ref().map_or(MAX_WAIT, |(_, by)| by.duration_since(Instant::now())))
+    }
+
+    /// The state machine.
+    pub fn node(&self) -> &MetadataNode {
+        &self.parts.node
+    }
+
+    /// Whether the node has stopped, so that [`Self::end`] has to follow.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    fn handle_event_and_timers(&mut self, event: Option<NodeEvent>) {
+        self.parts.health.begin_step(VitalThread::MetadataNode);
+        if let Some(event) = event {
+            self.handle_event(event);
+        }
+        if self.parts.node.wake_at() <= self.now_ms() {
+            self.tick();
+        }
+        if let Some((_, by)) = &self.stopping
+            && !self.has_ended
+            && Instant::now() >= *by
+        {
+            tracing::warn!("timed out while releasing the controller Lease; another broker will acquire it");
+            self.has_ended = true;
+        }
     }
 
     /// Runs the timers, but first handles the heartbeats and the messages of the quorum that have arrived by now: no
@@ -133,7 +166,7 @@ impl NodeThread {
                 return;
             }
             self.parts.health.begin_step(VitalThread::MetadataNode);
-            if let NextEvent::Event(event) = self.parts.inbox.next(Duration::ZERO) {
+            if let Some(event) = self.parts.inbox.try_next() {
                 self.handle_event(event);
             }
         }
@@ -276,13 +309,13 @@ impl NodeThread {
             log_end: member.position.end,
             in_contact: member.in_contact && self.parts.node.has_commit_quorum(),
             voters: member.voters.iter().map(|voter| voter.broker_id).collect(),
-            lease_answered_at: member.lease_answered_at.map(|at| self.started + Duration::from_millis(at)),
+            lease_answered_at: member.lease_answered_at.map(|at| self.started.into_std() + Duration::from_millis(at)),
             lease_is_lost: member.lease_is_lost,
         });
     }
 
     /// Closes the log, then rejects all pending requests.
-    fn end(self) {
+    pub fn end(self) {
         let Self { parts, commands, heartbeats, stopping, .. } = self;
         let NodeParts { node, inbox, .. } = parts;
         node.close();

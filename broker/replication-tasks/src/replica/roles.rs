@@ -11,10 +11,12 @@ use odradek_partition::{
     FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse, LeaderOffsets, LeadershipError,
     OffsetsPlan, PartitionView, ReadError, ReadQuorum, RefusedTruncation, RoleChange, WaitError, WaitToken, Waiting,
 };
+use odradek_platform::simulation;
 use odradek_replication::{LeadershipCheck, Watcher};
 use tokio::sync::{Notify, oneshot};
 
 use super::{Replica, RequestWait, Waiter};
+use crate::events::{self, ReplicaEvent};
 
 /// The records that a consumer may read.
 #[derive(Debug, Clone)]
@@ -121,7 +123,8 @@ impl Replica {
             *self.settings.write() = Arc::clone(settings);
         }
         let isr_before = partition.leadership().map(|led| led.in_sync.clone());
-        let (effects, outcome) = partition.change_role(role_change, changed.map(Arc::as_ref), now);
+        let changed = changed.map(|settings| simulation::adjusted(TopicSettings::clone(settings)));
+        let (effects, outcome) = partition.change_role(role_change, changed.as_ref(), now);
         if let Some((before, led)) = isr_before.zip(partition.leadership()) {
             let has_other = |isr: &[BrokerId], than: &[BrokerId]| isr.iter().any(|broker| !than.contains(broker));
             self.context.metrics.isr_shrinks.inc_by(has_other(&before, &led.in_sync).into());
@@ -297,7 +300,16 @@ impl Replica {
     /// Fails if this replica does not lead in the fetch's leader epoch, the sender is not a follower or has a stale
     /// broker epoch, or the fetch offset is out of range.
     pub fn follower_fetch(self: &Arc<Self>, fetch: &FollowerFetch) -> Result<FollowerFetchOutcome, FollowerFetchError> {
-        let (fetched, effects) = self.lock().follower_fetch(fetch, self.context.clock.monotonic())?;
+        let mut partition = self.lock();
+        let high_watermark_before = partition.high_watermark();
+        let (fetched, effects) = partition.follower_fetch(fetch, self.context.clock.monotonic())?;
+        drop(partition);
+        if let FollowerFetchOutcome::Read(_) = fetched {
+            let (key, fetch) = (self.key(), *fetch);
+            events::report(|| {
+                [ReplicaEvent::FetchAccepted { key, fetch, high_watermark_before, effects: effects.clone() }]
+            });
+        }
         self.execute(effects);
         Ok(fetched)
     }

@@ -10,6 +10,7 @@ use std::sync::{Condvar, MutexGuard, PoisonError};
 use odradek_log::ReadError;
 use odradek_model::{BrokerId, Offset, Timestamp};
 use odradek_partition::Partition;
+use odradek_platform::simulation;
 use odradek_records::{UnreadCounter, UnreadRecords};
 
 use super::Replica;
@@ -102,6 +103,11 @@ impl<'a> PartitionGuard<'a> {
 
     /// Releases the lock until `notified` finds that the partition is no longer busy. Blocks.
     pub(super) fn wait_while(&mut self, notified: &Condvar, is_busy: impl Fn(&Partition) -> bool) {
+        while let Some(simulator) = simulation::current().filter(|_| is_busy(self)) {
+            self.partition = None;
+            simulator.complete_disk_work();
+            self.partition = Some(self.replica.partition.lock().unwrap_or_else(PoisonError::into_inner));
+        }
         self.partition = self.partition.take().map(|partition| {
             notified.wait_while(partition, |partition| is_busy(partition)).unwrap_or_else(PoisonError::into_inner)
         });

@@ -11,7 +11,6 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use odradek_log::{FlushError, FlushHandle, LogAppendInfo, LogError};
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicSettings};
@@ -23,6 +22,7 @@ use odradek_platform::disk_threads::InPlaceAppend;
 use odradek_records::{ProduceRules, ValidatedBatch};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
+use tokio::time::Instant;
 
 use super::{AppendFailure, PartitionGuard, Replica, RequestWait, Waiter};
 use crate::worklists::PeriodicTask;
@@ -401,9 +401,11 @@ impl Replica {
 
     /// Fsyncs the log. Returns false if that failed, or if another fsync is in progress. Blocks.
     pub fn flush(self: &Arc<Self>) -> bool {
-        let Some(flush) = self.with_log(Partition::start_flush) else {
-            return false;
-        };
+        self.with_log(Partition::start_flush).is_some_and(|flush| self.run_flush(flush))
+    }
+
+    /// Runs an fsync that the partition has started, while appends continue. Returns false if it failed. Blocks.
+    pub(super) fn run_flush(self: &Arc<Self>, flush: FlushHandle) -> bool {
         let started = Instant::now();
         let Some(result) = self.context.failure.run("fsync", || flush.run()) else {
             return false;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Gives the background jobs of [`odradek_replication::jobs`] access to the replicas of this broker. Must not decide the
-//! order of steps: the simulation has its own implementation of this port, and would not run that code.
+//! order of steps, which belongs in the jobs.
 use std::sync::Arc;
 
 use odradek_disk::DiskError;

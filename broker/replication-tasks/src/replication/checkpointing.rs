@@ -13,9 +13,10 @@ pub(super) async fn run(replication: Arc<Replication>, context: TaskContext) {
     let (mut requested, mut has_failed) = (RequestedCheckpoints::default(), false);
     loop {
         tokio::select! {
+            biased;
+            () = context.stopping.cancelled() => return,
             () = replication.truncated.notified(), if !has_failed => {}
             () = tokio::time::sleep(Duration::from_millis(CHECKPOINT_BACKOFF_MS)), if has_failed => {}
-            () = context.stopping.cancelled() => return,
         }
         let added = std::mem::take(&mut *replication.truncated_replicas.lock());
         let Some(replicas) = context.replicas.upgrade() else { return };

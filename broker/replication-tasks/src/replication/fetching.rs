@@ -95,9 +95,10 @@ pub(super) async fn run(
                     RequestLoop::Supplementary => &fetcher.wake_supplementary,
                 };
                 tokio::select! {
+                    biased;
+                    () = &mut stopping => return,
                     () = wake.notified() => {}
                     () = sleep_for(wait) => {}
-                    () = &mut stopping => return,
                 }
                 continue;
             }
@@ -112,8 +113,9 @@ pub(super) async fn run(
             }
         };
         tokio::select! {
-            () = work => {}
+            biased;
             () = &mut stopping => return,
+            () = work => {}
         }
     }
 }

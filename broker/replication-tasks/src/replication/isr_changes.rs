@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use odradek_metadata::{AlterPartition, AlterPartitionReply};
+use odradek_partition::IsrChangeOutcome;
 use odradek_replication::{AlterPartitionBatch, AlterPartitionItem};
 
 use super::{ControllerChannelError, Replication, TaskContext, sleep_for, time_until};
+use crate::events::{self, ReplicaEvent};
 use crate::replicas::Replicas;
 
 pub(super) async fn run(replication: Arc<Replication>, context: TaskContext) {
@@ -20,16 +22,19 @@ pub(super) async fn run(replication: Arc<Replication>, context: TaskContext) {
             let wait = due.map(|due| time_until(due, replicas.clock.as_ref()));
             drop(replicas);
             tokio::select! {
+                biased;
+                () = context.stopping.cancelled() => return,
                 () = replication.isr_change_submitted.notified() => {}
                 () = sleep_for(wait) => {}
-                () = context.stopping.cancelled() => return,
             }
             continue;
         };
+        events::report(|| batch.items.iter().map(|item| ReplicaEvent::IsrChangeSent(item.key, item.change.clone())));
         let reply = match command(&replicas, &batch, context.controller.controller_epoch()) {
             Some(command) => tokio::select! {
-                reply = context.controller.alter_partition(command) => reply,
+                biased;
                 () = context.stopping.cancelled() => return,
+                reply = context.controller.alter_partition(command) => reply,
             },
             None => Err(ControllerChannelError("this broker is not registered".to_owned())),
         };
@@ -54,6 +59,9 @@ fn report_outcomes(
         tracing::debug!(%error, "ISR changes not accepted; retrying");
     }
     for (AlterPartitionItem { key, change }, outcome) in batch.outcomes(reply) {
+        events::report(|| {
+            (outcome == IsrChangeOutcome::Refused).then(|| ReplicaEvent::IsrChangeRejected(key, change.clone()))
+        });
         if let Some(replica) = replicas.replica(key) {
             tracing::debug!(
                 topic = %replica.topic, partition = replica.index, ?change, ?outcome,

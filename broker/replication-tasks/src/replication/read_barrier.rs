@@ -100,9 +100,10 @@ pub(super) async fn run(replication: Arc<Replication>, context: TaskContext) {
         let wait = replication.advance(&context, &replicas);
         drop(replicas);
         tokio::select! {
+            biased;
+            () = context.stopping.cancelled() => return,
             () = replication.read_barrier.changed.notified() => {}
             () = sleep_for(wait) => {}
-            () = context.stopping.cancelled() => return,
         }
     }
 }
@@ -112,8 +113,9 @@ async fn send(replication: Arc<Replication>, context: TaskContext, confirmation:
     let partitions = partitions.map(|(key, _)| LedPartition { topic_id: key.topic.0, partition: key.partition });
     let request = ConfirmLeadershipRequest { partitions: partitions.collect(), metadata_end: 0 };
     let response = tokio::select! {
-        response = context.client.confirm_leadership(confirmation.to, request, RESPONSE_TIMEOUT) => response,
+        biased;
         () = context.stopping.cancelled() => return,
+        response = context.client.confirm_leadership(confirmation.to, request, RESPONSE_TIMEOUT) => response,
     };
     let Some(replicas) = context.replicas.upgrade() else { return };
     let now = replicas.clock.monotonic();

@@ -269,9 +269,10 @@ async fn wait_and_read(
             }
         };
         let is_last = tokio::select! {
+            biased;
+            () = stopping.cancelled() => true,
             () = woken => false,
             () = sleep_until(deadline) => true,
-            () = stopping.cancelled() => true,
         };
         let now = Instant::now();
         (waited, woken_at) = (waited + now.duration_since(waiting_since), Some(now));

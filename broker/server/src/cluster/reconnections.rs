@@ -49,6 +49,7 @@ impl Reconnections {
         loop {
             // The senders live as long as the broker.
             tokio::select! {
+                biased;
                 () = async { _ = is_isolated.wait_for(|is_isolated| *is_isolated).await } => return CloseReason::Isolated,
                 _ = broker_silent.changed() => {}
             }
@@ -97,8 +98,9 @@ impl Cluster {
             }
         };
         tokio::select! {
-            () = watch => {}
+            biased;
             () = stopping.cancelled() => {}
+            () = watch => {}
         }
     }
 

@@ -68,14 +68,15 @@ pub(super) async fn run(
         transactions.metrics.transactions.waiting_markers.set(sender.unassigned_count() as i64);
         let sleep = sender.next_deadline().map_or(LONGEST_SLEEP, |at| until(at, now));
         tokio::select! {
-            Some((markers, leader_epoch)) = actions.recv() => sender.add(markers, leader_epoch, now),
+            biased;
+            () = stopping.cancelled() => return,
             Some((from, response)) = responses.recv() => {
                 sender.responded(from, response.as_deref(), transactions.replicas.clock.monotonic());
             }
+            Some((markers, leader_epoch)) = actions.recv() => sender.add(markers, leader_epoch, now),
             () = tokio::time::sleep(sleep) => {
                 sender.retain(|id| transactions.coordinators.coordinates(id));
             }
-            () = stopping.cancelled() => return,
         }
     }
 }

@@ -41,9 +41,10 @@ pub(super) async fn run(
     let mut received = Vec::new();
     loop {
         tokio::select! {
-            1.. = verifications.recv_many(&mut received, MAX_RECEIVED) => {}
-            Some((lane, answers)) = responses.recv() => sender.responded(lane, answers.as_deref()),
+            biased;
             () = stopping.cancelled() => return,
+            Some((lane, answers)) = responses.recv() => sender.responded(lane, answers.as_deref()),
+            1.. = verifications.recv_many(&mut received, MAX_RECEIVED) => {}
         }
         for verification in received.drain(..) {
             let (check, replica) = (verification.check().clone(), verification.replica());
