@@ -29,6 +29,7 @@ use odradek_model::{
 };
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_platform::health::LogRecovery;
+use odradek_platform::simulation;
 use odradek_replication::jobs::Checkpoint;
 use odradek_replication::{Planted, PlantedBug};
 use parking_lot::Mutex;
@@ -93,8 +94,6 @@ pub struct ReplicaFolder {
     /// See [`Self::take_moved`].
     moved: Mutex<Vec<String>>,
     planted: Planted,
-    #[cfg(feature = "planted-bugs")]
-    planted_in_logs: Option<odradek_log::PlantedBug>,
 }
 
 /// The offset checkpoints, by topic name and partition.
@@ -239,21 +238,7 @@ impl ReplicaFolder {
             set_aside: Mutex::default(),
             moved: Mutex::default(),
             planted: Planted::default(),
-            #[cfg(feature = "planted-bugs")]
-            planted_in_logs: None,
         })
-    }
-
-    /// Plants a bug, for tests of checks.
-    #[cfg(feature = "planted-bugs")]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted.bug = Some(bug);
-    }
-
-    /// Plants a bug in each log that is opened, including its recovery. For tests of checks.
-    #[cfg(feature = "planted-bugs")]
-    pub fn plant_in_logs(&mut self, bug: odradek_log::PlantedBug) {
-        self.planted_in_logs = Some(bug);
     }
 
     /// Limits the files of active and of sealed segments that stay open. To be called before a log is opened.
@@ -328,7 +313,7 @@ impl ReplicaFolder {
     ///
     /// # Errors
     /// Fails if the marker cannot be removed, or if the partition's directory cannot be fsynced.
-    pub fn clear_damage_marker(&self, at: &TopicPartition) -> Result<(), DiskError> {
+    pub(crate) fn clear_damage_marker(&self, at: &TopicPartition) -> Result<(), DiskError> {
         remove_damage_marker(self.disk.as_ref(), &self.dir(&at.topic, at.partition))
     }
 
@@ -384,7 +369,7 @@ impl ReplicaFolder {
             topic_id: spec.topic_id,
             settings: LogSettings {
                 producer_id_expiration_ms: spec.producer_id_expiration_ms,
-                ..LogSettings::new(spec.settings)
+                ..LogSettings::new(&simulation::adjusted(spec.settings.clone()))
             },
             had_clean_shutdown: (self.had_clean_shutdown && known != Some(KnownDir::TakenBack))
                 || spec.is_new
@@ -431,10 +416,6 @@ impl ReplicaFolder {
         recovery: &mut LogRecovery<'_>,
     ) -> Result<(Log, LogRecoveryReport), LogError> {
         let (disk, cache) = (Arc::clone(&self.disk), Arc::clone(&self.cache));
-        #[cfg(feature = "planted-bugs")]
-        if let Some(bug) = self.planted_in_logs {
-            return Log::open_with_bug(disk, cache, options, now_ms, bug);
-        }
         let open = if is_identified { Log::open_identified } else { Log::open };
         open(disk, cache, options, now_ms, &mut |progress: RecoveryProgress| recovery.advance(progress.done))
     }

@@ -12,8 +12,8 @@
 //!
 //! The requests of a follower read only the partitions of its session that have changed ([`watch`]).
 //!
-//! Time and randomness are parameters. Must not depend on connections, logs or protocol messages. The broker and the
-//! simulation both run this code, each with its own [`SessionHost`].
+//! Time and randomness are parameters. Must not depend on connections, logs or protocol messages. The broker
+//! provides those through a [`SessionHost`].
 mod cache;
 #[cfg(test)]
 mod follower_tests;
@@ -275,10 +275,11 @@ impl<H: SessionHost> FetchSessions<H> {
         Self { cache: parking_lot::Mutex::new(SessionCache::new(slots)), scan_interval_ms, planted: Planted::default() }
     }
 
-    /// Switches a planted bug on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted.bug = Some(bug);
+    /// Drops all sessions, and keeps at most `slots` from now on. For tests: a real eviction needs minutes without requests.
+    #[cfg(feature = "planted-bugs")]
+    pub fn evict_all(&self, slots: usize) {
+        let evicted = std::mem::replace(&mut *self.cache(), SessionCache::new(slots));
+        drop(evicted);
     }
 
     /// The number of sessions and of their partitions.

@@ -258,12 +258,6 @@ impl Fetcher {
         }
     }
 
-    /// Switches a planted bug on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted.bug = Some(bug);
-    }
-
     /// Leader and lane.
     pub fn id(&self) -> FetcherId {
         self.id

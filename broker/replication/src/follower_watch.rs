@@ -121,12 +121,6 @@ pub struct Watchers {
 }
 
 impl Watchers {
-    /// Switches a planted bug on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted.bug = Some(bug);
-    }
-
     /// Lists each later change of the partition for the watcher's session.
     pub fn add(&self, partition: &Partition, watcher: Watcher) {
         let (known, watchers) = &mut *self.watched.lock();

@@ -2,9 +2,8 @@
 //! The background jobs of a broker: which steps each job takes, in which order, and under which conditions
 //! (docs/decisions/0030-background-jobs-are-shared-with-the-simulation.md).
 //!
-//! A job reaches the replicas only through the port [`LocalReplicas`]. The broker implements the port with locks and
-//! threads, and the simulation implements it with plain maps. Both therefore run the same jobs, and a step that is
-//! missing here is missing in both. The callers decide only when a job runs, and on which thread.
+//! A job reaches the replicas only through the port [`LocalReplicas`], which hides the broker's locks and worklists.
+//! The callers decide only when a job runs, and on which thread.
 //!
 //! - [`LogCleaner`] compacts logs.
 //! - [`apply_retention`] deletes expired segments, and [`delete_records`] handles DeleteRecords.

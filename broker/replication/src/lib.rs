@@ -3,7 +3,7 @@
 //! from which leader, when, and in which request.
 //!
 //! The types in this crate are state machines that do no I/O and take the time as a parameter. `odradek-replication-tasks`
-//! drives them in a broker, and the simulation drives them in tests. The state machine of a single replica is in
+//! drives them. The state machine of a single replica is in
 //! another crate: [`odradek_partition::Partition`]. Start reading at `fetcher.rs`.
 //!
 //! - [`MetadataDelta`] works out what a new metadata image changes for this broker's replicas.

@@ -10,7 +10,7 @@
 //! the outcome. Then a marker is written to each partition of the transaction. Finally the coordinator appends
 //! `COMPLETE_COMMIT` or `COMPLETE_ABORT`.
 //!
-//! In addition to the duties that the runtime lists, the caller (a broker or the simulation) must do the following:
+//! In addition to the duties that the runtime lists, the caller must do the following:
 //!
 //! 1. Add each [`SendMarkers`], with its leader epoch, to the broker's [`MarkerSender`], and carry out the sender's
 //!    outputs. After unloading a coordinator, drop its markers with [`MarkerSender::retain`].

@@ -110,12 +110,6 @@ impl<C, O> SharedResponses<C, O> {
         }
     }
 
-    /// Switches a planted bug on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted.bug = Some(bug);
-    }
-
     /// Begins a request whose parts wait for these partitions.
     pub fn begin(&mut self, client: C, partitions: Vec<(Arc<str>, i32)>, now: MonotonicTime) -> BegunRequest {
         self.slow.retain(|_, slow| slow.until > now);

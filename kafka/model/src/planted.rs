@@ -36,11 +36,33 @@ impl<B: Copy + PartialEq> Planted<B> {
 #[cfg(not(feature = "planted-bugs"))]
 const _: () = assert!(size_of::<Planted<u8>>() == 0);
 
-/// No bug is switched on.
-impl<B> Default for Planted<B> {
+#[cfg(feature = "planted-bugs")]
+thread_local! {
+    static DEFAULT_BUG: std::cell::RefCell<Option<Box<dyn std::any::Any>>> = const { std::cell::RefCell::new(None) };
+}
+
+#[cfg(feature = "planted-bugs")]
+impl<B: 'static> Planted<B> {
+    /// Switches `bug` on in everything that `work` creates on the calling thread. This reaches the parts of a simulated
+    /// broker that the broker creates itself.
+    pub fn everywhere<T>(bug: B, work: impl FnOnce() -> T) -> T {
+        struct SwitchOff;
+        impl Drop for SwitchOff {
+            fn drop(&mut self) {
+                DEFAULT_BUG.set(None);
+            }
+        }
+        DEFAULT_BUG.set(Some(Box::new(bug)));
+        let _switch_off = SwitchOff;
+        work()
+    }
+}
+
+/// No bug is switched on, except within `Planted::everywhere`.
+impl<B: Copy + 'static> Default for Planted<B> {
     fn default() -> Self {
         #[cfg(feature = "planted-bugs")]
-        let bug = None;
+        let bug = DEFAULT_BUG.with_borrow(|bug| bug.as_ref()?.downcast_ref().copied());
         #[cfg(not(feature = "planted-bugs"))]
         let bug = std::marker::PhantomData;
         Self { bug }

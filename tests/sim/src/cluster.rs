@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Random histories of whole clusters, in which time, the network, the disks and the API server are simulated.
 //!
-//! The metadata node, the broker lifecycle, the partitions with their logs, the fetchers, the fetch sessions with their
-//! watch of idle replicas, and the ISR proposals are the real code. A run creates a cluster and its topics, goes through a
+//! The brokers are the product's own, with all their tasks. A run creates a cluster and its topics, goes through a
 //! period with faults, and ends with a period without faults. The faults and changes are:
 //!
 //! - Processes are killed, paused and stopped, individually and in rolling restarts.
@@ -56,8 +55,7 @@
 //!
 //! # What is not the product's own code
 //!
-//! The runtime and the server connect the state machines with tasks and sockets, so the simulation cannot use that
-//! code. `process.rs` and its modules make the same connections without them. The data directory and the clients are
+//! `process.rs` and its modules stand in for the operating system: threads, timers and sockets. The clients are
 //! simulated too. One group uses the members and the checker of [`crate::groups`]. Every other group has at most one
 //! live member, which reads only the offsets that it has committed itself.
 
@@ -65,11 +63,14 @@ mod faults;
 mod folder;
 mod links;
 mod message;
+mod observation;
 mod oracle;
+mod peer_frames;
 mod process;
 mod profile;
 mod record;
 mod run;
+mod scheduler;
 mod workload;
 mod world;
 

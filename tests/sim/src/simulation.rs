@@ -179,6 +179,11 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
         None
     }
 
+    /// The time of the next scheduled event.
+    pub(crate) fn next_event_at(&self) -> u64 {
+        self.queue.first_key_value().map_or(u64::MAX, |((at, _), _)| *at)
+    }
+
     /// Whether no more faults come.
     pub(crate) fn is_healed(&self) -> bool {
         self.now >= self.faults_end

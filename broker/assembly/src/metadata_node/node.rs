@@ -264,12 +264,6 @@ impl MetadataNode {
         self.member.wake_at().min(u64::try_from(tick).unwrap_or(0))
     }
 
-    /// Enables a planted bug of the quorum.
-    #[cfg(feature = "planted-bugs")]
-    pub fn plant(&mut self, bug: odradek_quorum::quorum::PlantedBug) {
-        self.member.plant(bug);
-    }
-
     /// The voter sets stored on this broker's disk.
     pub fn voter_sets(&self) -> &VoterSets {
         self.member.storage().voter_sets()

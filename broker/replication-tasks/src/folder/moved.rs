@@ -86,7 +86,7 @@ impl ReplicaFolder {
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
-    pub fn read_moved_replica(&self, name: &str) -> Result<Option<MovedReplica>, DiskError> {
+    pub(crate) fn read_moved_replica(&self, name: &str) -> Result<Option<MovedReplica>, DiskError> {
         let (disk, dir) = (self.disk.as_ref(), self.path.join(name));
         let at = former_name(name).and_then(|former| self.partition_named(former));
         let Some((at, topic)) = at.zip(read_topic_id(disk, &dir)?) else { return Ok(None) };
@@ -98,7 +98,7 @@ impl ReplicaFolder {
     ///
     /// # Errors
     /// Fails if the directory cannot be renamed or removed.
-    pub fn delete_moved_replica(&self, moved: &MovedReplica) -> Result<(), DiskError> {
+    pub(crate) fn delete_moved_replica(&self, moved: &MovedReplica) -> Result<(), DiskError> {
         let directory = SetAsideDirectory { name: moved.name.clone(), bytes: 0 };
         match delete_set_aside(self.disk.as_ref(), &self.path, &directory) {
             Err(error) if !error.is_not_found() => return Err(error),

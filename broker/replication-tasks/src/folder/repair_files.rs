@@ -25,7 +25,7 @@ const MAX_TOPIC_BYTES: usize = 192;
 
 impl ReplicaFolder {
     /// The position that the scrubber has stored. `None` if the file is missing or damaged.
-    pub fn read_scrubber_position(&self) -> Option<ScrubPosition> {
+    pub(crate) fn read_scrubber_position(&self) -> Option<ScrubPosition> {
         let path = self.path.join(SCRUBBER_POSITION_FILE);
         let text = String::from_utf8(read_small_file(self.disk.as_ref(), &path, MAX_POSITION_BYTES).ok()??).ok()?;
         let mut words = text.split_whitespace();
@@ -37,7 +37,7 @@ impl ReplicaFolder {
     ///
     /// # Errors
     /// Fails if the file cannot be written or removed.
-    pub fn store_scrubber_position(&self, position: Option<ScrubPosition>) -> Result<(), DiskError> {
+    pub(crate) fn store_scrubber_position(&self, position: Option<ScrubPosition>) -> Result<(), DiskError> {
         let (disk, path) = (self.disk.as_ref(), self.path.join(SCRUBBER_POSITION_FILE));
         let Some(ScrubPosition { key, offset }) = position else { return remove_if_exists(disk, &path) };
         let text = format!("{} {} {offset}\n", key.topic.0.simple(), key.partition);
@@ -131,7 +131,7 @@ impl ReplicaFolder {
     ///
     /// # Errors
     /// Fails if the data directory cannot be listed.
-    pub fn damaged_directories(&self) -> Result<Vec<(TopicIdPartition, PathBuf)>, DiskError> {
+    pub(crate) fn damaged_directories(&self) -> Result<Vec<(TopicIdPartition, PathBuf)>, DiskError> {
         let parse = |name: &str| Some((partition_of_damaged_directory(name)?, self.path.join(name)));
         Ok(self
             .disk
@@ -146,7 +146,7 @@ impl ReplicaFolder {
     ///
     /// # Errors
     /// Fails if the data directory cannot be listed, or if a directory cannot be removed.
-    pub fn remove_damaged_directories(&self, key: TopicIdPartition) -> Result<(), DiskError> {
+    pub(crate) fn remove_damaged_directories(&self, key: TopicIdPartition) -> Result<(), DiskError> {
         let kept = self.damaged_directories()?;
         kept.iter().filter(|(of, _)| *of == key).try_for_each(|(_, path)| self.disk.remove_dir_all(path))
     }

@@ -160,7 +160,7 @@ impl ReplicaFolder {
     ///
     /// # Errors
     /// Fails if the existing directory cannot be read or renamed, or if the data directory cannot be fsynced.
-    pub fn free_name(
+    pub(crate) fn free_name(
         &self,
         image: &Image,
         topic: &TopicImage,
@@ -207,7 +207,7 @@ impl ReplicaFolder {
     ///
     /// # Errors
     /// Fails if the directory cannot be renamed, or the data folder cannot be fsynced.
-    pub fn set_aside_last_copy(&self, at: &TopicPartition, unique: Uuid) -> Result<(), DiskError> {
+    pub(crate) fn set_aside_last_copy(&self, at: &TopicPartition, unique: Uuid) -> Result<(), DiskError> {
         let name =
             self.rename_to_set_aside(at, "it has committed records that the partition's leader lacks", unique)?;
         self.sync()?;

@@ -65,12 +65,6 @@ impl LogCleaner {
         Self { retry_ms, ..Self::default() }
     }
 
-    /// Plants a bug, for tests of checks.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted.bug = Some(bug);
-    }
-
     /// Starts a pass over the log with the highest dirty ratio, if any log is due. Blocks.
     pub fn start_pass<B: LocalReplicas>(
         &mut self,

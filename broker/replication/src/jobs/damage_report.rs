@@ -15,12 +15,6 @@ pub struct DamageReport {
 }
 
 impl DamageReport {
-    /// Plants a bug, for tests of checks.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted.bug = Some(bug);
-    }
-
     /// Records the result of the recovery. Returns whether the broker has to register again before it asks to be unfenced.
     pub fn complete_recovery(&mut self, damaged: Vec<TopicIdPartition>) -> bool {
         if self.planted.has(PlantedBug::DamageNotReported) {

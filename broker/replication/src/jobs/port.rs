@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The port through which the background jobs reach the replicas of a broker. Each method is a single operation: a
-//! sequence of operations belongs in a job, where the simulation runs it too.
+//! sequence of operations belongs in a job.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};

@@ -161,12 +161,6 @@ pub struct Repairs {
 }
 
 impl Repairs {
-    /// Plants a bug, for tests of checks.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
-        self.planted.bug = Some(bug);
-    }
-
     /// The partitions under repair.
     pub fn keys(&self) -> Vec<TopicIdPartition> {
         self.entries.keys().copied().collect()

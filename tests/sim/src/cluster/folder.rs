@@ -9,7 +9,7 @@ use odradek_model::{Offset, TopicName};
 
 pub(super) const DATA: &str = "/data";
 pub(super) const METADATA: &str = "/data/metadata";
-const CLEAN_SHUTDOWN: &str = "/data/.kafka_cleanshutdown";
+pub(super) const CLEAN_SHUTDOWN: &str = "/data/.kafka_cleanshutdown";
 /// The boot id of the kernel that has all writes of the last process, fsynced or not.
 const BOOT_ID: &str = "/data/boot-id";
 

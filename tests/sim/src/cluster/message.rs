@@ -1,21 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The requests and responses that brokers exchange with each other and with clients, as values instead of encoded
-//! bytes. Must not depend on the network.
+//! The requests and responses on the simulated network. Brokers send each other encoded frames, and clients send values.
+//! Must not depend on the network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_groups::{GroupError, GroupRequest, GroupResponse, TxnOffsetCommit};
-use odradek_log::AbortedTransaction;
-use odradek_metadata::{ControllerCommand, ControllerReply, Heartbeat};
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicIdPartition, TopicName, TransactionVersion};
-use odradek_partition::{Acks, FetchPlan, Isolation, LeaderFetchResponse, LeaderOffsets, OffsetsPlan};
-use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
-use odradek_records::TransactionMarker;
-use odradek_replication::{FetcherRequest, PartitionFetchOutcome, PartitionRequest, SessionError};
-use odradek_replication_tasks::repair_steps::ReadReplicaResponse;
-use odradek_transactions::{Answer, MarkerResponse, TopicPartitions, TransactionRequest, TransactionResponse};
+use odradek_metadata::{ControllerCommand, ControllerReply, Image};
+use odradek_model::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition, TopicName, TransactionVersion};
+use odradek_partition::{Acks, FollowerFetch, Isolation};
+use odradek_peers::controller::{CommittedReply, ControllerError};
+use odradek_transactions::{Answer, TransactionRequest, TransactionResponse};
 
 use crate::groups;
 
@@ -26,8 +22,6 @@ pub(super) fn rack_name(rack: u8) -> String {
 
 /// The id of a request and its response, unique in a run.
 pub(super) type CallId = u64;
-/// Where the response to a request goes.
-pub(super) type Caller = (crate::network::Endpoint, CallId);
 
 #[derive(Debug)]
 pub(super) enum Message {
@@ -35,19 +29,21 @@ pub(super) enum Message {
     Response(CallId, Response),
 }
 
-/// A fetch of a follower.
-#[derive(Clone, Debug)]
-pub(super) struct ReplicaFetch {
-    pub(super) from: BrokerId,
-    pub(super) broker_epoch: BrokerEpoch,
-    pub(super) request: FetcherRequest,
-    /// All partitions that the follower fetches with this request, including the ones that only its session covers. A real
-    /// request lacks this list, so it serves only for faults and checks.
-    pub(super) partitions: Vec<PartitionRequest<FetchPlan>>,
-}
+/// All partitions that a follower fetches with one request, including the ones that only its session covers.
+pub(super) type FetchedPartitions = BTreeMap<TopicIdPartition, FollowerFetch>;
 
-/// The leader's response for one partition, or the outcome that its error has for the fetcher.
-pub(super) type PartitionResponse = Result<LeaderFetchResponse, PartitionFetchOutcome>;
+/// What the faults and the checkers know about a broker's request. Its receiver gets only the frame.
+#[derive(Clone, Debug)]
+pub(super) enum PeerContent {
+    Fetch(Arc<FetchedPartitions>),
+    /// From the leader of partitions to the coordinator of the transactional ids.
+    Verifications(Vec<TransactionRequest>),
+    /// From a transaction coordinator to the leader of partitions.
+    Markers {
+        has_old_protocol: bool,
+    },
+    Other,
+}
 
 /// A fetch of a consumer.
 #[derive(Clone, Copy, Debug)]
@@ -71,14 +67,12 @@ pub(super) struct TransactionalOffsets {
 
 #[derive(Debug)]
 pub(super) enum Request {
-    /// From a broker to the controller.
+    /// From one broker to another.
+    Peer(Bytes, PeerContent),
+    /// A client's command that a broker forwards to the controller.
     Command(ControllerCommand),
-    /// From a broker to the controller.
-    Heartbeat(Heartbeat),
     /// From a client to any broker.
     Admin(ControllerCommand),
-    ReplicaFetch(ReplicaFetch),
-    LeaderOffsets(Vec<PartitionRequest<OffsetsPlan>>),
     Metadata,
     Produce {
         key: TopicIdPartition,
@@ -94,18 +88,6 @@ pub(super) enum Request {
     TransactionalOffsets(TransactionalOffsets),
     /// From a client to the coordinator of the transactional id.
     Transaction(TransactionRequest),
-    /// From the leader of partitions to the coordinator of the transactional ids.
-    Verifications(Vec<TransactionRequest>),
-    /// From a transaction coordinator to the leader of the partitions.
-    WriteMarkers(Vec<(TransactionMarker, TopicPartitions)>),
-    /// From the leader of journals: it asks for the newest leader epochs that the broker knows.
-    ConfirmLeadership(Vec<TopicIdPartition>),
-    /// From a damaged replica to another one.
-    ReadReplica {
-        key: TopicIdPartition,
-        offset: Offset,
-        verify_only: bool,
-    },
     LatestOffset {
         key: TopicIdPartition,
         leader_epoch: LeaderEpoch,
@@ -123,7 +105,7 @@ impl Request {
     pub(super) fn is_ambiguous_when_late(&self) -> bool {
         match self {
             Self::Transaction(TransactionRequest::EndTransaction(end)) => end.version == TransactionVersion::V1,
-            Self::WriteMarkers(markers) => markers.iter().any(|(marker, _)| marker.version == TransactionVersion::V1),
+            Self::Peer(_, PeerContent::Markers { has_old_protocol }) => *has_old_protocol,
             Self::Group(group, request) => group == groups::GROUP && groups::is_ambiguous_when_late(request),
             _ => false,
         }
@@ -138,6 +120,22 @@ pub(super) struct PartitionMetadata {
     pub(super) leader: Option<BrokerId>,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) replicas: Vec<BrokerId>,
+}
+
+impl PartitionMetadata {
+    /// All partitions of an image.
+    pub(super) fn of(image: &Image) -> Vec<Self> {
+        let partitions = image.topics().flat_map(|topic| {
+            (0..).zip(&topic.partitions).map(move |(index, partition)| Self {
+                key: TopicIdPartition { topic: topic.id, partition: index },
+                topic: topic.name.clone(),
+                leader: partition.leader,
+                leader_epoch: partition.leader_epoch,
+                replicas: partition.replicas.clone(),
+            })
+        });
+        partitions.collect()
+    }
 }
 
 /// The error of a client's request.
@@ -159,8 +157,8 @@ pub(super) enum ClientError {
 #[derive(Clone, Debug)]
 pub(super) struct FetchedRecords {
     pub(super) records: Bytes,
-    /// The aborted transactions among them, for `read_committed`.
-    pub(super) aborted: Vec<AbortedTransaction>,
+    /// The producer and the first offset of each aborted transaction among them, for `read_committed`.
+    pub(super) aborted: Vec<(ProducerId, Offset)>,
     /// The consumer should fetch from this replica in its rack; then there are no records (KIP-392).
     pub(super) preferred_read_replica: Option<BrokerId>,
     pub(super) high_watermark: Offset,
@@ -177,23 +175,17 @@ pub(super) struct ProducedBatch {
 #[derive(Debug)]
 pub(super) enum Response {
     Command(Result<CommittedReply, ControllerError>),
-    Heartbeat(Result<HeartbeatResult, ControllerError>),
     /// `None` if no controller is known to have executed the command.
     Admin(Option<ControllerReply>),
-    /// The session id, and the partitions that the session includes.
-    ReplicaFetch(Result<i32, SessionError>, Vec<(PartitionRequest<FetchPlan>, PartitionResponse)>),
-    LeaderOffsets(Vec<(PartitionRequest<OffsetsPlan>, Option<LeaderOffsets>)>),
-    /// `None` from a broker that does not serve clients.
+    /// The frames of responses to other brokers.
+    Peer(Bytes),
+    ReplicaFetch(Bytes),
+    Answers(Bytes, Vec<Answer>),
     Metadata(Option<Vec<PartitionMetadata>>),
     Produce(Result<ProducedBatch, ClientError>),
     ConsumerFetch(Result<FetchedRecords, ClientError>),
     LatestOffset(Result<Offset, ClientError>),
     DeleteRecords(Result<(), ClientError>),
-    /// The leader epochs of the broker's replicas.
-    ConfirmLeadership(BTreeMap<TopicIdPartition, LeaderEpoch>),
-    ReadReplica(ReadReplicaResponse),
     Group(Result<GroupResponse, GroupError>),
     Transaction(TransactionResponse),
-    Answers(Vec<Answer>),
-    MarkersWritten(Vec<MarkerResponse>),
 }

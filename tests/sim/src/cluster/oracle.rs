@@ -46,7 +46,7 @@ use self::removals::Removals;
 use self::security::SecurityChanges;
 use self::successors::Successors;
 use self::transactions::Transactions;
-use super::process::ProcessObservation;
+use super::observation::ProcessObservation;
 use super::workload::{AdminCommand, Observation};
 use crate::{Violation, ViolationKind};
 

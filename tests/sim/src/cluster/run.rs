@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_metadata::TopicImage;
-use odradek_model::{BrokerId, OFFSETS_TOPIC, Offset, TRANSACTIONS_TOPIC, TopicIdPartition, Voter};
+use odradek_model::{BrokerId, OFFSETS_TOPIC, Offset, Planted as Switch, TRANSACTIONS_TOPIC, TopicIdPartition, Voter};
 use odradek_partition::Isolation;
 
 use super::folder::log_folder;
 use super::oracle::{Entry, entries, entries_on_disk};
 use super::process::Process;
-use super::profile::{DELETE_RETENTION, Emphasis, Profile, RETENTION, RETENTION_BYTES};
+use super::profile::{DELETE_RETENTION, Emphasis, Planted, Profile, RETENTION, RETENTION_BYTES};
+use super::scheduler::Timers;
 use super::workload::{
     Administrator, Client, Committer, Consumer, Deleter, GroupMember, Habits, OffsetReader, Plan, Producer,
     ProducerKind, SOLE, TRANSACTIONAL, TransactionalProducer,
@@ -35,7 +36,25 @@ const TRANSACTION_TOPICS: [&str; 3] = [TRANSACTIONAL, TRANSACTIONS_TOPIC, OFFSET
 
 /// Runs the seed's history. `has_trace` keeps it as text.
 pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
-    let mut world = World::new(seed, profile, has_trace);
+    let history = || run_history(seed, profile, has_trace);
+    match profile.planted {
+        None => history(),
+        Some(Planted::Partition(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Controller(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Quorum(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Coordinator(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Groups(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Transactions(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Log(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Replication(bug)) => Switch::everywhere(bug, history),
+    }
+}
+
+fn run_history(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
+    let timers = Timers::new();
+    let runtime = timers.handle();
+    let _context = runtime.enter();
+    let mut world = World::new(seed, profile, has_trace, timers);
     world.create_cluster();
     world.begin_faults();
     world.administrator().is_active = !profile.stalls;

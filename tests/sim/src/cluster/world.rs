@@ -33,10 +33,12 @@ use self::last_known_isr::EndedProcesses;
 use super::faults::{Fault, Restore};
 use super::folder::{DATA, METADATA};
 use super::links::MetadataWatch;
-use super::message::{CallId, Message, Request};
+use super::message::{CallId, Message, Request, Response};
+use super::observation::ProcessObservation;
 use super::oracle::Oracle;
-use super::process::{Exit, Identity, Input, Output, Process, ProcessObservation};
+use super::process::{Identity, Input, Output, Process};
 use super::profile::{Profile, RETENTION};
+use super::scheduler::Timers;
 use super::workload::{AdminCommand, Administrator, Client, ClientOutput, Observation};
 use crate::groups::Topics;
 use crate::network::{Endpoint, Network};
@@ -106,10 +108,11 @@ pub(super) struct World {
     deleted_records: DeletedRecords,
     calls: BTreeMap<CallId, Calling>,
     connections: Connections,
+    timers: Timers,
 }
 
 impl World {
-    pub(super) fn new(seed: u64, profile: &Profile, has_trace: bool) -> Self {
+    pub(super) fn new(seed: u64, profile: &Profile, has_trace: bool, timers: Timers) -> Self {
         let network = Network::new(profile.loss, profile.delay, profile.latency_ms);
         let mut sim = Simulation::new(seed, profile.brokers + profile.joining, network, has_trace);
         sim.api_server.loss = profile.lease_loss;
@@ -135,6 +138,7 @@ impl World {
             deleted_records: DeletedRecords::default(),
             calls: BTreeMap::new(),
             connections: Connections::default(),
+            timers,
         };
         for id in 0..world.sim.brokers() {
             let (disk, voter) = world.new_folder(id);
@@ -183,13 +187,13 @@ impl World {
             seed,
             clock_offset_ms: machine.clock_offset_ms,
         };
-        match Process::start(identity, &self.profile, &machine.disk, self.sim.now) {
+        match Process::start(&identity, &self.profile, &machine.disk, self.sim.now) {
             Ok(started) => {
-                self.ended_processes.note_start(id, started.metadata_position(), machine.is_full);
+                self.ended_processes.note_start(id, (identity.uuid(), started.member().position), machine.is_full);
                 machine.process = Some(started);
                 self.handle_input(id, QuorumInput::Tick.into());
             }
-            Err(reason) => self.handle_failure(id, &reason),
+            Err(error) => self.handle_failure(id, &error.to_string()),
         }
     }
 
@@ -244,7 +248,7 @@ impl World {
     // === events ===
 
     pub(super) fn run_until(&mut self, time: u64) {
-        while let Some(event) = self.sim.next_event(time) {
+        while let Some(event) = self.next_event(time) {
             match event {
                 SimulationEvent::Input(id, input) => self.handle_input(id, input),
                 SimulationEvent::LeaseWritten { .. } => {}
@@ -263,6 +267,24 @@ impl World {
         }
     }
 
+    /// Returns the next event up to that time. Until then, runs the tasks whose timers expire.
+    fn next_event(&mut self, until: u64) -> Option<SimulationEvent<Input, Event>> {
+        while self.sim.violation.is_none() {
+            if let Some(event) = self.sim.next_event(self.sim.now) {
+                return Some(event);
+            }
+            self.sim.now = self.timers.advance(self.sim.next_event_at().min(until))?;
+            for id in 0..self.machines.len() {
+                if self.sim.is_responsive(id) && self.machines[id].process.as_ref().is_some_and(Process::has_ready_task)
+                {
+                    self.handle_input(id, QuorumInput::Tick.into());
+                }
+            }
+        }
+        self.sim.now = self.sim.now.max(until);
+        None
+    }
+
     /// Hands input to a process at once, unless it is paused or has ended.
     fn give(&mut self, process: ProcessId, input: Input) {
         if let Some(SimulationEvent::Input(id, input)) = self.sim.input_arrives(process, input) {
@@ -272,10 +294,23 @@ impl World {
 
     fn handle_input(&mut self, id: usize, input: Input) {
         self.note_late_commit(&input);
+        self.trace_batch(id, &input);
         self.note_coordinator_request(id, &input);
         self.sim.add_to_hash(id as u64);
         let Some(process) = &mut self.machines[id].process else { return };
         let outputs = process.handle(self.sim.now, input);
+        self.apply_outputs(id, outputs);
+        while let Some(process) = &mut self.machines[id].process {
+            let outputs = process.step();
+            if outputs.is_empty() {
+                self.sim.wake_at(id, process.wake_at(self.sim.now));
+                return self.apply_outputs(id, outputs);
+            }
+            self.apply_outputs(id, outputs);
+        }
+    }
+
+    fn apply_outputs(&mut self, id: usize, outputs: Vec<Output>) {
         if self.machines[id].disk.is_crashed() {
             // The outputs are lost, but the checkers have to know what is on the disk.
             self.sim.tally.note(Happening::CrashInDiskCall);
@@ -288,10 +323,9 @@ impl World {
             return;
         }
         for output in outputs {
-            self.apply_output(id, output);
-        }
-        if let Some(process) = &self.machines[id].process {
-            self.sim.wake_at(id, process.wake_at());
+            if self.sim.is_running(id) {
+                self.apply_output(id, output);
+            }
         }
     }
 
@@ -301,30 +335,29 @@ impl World {
             Output::SendToMember(to, message) => self.sim.send(id, to, message),
             Output::Respond(to, call, response) => {
                 self.check_coordinator_response(call, &response);
+                if let Response::Produce(outcome) = &response {
+                    self.sim.trace(|| format!("{id} responds to batch {call:x}: {outcome:?}"));
+                }
                 self.send(id.into(), to, Message::Response(call, response));
             }
             Output::Call { to, call, request, deadline_ms } => {
                 self.call(id.into(), to.0 as usize, call, request, deadline_ms);
             }
-            Output::ReadLease(call) => self.sim.request_lease(id, call, None, false),
-            Output::WriteLease { call, base, change } => {
-                self.sim.request_lease(id, call, Some((base, change)), false);
+            Output::Close(call) => {
+                self.connections.stop_reading(call);
+                self.sim.schedule(1, Event::CallFails(call));
             }
-            Output::ProbeMember(broker) => {
+            Output::Lease(call, write) => self.sim.request_lease(id, call, write, false),
+            Output::Probe(call, broker) => {
                 let (after, outcome) = self.sim.probe(id, broker);
-                self.sim.schedule_input(after, process, QuorumInput::Probed(broker, outcome));
+                self.sim.schedule_input(after, process, Input::ProbeFinished(call, outcome));
             }
-            Output::ProbeBroker(probe) => {
-                let (after, outcome) = self.sim.probe(id, probe.broker_id);
-                self.sim.schedule_input(after, process, Input::ProbeFinished(probe, outcome));
-            }
-            Output::After(after, input) => self.sim.schedule_input(after, process, input),
-            Output::Exit(Exit::Clean) => {
+            Output::Exit(Ok(())) => {
                 self.sim.tally.note(Happening::CleanShutdown);
                 self.kill(id, Outage::ProcessDeath);
                 self.restart_later(id);
             }
-            Output::Exit(Exit::Failed(reason)) => self.handle_failure(id, &reason),
+            Output::Exit(Err(reason)) => self.handle_failure(id, &reason),
             Output::Observed(observation) => self.observe_process(id, &observation),
         }
     }

@@ -16,7 +16,7 @@ use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, TopicIdP
 use odradek_partition::FollowerFetch;
 
 use super::{Violation, ViolationKind, name};
-use crate::cluster::process::AcceptedFetch;
+use crate::cluster::observation::AcceptedFetch;
 
 #[derive(Debug, Default)]
 pub(super) struct Fetches {

@@ -63,7 +63,7 @@ impl Successors {
         for Received { transactional_id, journal, term, successor } in self.requests.remove(&call).unwrap_or_default() {
             let response = match response {
                 Response::Transaction(response) => Some(response),
-                Response::Answers(answers) => answers.iter().find(|(id, _)| *id == transactional_id).map(|(_, r)| r),
+                Response::Answers(_, answers) => answers.iter().find(|(id, _)| *id == transactional_id).map(|(_, r)| r),
                 _ => None,
             };
             let is_change = match response {

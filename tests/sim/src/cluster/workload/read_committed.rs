@@ -4,8 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use odradek_log::AbortedTransaction;
-use odradek_model::Offset;
+use odradek_model::{Offset, ProducerId};
 use odradek_records::{Batches, ControlRecord};
 
 use crate::cluster::record;
@@ -13,16 +12,16 @@ use crate::cluster::record;
 /// The records from `from` on, without those of aborted transactions.
 pub(in crate::cluster) fn visible_records(
     records: &[u8],
-    mut aborted: Vec<AbortedTransaction>,
+    mut aborted: Vec<(ProducerId, Offset)>,
     from: Offset,
 ) -> Vec<(Offset, u64)> {
-    aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+    aborted.sort_by_key(|(_, first_offset)| std::cmp::Reverse(*first_offset));
     let mut aborted_producers = BTreeSet::new();
     let mut visible = Vec::new();
     for batch in Batches::new(records).map_while(Result::ok) {
         let header = batch.header;
-        while let Some(begun) = aborted.pop_if(|transaction| transaction.first_offset <= header.last_offset()) {
-            aborted_producers.insert(begun.producer_id);
+        while let Some((producer, _)) = aborted.pop_if(|(_, first_offset)| *first_offset <= header.last_offset()) {
+            aborted_producers.insert(producer);
         }
         let records = batch.records().expect("uncompressed records");
         for record in records.iter().map_while(Result::ok) {

@@ -3,11 +3,12 @@
 //! connection, or at its deadline.
 
 use odradek_groups::GroupRequest;
-use odradek_partition::LeaderFetchResponse;
+use odradek_records::BatchHeader;
 
 use super::{Event, World};
 use crate::Happening;
-use crate::cluster::message::{CallId, Message, Request, Response};
+use crate::cluster::message::{CallId, Message, PeerContent, Request, Response};
+use crate::cluster::peer_frames::replicated_bytes;
 use crate::cluster::process::Input;
 use crate::cluster::profile::Emphasis;
 use crate::network::Endpoint;
@@ -22,25 +23,15 @@ pub(super) struct Calling {
     to: usize,
 }
 
-/// The bytes of records in a response to a follower.
-fn replicated_bytes(message: &Message) -> usize {
-    let Message::Response(_, Response::ReplicaFetch(_, partitions)) = message else { return 0 };
-    let bytes = partitions.iter().map(|(_, response)| match response {
-        Ok(LeaderFetchResponse::Records { records, .. }) => records.len(),
-        _ => 0,
-    });
-    bytes.sum()
-}
-
 impl World {
     pub(super) fn call(&mut self, caller: Endpoint, to: usize, call: CallId, request: Request, deadline_ms: u64) {
         let incarnation = if let Endpoint::Broker(id) = caller { self.sim.process(id).incarnation } else { 0 };
         self.calls.insert(call, Calling { caller, incarnation, to });
         self.connections.send(caller, to, call, &request);
-        let is_fetch = matches!(request, Request::ReplicaFetch(_)) && !self.sim.is_healed();
+        let is_fetch = matches!(request, Request::Peer(_, PeerContent::Fetch(_))) && !self.sim.is_healed();
         let late = match request {
             Request::Produce { transaction: Some(_), .. } => self.profile.late_transaction_writes.0,
-            Request::WriteMarkers(_) => self.profile.late_transaction_writes.1,
+            Request::Peer(_, PeerContent::Markers { .. }) => self.profile.late_transaction_writes.1,
             _ => 0,
         };
         let is_slow_copy = self.is_slow_copy(&request);
@@ -75,12 +66,12 @@ impl World {
 
     /// Sometimes delivers a fetch a second time, or makes the leader lose its sessions while the fetch is in flight.
     fn disturb_session(&mut self, from: Endpoint, to: usize, call: CallId, request: &Request) {
-        let Request::ReplicaFetch(fetch) = request else { return };
+        let Request::Peer(frame, content) = request else { return };
         // More often, few sessions would last for long.
         let chance = self.profile.stale_fetches.min(10);
         if self.sim.random.per_mille(chance) {
             self.sim.tally.note(Happening::RepeatedFetch);
-            let message = Message::Request(call, Request::ReplicaFetch(fetch.clone()));
+            let message = Message::Request(call, Request::Peer(frame.clone(), content.clone()));
             let arrives = self.sim.random.between(1, 600);
             self.sim.schedule(arrives, Event::MessageArrives { from, to: to.into(), message });
         }
@@ -93,18 +84,25 @@ impl World {
 
     /// Whether to delay the fetch of a follower that catches up, so that it copies for longer than `delete.retention.ms`.
     fn is_slow_copy(&mut self, request: &Request) -> bool {
-        let Request::ReplicaFetch(fetch) = request else { return false };
-        let mut partitions = fetch.partitions.iter().filter_map(|asked| self.newest_image.partition(asked.key));
+        let Request::Peer(_, PeerContent::Fetch(fetched)) = request else { return false };
+        let mut partitions =
+            fetched.iter().filter_map(|(key, fetch)| Some((self.newest_image.partition(*key)?, fetch.replica)));
         self.profile.slow_copies > 0
             && !self.sim.is_healed()
-            && partitions.any(|partition| !partition.isr.contains(&fetch.from))
+            && partitions.any(|(partition, follower)| !partition.isr.contains(&follower))
             && self.sim.random.per_mille(self.profile.slow_copies)
     }
 
     pub(super) fn send(&mut self, from: Endpoint, to: Endpoint, message: Message) {
         match self.sim.transit_ms() {
             Some(after) => {
-                let transfer_ms = self.sim.network.transfer_ms((from, to), replicated_bytes(&message), self.sim.now);
+                let (network, now) = (&self.sim.network, self.sim.now);
+                let transfer_ms = match &message {
+                    Message::Response(_, Response::ReplicaFetch(frame)) if network.is_slow((from, to), now) => {
+                        network.transfer_ms((from, to), replicated_bytes(frame), now)
+                    }
+                    _ => 0,
+                };
                 self.sim.schedule(after + transfer_ms, Event::MessageArrives { from, to, message });
             }
             None => self.lose(&message),
@@ -141,9 +139,6 @@ impl World {
                     {
                         return self.sim.tally.note(Happening::SlowFetchTimedOut);
                     }
-                    // Nothing waits for a late response to a fetch, but replicas must be able to tell that it is
-                    // late.
-                    None if matches!(response, Response::ReplicaFetch(..)) => call >> 40,
                     None => return,
                 };
                 self.give(ProcessId { broker: id, incarnation }, Input::Responded(call, response));
@@ -164,6 +159,15 @@ impl World {
                 self.sim.schedule(1, Event::CallFails(call));
             }
         }
+    }
+
+    /// Adds a batch that a broker reads to the trace.
+    pub(super) fn trace_batch(&mut self, id: usize, input: &Input) {
+        let Input::Requested(_, call, Request::Produce { key, records, .. }) = input else { return };
+        self.sim.trace(|| {
+            let BatchHeader { producer_id, base_sequence, .. } = BatchHeader::parse(records).expect("a valid batch");
+            format!("{id} reads batch {call:x} for {key:?}: producer {producer_id:x}, sequence {base_sequence}")
+        });
     }
 
     /// A broker reads an offset commit that its client has given up.

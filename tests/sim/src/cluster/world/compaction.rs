@@ -7,8 +7,8 @@ use odradek_model::{MANAGED_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicIdPa
 use super::World;
 use crate::Happening;
 use crate::cluster::folder::{interrupted_replacements, log_folder};
+use crate::cluster::observation::ProcessObservation;
 use crate::cluster::oracle::{Entry, entries_on_disk};
-use crate::cluster::process::ProcessObservation;
 use crate::cluster::profile::DELETE_RETENTION;
 use crate::cluster::workload::TRANSACTIONAL;
 

@@ -47,6 +47,11 @@ impl Connections {
         read
     }
 
+    /// The broker has closed the connection of this request, so it reads none of the later ones.
+    pub(super) fn stop_reading(&mut self, call: CallId) {
+        self.unread.insert(call, None);
+    }
+
     /// Closes the connection of a failed request. Returns all requests that were sent on it.
     pub(super) fn close(&mut self, from: Endpoint, to: usize, call: CallId) -> Vec<CallId> {
         let has_call = self.open.get(&(from, to)).is_some_and(|sent| sent.contains(&call));

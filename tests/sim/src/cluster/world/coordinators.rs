@@ -11,7 +11,7 @@ use odradek_transactions::TransactionRequest;
 
 use super::World;
 use crate::Happening;
-use crate::cluster::message::{CallId, Request, Response};
+use crate::cluster::message::{CallId, PeerContent, Request, Response};
 use crate::cluster::process::Input;
 use crate::network::Endpoint;
 
@@ -51,7 +51,9 @@ impl World {
         }
         let (call, requests) = match input {
             Input::Requested(_, call, Request::Transaction(request)) => (*call, std::slice::from_ref(request)),
-            Input::Requested(_, call, Request::Verifications(requests)) => (*call, requests.as_slice()),
+            Input::Requested(_, call, Request::Peer(_, PeerContent::Verifications(requests))) => {
+                (*call, requests.as_slice())
+            }
             _ => return,
         };
         let Some(process) = &self.machines[broker].process else { return };
@@ -72,7 +74,7 @@ impl World {
         if outcome.is_err() && !self.oracle.may_have_lost_transactions() {
             self.sim.check(outcome);
         }
-        if matches!(response, Response::Transaction(_) | Response::Answers(_)) {
+        if matches!(response, Response::Transaction(_) | Response::Answers(..)) {
             self.send_late_copies();
         }
     }

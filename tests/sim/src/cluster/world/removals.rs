@@ -9,8 +9,9 @@ use odradek_model::{MANAGED_TOPICS, Offset, TopicIdPartition};
 
 use super::World;
 use crate::cluster::folder::{log_folder, stored_recovery_point};
+use crate::cluster::observation::ProcessObservation;
 use crate::cluster::oracle::{CommittedLog, segments_on_disk};
-use crate::cluster::process::{Process, ProcessObservation};
+use crate::cluster::process::Process;
 use crate::cluster::workload::{Observation, TRANSACTIONAL};
 use crate::{Happening, Violation, ViolationKind};
 

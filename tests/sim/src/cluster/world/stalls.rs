@@ -5,11 +5,11 @@
 //! same brokers keep working.
 
 use odradek_model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicIdPartition};
-use odradek_replication::PartitionFetchOutcome;
 
 use super::World;
 use crate::Happening;
 use crate::cluster::message::{Message, Response};
+use crate::cluster::peer_frames::fail_partition;
 use crate::cluster::profile::Emphasis;
 use crate::cluster::workload::{Observation, TRANSACTIONAL};
 
@@ -40,10 +40,9 @@ impl World {
     pub(super) fn withhold_records(&self, message: &mut Message) {
         if let Some((key, until)) = self.stall
             && until > self.sim.now
-            && let Message::Response(_, Response::ReplicaFetch(_, partitions)) = message
-            && let Some((_, response)) = partitions.iter_mut().find(|(asked, _)| asked.key == key)
+            && let Message::Response(_, Response::ReplicaFetch(frame)) = message
         {
-            *response = Err(PartitionFetchOutcome::Failed { bytes: 0 });
+            fail_partition(frame, key);
         }
     }
 
