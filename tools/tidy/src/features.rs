@@ -9,6 +9,9 @@ use crate::SourceFile;
 /// Features that only the workspace has: package, feature, and reason.
 const EXCEPTIONS: &[(&str, &str, &str)] = &[("odradek-assembly", "kubernetes", "`odradek` has no Kubernetes client")];
 
+/// Features that no release may have. `test-util` gives tokio a clock that can be paused.
+const TEST_FEATURES: &[&str] = &["planted-bugs", "simulation", "test-util"];
+
 /// The script with all selections of packages.
 const SELECTIONS: &str = "tools/checks/build.sh";
 
@@ -74,12 +77,14 @@ pub fn second_feature_sets(run: &str, workspace: &str) -> Vec<String> {
     complaints
 }
 
-/// Packages with the feature `planted-bugs` in the result of [`crate::cargo_tree`] for a release.
-pub fn planted_bugs(release: &str) -> Vec<String> {
-    let planted = units(release).into_iter().filter(|unit| unit.features.contains("planted-bugs"));
-    planted
-        .map(|unit| format!("{}: has planted-bugs in a release; only tests may enable that feature", unit.name))
-        .collect()
+/// Packages with a feature for tests in the result of [`crate::cargo_tree`] for a release.
+pub fn test_features(release: &str) -> Vec<String> {
+    let mut complaints = Vec::new();
+    for Unit { name, features, .. } in units(release) {
+        let found = TEST_FEATURES.iter().filter(|feature| features.contains(*feature));
+        complaints.extend(found.map(|feature| format!("{name}: has {feature} in a release; only tests may enable it")));
+    }
+    complaints
 }
 
 /// The options `-p` and `--features` of a function in the script with all selections.
@@ -156,9 +161,9 @@ mod tests {
     }
 
     #[test]
-    fn planted_bugs_in_a_release_are_reported() {
-        assert_eq!(planted_bugs(&tree("kubernetes,planted-bugs", [""; 3])).len(), 1);
-        assert_eq!(planted_bugs(&tree("kubernetes", [""; 3])).len(), 0);
+    fn test_features_in_a_release_are_reported() {
+        assert_eq!(test_features(&tree("kubernetes,planted-bugs,simulation", [""; 3])).len(), 2);
+        assert_eq!(test_features(&tree("kubernetes", [""; 3])).len(), 0);
     }
 
     #[test]

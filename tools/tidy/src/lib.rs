@@ -28,7 +28,7 @@ mod vocabulary;
 pub use banned::banned_calls;
 pub use dependencies::{AllowedDependencies, undeclared_dependencies};
 pub use failed_seeds::missing_tests_of_failed_seeds;
-pub use features::{planted_bugs, second_feature_sets, selection, stray_builds};
+pub use features::{second_feature_sets, selection, stray_builds, test_features};
 pub use functions::functions_too_long;
 pub use layers::{unknown_folders, upward_dependencies};
 pub use module_cycles::module_cycles;

@@ -1,18 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Keeps the simulated broker a thin layer over the shipped code
-//! (docs/decisions/0030-background-jobs-are-shared-with-the-simulation.md). Must not read the disk.
+//! (docs/decisions/0031-the-simulation-runs-the-whole-broker.md). Must not read the disk.
 
 use crate::SourceFile;
 
 /// The files of the simulated broker start with this path.
 const SIMULATED_BROKER: &str = "tests/sim/src/cluster/process";
 
-/// Lines of these files together. Lower it whenever more code is shared. Do not raise it for a new job: write the job in
-/// `broker/replication`, where the broker and the simulation both run it.
-const MAX_LINES: usize = 4_405;
+/// Lines of these files together. A new task or job of the broker needs none, because the simulation starts the broker's own
+/// tasks.
+const MAX_LINES: usize = 1_500;
 
 /// Ways to find out which bug is planted, or whether there is one.
-const EVALUATIONS: &[&str] = &["Bug::", "planted.has(", "planted.is_", "planted ==", "planted !=", "enum Planted"];
+const EVALUATIONS: &[&str] =
+    &["Bug::", "Planted::", "planted.has(", "planted.is_", "planted ==", "planted !=", "enum Planted"];
 
 fn simulated_broker(files: &[SourceFile]) -> impl Iterator<Item = &SourceFile> {
     files.iter().filter(|file| file.path.starts_with(SIMULATED_BROKER))
@@ -28,14 +29,12 @@ pub fn simulated_broker_too_long(files: &[SourceFile]) -> Vec<String> {
 }
 
 /// Lines of the simulated broker that define or evaluate a planted bug. Finding such a bug would test only the checker.
-/// The simulated broker may match `Planted::Crate(bug)`, in order to hand `bug` to the product.
 pub fn bugs_in_the_simulated_broker(files: &[SourceFile]) -> Vec<String> {
-    let is_handover = |rest: &str| rest.trim_start_matches(char::is_alphanumeric).starts_with("(bug)");
     let mut complaints = Vec::new();
     for file in simulated_broker(files) {
         for (number, line) in (1..).zip(file.text.lines()) {
             let code = line.split("//").next().unwrap_or_default();
-            if EVALUATIONS.iter().any(|text| code.contains(text)) || !code.split("Planted::").skip(1).all(is_handover) {
+            if EVALUATIONS.iter().any(|text| code.contains(text)) {
                 complaints.push(format!("{}:{number}: plant this bug in the product, beside the real rule", file.path));
             }
         }
@@ -60,9 +59,9 @@ mod tests {
     }
 
     #[test]
-    fn a_bug_may_only_be_handed_to_the_product() {
+    fn the_simulated_broker_may_not_look_at_a_planted_bug() {
         for (code, expected) in [
-            ("if let Some(Planted::Log(bug)) = self.planted { log.plant(bug) }", 0),
+            ("if let Some(Planted::Log(bug)) = self.planted { log.plant(bug) }", 1),
             ("// Not Planted::Forgotten.", 0),
             ("if matches!(self.planted, Some(Planted::Forgotten)) {", 1),
             ("if let Some(Planted::Log(_)) = self.planted {", 1),

@@ -6,9 +6,9 @@ use odradek_tidy::{
     catch_all_names, documentation_too_large, extra_test_programs, file_apis_outside_the_adapter, file_sizes,
     files_too_long, forbidden_words, functions_too_long, home_made_words, misnamed_constants, missing_headings,
     missing_licence_lines, missing_purpose_lines, missing_tests_of_failed_seeds, module_cycles, numbered_rules,
-    other_versions, pages_outside_the_index, parts_that_use_the_broker, planted_bugs, second_feature_sets, selection,
-    simulated_broker_too_long, stray_builds, too_many_broker_fields, tracked_files, undeclared_dependencies,
-    unknown_folders, upward_dependencies,
+    other_versions, pages_outside_the_index, parts_that_use_the_broker, second_feature_sets, selection,
+    simulated_broker_too_long, stray_builds, test_features, too_many_broker_fields, tracked_files,
+    undeclared_dependencies, unknown_folders, upward_dependencies,
 };
 
 fn assert_clean(check: impl Fn(&[SourceFile]) -> Vec<String>) {
@@ -62,8 +62,8 @@ fn make_run_and_make_test_have_one_set_of_features() {
 }
 
 #[test]
-fn releases_have_no_planted_bugs() {
-    assert_none(&planted_bugs(&tree_of("build_dist")));
+fn releases_have_no_planted_bugs_and_no_simulator() {
+    assert_none(&test_features(&tree_of("build_dist")));
 }
 
 #[test]
