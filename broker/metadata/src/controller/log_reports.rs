@@ -66,12 +66,14 @@ impl ReportedLogs {
         self.of(broker).filter(|_| is_intact && is_active(image, broker))
     }
 
-    /// Whether the log of `broker` ends later than the reported log of `other`, or may do so because its report has not arrived.
+    /// Whether the log of `broker` ends later than the reported log of `other`, or may do so because there is no report of it.
     pub(super) fn may_be_ahead(&self, broker: BrokerId, other: BrokerId) -> bool {
-        match self.of(broker).zip(self.of(other)) {
-            Some((report, other)) => report.log.end > other.log.end,
-            None => !self.unreadable.contains(&broker),
-        }
+        self.of(broker).zip(self.of(other)).is_none_or(|(report, other)| report.log.end > other.log.end)
+    }
+
+    /// Whether no report is going to arrive, because the broker cannot open its log. That log may still hold records.
+    pub(super) fn is_unreadable(&self, broker: BrokerId) -> bool {
+        self.unreadable.contains(&broker)
     }
 
     /// How long the broker of this report has waited for an election.

@@ -118,7 +118,7 @@ fn most_advanced(
     let is_dispensable = |broker: &BrokerId| {
         is_lost(broker)
             && is_active(image, *broker)
-            && (is_late || !logs.may_be_ahead(*broker, leader))
+            && (is_late || logs.is_unreadable(*broker) || !logs.may_be_ahead(*broker, leader))
             && (has_last_leader
                 || has_intact_copy
                 || had_no_further_records(partition, logs, *broker, leader, &present))

@@ -295,8 +295,9 @@ fn a_damaged_log_is_not_given_up_before_its_report_has_arrived() {
 }
 
 #[test]
-fn a_log_that_its_broker_cannot_open_is_not_waited_for() {
+fn a_log_that_its_broker_cannot_open_is_not_waited_for_but_keeps_its_records() {
     let mut test = awaiting_a_damaged_log();
+    let unclean_epoch = test.cluster.partition("t", 0).unclean_epoch;
     for (metadata_end, missing) in [(test.metadata_end.end, None), (test.cluster.image.end_offset(), Some(vec![1]))] {
         test.handle(&Heartbeat {
             broker_id: BrokerId(1),
@@ -308,4 +309,5 @@ fn a_log_that_its_broker_cannot_open_is_not_waited_for() {
         });
         assert_eq!(test.report(2, 0, 50), missing);
     }
+    assert_eq!(test.cluster.partition("t", 0).unclean_epoch, unclean_epoch);
 }
