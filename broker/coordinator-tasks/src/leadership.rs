@@ -9,6 +9,7 @@ use odradek_partition::ProduceOutcome;
 use odradek_platform::failure::catch_panic;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::Replica;
+use odradek_replication_tasks::events::{self, ReplicaEvent};
 use odradek_replication_tasks::folder::ReplicaOffsets;
 
 use super::{Coordinators, HostedCoordinator, MetadataChange, State};
@@ -184,6 +185,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
             }
             Err(error) => {
                 tracing::error!(topic, partition, %error, "cannot read the journal; it has no coordinator");
+                events::report(|| [ReplicaEvent::Unreadable(hosted.replica.key(), error.to_string())]);
                 if let LoadError::Batch { offset, .. } = error {
                     // Another replica takes over once the damage is confirmed.
                     hosted.replica.suspect_batch(offset);

@@ -35,13 +35,15 @@ pub enum ReplicaEvent {
     CompactionAdvanced(TopicIdPartition, CompactionProgress),
     /// The scrubber has found damage in a segment.
     DamageVerified(TopicIdPartition),
+    /// A log cannot be opened, or a coordinator cannot load it, for this reason. A retry would not help.
+    Unreadable(TopicIdPartition, String),
     /// A damaged log is intact again.
     Repaired(TopicIdPartition),
 }
 
 /// Reports events, which are only built in a simulation.
 #[inline]
-pub(crate) fn report<E: IntoIterator<Item = ReplicaEvent>>(events: impl FnOnce() -> E) {
+pub fn report<E: IntoIterator<Item = ReplicaEvent>>(events: impl FnOnce() -> E) {
     if let Some(simulator) = simulation::current() {
         events().into_iter().for_each(|event| simulator.observe(Box::new(event)));
     }

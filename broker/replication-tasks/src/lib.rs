@@ -12,7 +12,7 @@
 //! - [`folder`] manages the data directory.
 //!
 //! This crate must not depend on sockets or on clients' requests. It reaches other brokers through traits.
-mod events;
+pub mod events;
 pub mod folder;
 mod log_cleaner;
 mod metadata_cache;
@@ -28,7 +28,6 @@ pub mod replication;
 mod scrubber;
 mod worklists;
 
-pub use events::ReplicaEvent;
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use odradek_replication::RepairState;
 pub use odradek_replication::jobs::{DamageReport, DamagedReplica};

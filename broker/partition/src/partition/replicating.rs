@@ -71,7 +71,9 @@ impl Partition {
 
     /// Whether this fetch is the current request. Responses to others are ignored.
     pub fn is_awaiting(&self, plan: &FetchPlan) -> bool {
-        matches!(&self.role, Role::Follower(follower) if follower.pending == Some(FollowerStep::Fetch(*plan)))
+        let Role::Follower(follower) = &self.role else { return false };
+        let is_awaited = follower.pending == Some(FollowerStep::Fetch(*plan));
+        is_awaited || self.planted.has(PlantedBug::LateResponsesAccepted)
     }
 
     /// As [`Self::is_awaiting`], for the leader's offsets.
@@ -132,15 +134,13 @@ impl Partition {
         plan: &FetchPlan,
         response: LeaderFetchResponse,
     ) -> Result<Option<FollowerJob>, FollowError> {
+        if !self.is_awaiting(plan) {
+            return Ok(None);
+        }
         let keeps_committed = matches!(response, LeaderFetchResponse::Diverging { .. }) && self.keeps_records_from(0);
         let Role::Follower(follower) = &mut self.role else {
             return Ok(None);
         };
-        let is_awaited = follower.pending == Some(FollowerStep::Fetch(*plan));
-        let is_awaited = is_awaited || self.planted.has(PlantedBug::LateResponsesAccepted);
-        if !is_awaited {
-            return Ok(None);
-        }
         follower.pending = None;
         let work = match response {
             LeaderFetchResponse::Records { records, high_watermark, log_start_offset } => {

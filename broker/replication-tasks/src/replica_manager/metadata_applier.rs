@@ -15,6 +15,7 @@ use odradek_replication::{
 
 use super::ReplicaManager;
 use super::shortages::is_shortage;
+use crate::events::{self, ReplicaEvent};
 use crate::folder::{OpenedLog, ReplicaSpec};
 use crate::parallel::in_parallel;
 use crate::replica::{Replica, ReplicaParts};
@@ -375,6 +376,7 @@ impl ReplicaManager {
             Err(error) if is_shortage(&error) => self.note_role_change(&replica, Err(error)),
             Err(error) => {
                 tracing::error!(topic = %topic.name, partition = index, %error, "cannot open the replica; it is offline");
+                events::report(|| [ReplicaEvent::Unreadable(change.key, error.to_string())]);
                 return (None, has_stale_checkpoint);
             }
         }
@@ -391,6 +393,7 @@ impl ReplicaManager {
             return self.note_attempt(change.key, is_new, Some(error));
         }
         tracing::error!(%topic, partition, %error, "cannot open the replica; it is offline");
+        events::report(|| [ReplicaEvent::Unreadable(change.key, error.to_string())]);
         self.note_attempt(change.key, is_new, None);
         if !is_new {
             self.record_damage(change, &format!("cannot open the log: {error}"));

@@ -74,6 +74,8 @@ pub(super) enum ProcessObservation {
     DamageReported(Vec<TopicIdPartition>),
     /// A verification has found damage in a segment.
     DamageVerified(TopicIdPartition),
+    /// The broker has given up opening or loading a log, for this reason.
+    Unreadable(TopicIdPartition, String),
     /// The damaged log is intact again.
     Repaired(TopicIdPartition),
 }
@@ -102,6 +104,7 @@ impl ProcessObservation {
             Self::Recovered { opened, damaged } => format!("opened {} replicas, damaged {damaged:?}", opened.len()),
             Self::DamageReported(keys) => format!("reported the damaged {keys:?}"),
             Self::DamageVerified(key) => format!("finds damage in {} of {}", key.partition, key.topic),
+            Self::Unreadable(key, reason) => format!("cannot read {} of {}: {reason}", key.partition, key.topic),
             Self::Repaired(key) => format!("has repaired {} of {}", key.partition, key.topic),
         }
     }

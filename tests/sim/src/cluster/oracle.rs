@@ -100,6 +100,7 @@ impl Oracle {
             | ProcessObservation::CompactionAbandoned(_)
             | ProcessObservation::Recovered { .. }
             | ProcessObservation::DamageVerified(_)
+            | ProcessObservation::Unreadable(..)
             | ProcessObservation::Repaired(_)
             | ProcessObservation::DamageReported(_) => Ok(()),
         }

@@ -169,6 +169,8 @@ pub struct Profile {
     pub stale_fetches: u64,
     /// Chances that a batch of a transaction and that a marker is late, in addition to [`Self::delay`].
     pub late_transaction_writes: (u64, u64),
+    /// Chance that a coordinator's answer to a verification is so late that the transaction may have ended.
+    pub late_verifications: u64,
     /// Chances that a single batch is refused.
     pub refusals: Refusals,
     /// Bytes of one partition in a fetch response. Small, so that a follower needs many.
@@ -257,6 +259,7 @@ impl Profile {
             latency_ms: (1, 3),
             stale_fetches: 2,
             late_transaction_writes: (0, 0),
+            late_verifications: 0,
             refusals: Refusals::of(emphasis),
             response_bytes: 2_048,
             lease_loss: 10,
@@ -325,6 +328,7 @@ impl Profile {
             lag_ms: 300,
             delay: 1,
             late_transaction_writes: (100, 60),
+            late_verifications: 30,
             image_lag: 0,
             coordinator_lag: 700,
             producer_restarts: 2,

@@ -395,6 +395,7 @@ impl World {
         match observation {
             ProcessObservation::LogStartRaised { key, start, left } => self.log_start_raised(*key, *start, *left),
             ProcessObservation::DamageVerified(key) => self.check_verified_damage(id, *key),
+            ProcessObservation::Unreadable(key, reason) => self.check_unreadable_log(id, *key, reason),
             ProcessObservation::Repaired(_) => self.sim.tally.note(Happening::LogRepaired),
             ProcessObservation::DamageReported(keys) => self.damage_reported(id, keys),
             _ => {}

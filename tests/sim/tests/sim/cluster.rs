@@ -14,16 +14,16 @@ use odradek_quorum::quorum::PlantedBug as QuorumBug;
 use odradek_replication::PlantedBug as ReplicationBug;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
-    BatchOvertaken, CandidateDropped, CaughtUpFollowerRemoved, CommittedOffsetLost, CompactedAboveRecoveryPoint,
-    ConflictingIsrProposals, DamageMissed, DamageWithoutFault, DeletedRecordsReturned, EndOffsetFell,
-    ExpiredTombstoneKept, FetchSessionDiffers, HangingTransaction, IncompleteReplicaEligible, InvalidIsr,
-    LostLogElected, MarkerMissing, NeedlessUncleanElection, NewestRecordRemoved, PartitionLeaderless,
+    BatchOvertaken, CandidateDropped, CaughtUpFollowerRemoved, CommittedOffsetLost, CommittedReadChanged,
+    CompactedAboveRecoveryPoint, ConflictingIsrProposals, DamageMissed, DamageWithoutFault, DeletedRecordsReturned,
+    EndOffsetFell, ExpiredTombstoneKept, FetchSessionDiffers, HangingTransaction, IncompleteReplicaEligible,
+    InvalidIsr, LostLogElected, MarkerMissing, NeedlessUncleanElection, NewestRecordRemoved, PartitionLeaderless,
     ReplacedCoordinatorAnswered, ReplicaNotInSync, ReplicasDiffer, ShorterLogElected, SlowLinksDisruptQuorum,
     StaleFetchAccepted, TombstoneMissing, TransactionFailedWithoutFault, TransactionIncomplete, TransactionStuck,
     UncommittedRecordRead, UnfetchedRecordsCommitted, WrongBrokerEpochProposed, WrongBrokersFenced,
     WrongTransactionalOffset,
 };
-use odradek_sim::cluster::{Emphasis, Planted, Profile, run};
+use odradek_sim::cluster::{Emphasis, Planted, Profile, Refusals, run};
 use odradek_sim::groups::Profile as GroupProfile;
 use odradek_transactions::PlantedBug as TransactionBug;
 
@@ -78,6 +78,35 @@ fn with_power_losses_after_deletions(seed: u64) -> Profile {
 #[ignore = "minutes: make sim-mistakes"]
 fn deleted_records_stay_deleted_if_the_power_fails_right_afterwards() {
     crate::histories::check_all(("ODRADEK_DELETION_SEEDS", 100), with_power_losses_after_deletions, run, &[]);
+}
+
+/// These histories are short, because only the first batches of a producer can overtake each other.
+fn with_many_refusals(seed: u64) -> Profile {
+    let refusals = Refusals { early: 0, verification: 400, write: 150 };
+    Profile { refusals, transactions: true, faults_ms: 4_000, ..Profile::with(seed, Emphasis::Calm) }
+}
+
+/// With one topic, the administrator moves the leaders of transactional partitions more often.
+fn with_late_markers(seed: u64) -> Profile {
+    let profile = Profile { topics: 1, compacted: 0, transactions: true, ..Profile::with(seed, Emphasis::Stale) };
+    Profile { late_transaction_writes: (0, 300), ..profile }
+}
+
+/// The new instance of a producer aborts the transaction whose verification is still on its way.
+fn with_late_verifications(seed: u64) -> Profile {
+    Profile {
+        late_verifications: 300,
+        producer_restarts: 60,
+        transactions: true,
+        ..Profile::with(seed, Emphasis::Calm)
+    }
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn transactions_survive_many_refusals_and_late_messages() {
+    let profile_of = |seed| [with_many_refusals, with_late_markers, with_late_verifications][seed as usize % 3](seed);
+    crate::histories::check_all(("ODRADEK_LATE_SEEDS", 150), profile_of, run, &[]);
 }
 
 #[test]
@@ -159,15 +188,16 @@ fn every_planted_bug_about_deleted_records_is_found() {
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_refused_batches_is_found() {
     find_planted_bugs(&[
-        (Planted::Partition(PartitionBug::FailedWriteForgotten), Emphasis::Disks, &[BatchOvertaken]),
         (Planted::Partition(PartitionBug::EarlyRefusalForgotten), Emphasis::Network, &[BatchOvertaken]),
         (Planted::Partition(PartitionBug::OldLeadersRefusalsIgnored), Emphasis::Elections, &[BatchOvertaken]),
     ]);
-    find_planted_bugs_of_transactions(&[(
-        Planted::Partition(PartitionBug::RefusedVerificationForgotten),
-        Emphasis::Network,
-        &[BatchOvertaken, TransactionIncomplete],
-    )]);
+    find_planted_bugs_in(
+        with_many_refusals,
+        &[
+            (Planted::Partition(PartitionBug::FailedWriteForgotten), &[BatchOvertaken]),
+            (Planted::Partition(PartitionBug::RefusedVerificationForgotten), &[BatchOvertaken, TransactionIncomplete]),
+        ],
+    );
 }
 
 #[test]
@@ -271,9 +301,18 @@ fn every_planted_bug_of_groups_is_found() {
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_transactions_is_found() {
+    find_planted_bugs_in(
+        with_late_markers,
+        &[
+            (Planted::Partition(PartitionBug::UncommittedMarkersStable), &[EndOffsetFell]),
+            (Planted::Log(LogBug::AbortedIndexTruncated), &[UncommittedRecordRead, CommittedReadChanged]),
+        ],
+    );
+    find_planted_bugs_in(
+        with_late_verifications,
+        &[(Planted::Partition(PartitionBug::LateTransactionChecksAccepted), &[HangingTransaction])],
+    );
     find_planted_bugs_of_transactions(&[
-        (Planted::Partition(PartitionBug::LateTransactionChecksAccepted), Emphasis::Stale, &[HangingTransaction]),
-        (Planted::Partition(PartitionBug::UncommittedMarkersStable), Emphasis::Stale, &[EndOffsetFell]),
         (Planted::Transactions(TransactionBug::EndAnsweredBeforeCommit), Emphasis::Stale, &[TransactionIncomplete]),
         (Planted::Transactions(TransactionBug::CompleteWithoutAllMarkers), Emphasis::Restarts, &[HangingTransaction]),
         (
@@ -281,10 +320,11 @@ fn every_planted_bug_about_transactions_is_found() {
             Emphasis::Restarts,
             &[TransactionStuck, HangingTransaction],
         ),
+        // Partitions reject an abort marker that has no new epoch, so the transaction never ends.
         (
             Planted::Transactions(TransactionBug::TimeoutKeepsEpoch),
             Emphasis::Calm,
-            &[TransactionIncomplete, UncommittedRecordRead],
+            &[TransactionStuck, HangingTransaction],
         ),
         (
             Planted::Transactions(TransactionBug::RepeatedEndNotWritten),
@@ -302,7 +342,6 @@ fn every_planted_bug_about_transactions_is_found() {
             &[UncommittedRecordRead, TransactionIncomplete],
         ),
         (Planted::Log(LogBug::RepeatedMarkersRefused), Emphasis::Restarts, &[TransactionStuck]),
-        (Planted::Log(LogBug::AbortedIndexTruncated), Emphasis::Stale, &[UncommittedRecordRead]),
         (Planted::Groups(GroupBug::TransactionalOffsetsVisibleAtOnce), Emphasis::Calm, &[WrongTransactionalOffset]),
         (
             Planted::Transactions(TransactionBug::VerifiedWithoutBarrier),

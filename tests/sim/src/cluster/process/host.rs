@@ -18,7 +18,7 @@ use odradek_quorum::quorum::Message;
 use odradek_quorum::{LeaseChange, LeaseView, WriteOutcome};
 use odradek_replication::FetchSettings;
 use odradek_replication::jobs::LogCleaner;
-use odradek_replication_tasks::ReplicaEvent;
+use odradek_replication_tasks::events::ReplicaEvent;
 use odradek_transactions::TransactionSettings;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;

@@ -9,7 +9,7 @@ use odradek_platform::simulation::Simulator as _;
 use odradek_quorum::quorum::{MemberStatus, VoterSets};
 use odradek_records::Batches;
 use odradek_replication::jobs::CompactionProgress;
-use odradek_replication_tasks::ReplicaEvent;
+use odradek_replication_tasks::events::ReplicaEvent;
 
 use super::{Node, Output, Process};
 use crate::cluster::message::FetchedPartitions;
@@ -91,6 +91,7 @@ impl Process {
                 (progress == CompactionProgress::Abandoned).then_some(Observed::CompactionAbandoned(key))
             }
             ReplicaEvent::DamageVerified(key) => Some(Observed::DamageVerified(key)),
+            ReplicaEvent::Unreadable(key, reason) => Some(Observed::Unreadable(key, reason)),
             ReplicaEvent::Repaired(key) => Some(Observed::Repaired(key)),
         }
     }

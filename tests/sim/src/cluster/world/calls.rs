@@ -101,6 +101,10 @@ impl World {
                     Message::Response(_, Response::ReplicaFetch(frame)) if network.is_slow((from, to), now) => {
                         network.transfer_ms((from, to), replicated_bytes(frame), now)
                     }
+                    Message::Response(_, Response::Answers(..)) if !self.sim.is_healed() => {
+                        let is_late = self.sim.random.per_mille(self.profile.late_verifications);
+                        if is_late { self.sim.random.between(100, 2_000) } else { 0 }
+                    }
                     _ => 0,
                 };
                 self.sim.schedule(after + transfer_ms, Event::MessageArrives { from, to, message });

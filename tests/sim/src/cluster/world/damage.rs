@@ -42,6 +42,15 @@ impl World {
         self.damage.all.insert((id, key));
     }
 
+    /// A broker keeps running without a log that it cannot read, and a repair or another leader would soon hide the cause.
+    pub(super) fn check_unreadable_log(&mut self, id: usize, key: TopicIdPartition, reason: &str) {
+        let machine = &self.machines[id];
+        if !self.was_ever_damaged(id, key) && !machine.was_full && !machine.disk.is_crashed() {
+            let reason = format!("broker {id} cannot read {key:?}, which is not damaged: {reason}");
+            self.sim.violate(ViolationKind::DamageWithoutFault, reason);
+        }
+    }
+
     /// A verification has found damage.
     pub(super) fn check_verified_damage(&mut self, id: usize, key: TopicIdPartition) {
         if !self.was_ever_damaged(id, key) {
