@@ -27,8 +27,9 @@ pub enum ReplicaEvent {
     IsrChangeSent(TopicIdPartition, IsrChange),
     /// The controller has certainly rejected the change.
     IsrChangeRejected(TopicIdPartition, IsrChange),
-    /// Retention has visited a log.
-    RetentionApplied { key: TopicIdPartition, log_start_before: Offset, has_failed: bool },
+    /// Retention has raised the start of a log to `start`, and has left `size_bytes`. After a failure the size is unknown, and
+    /// `start` is only an upper bound.
+    RetentionApplied { key: TopicIdPartition, start: Offset, size_bytes: Option<u64> },
     /// The log cleaner has begun a pass.
     CompactionStarted(TopicIdPartition),
     /// The log cleaner has run a step of that pass.

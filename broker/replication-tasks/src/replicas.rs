@@ -277,9 +277,16 @@ impl Replicas {
             // A write that is in progress may raise the log start too, so a simulation waits for it.
             let start = simulation::current().and_then(|_| replica.borrow_log(|_| replica.status().log_start_offset));
             let applied = jobs::apply_retention(&mut &*self, &replica, now_ms);
-            let (key, has_failed) = (replica.key(), applied.is_err());
             events::report(|| {
-                start.map(|log_start_before| ReplicaEvent::RetentionApplied { key, log_start_before, has_failed })
+                let (after, size_bytes) = replica.inspect(|partition| match applied {
+                    Ok(_) => (partition.log_start_offset(), Some(partition.size_bytes())),
+                    Err(_) => (partition.high_watermark(), None),
+                });
+                (after > start?).then(|| ReplicaEvent::RetentionApplied {
+                    key: replica.key(),
+                    start: after,
+                    size_bytes,
+                })
             });
             match applied {
                 Ok(Some(due_ms)) => self.worklists.schedule_retention(replica.key(), due_ms),

@@ -73,11 +73,8 @@ impl Process {
             }
             ReplicaEvent::IsrChangeSent(key, change) => Some(Observed::Proposed(key, change)),
             ReplicaEvent::IsrChangeRejected(key, change) => Some(Observed::Refused(key, change)),
-            ReplicaEvent::RetentionApplied { key, log_start_before, has_failed } => {
-                // After a failure, it may have deleted any segment with committed records.
-                let start = if has_failed { high_watermark(key)? } else { self.log_start(key)? };
-                let left = self.inspect(key, Partition::size_bytes).filter(|_| !has_failed);
-                (start > log_start_before).then_some(Observed::LogStartRaised { key, start, left })
+            ReplicaEvent::RetentionApplied { key, start, size_bytes } => {
+                Some(Observed::LogStartRaised { key, start, left: size_bytes })
             }
             ReplicaEvent::CompactionStarted(key) => Some(Observed::CompactionStarted {
                 key,
