@@ -18,5 +18,5 @@ mod tests;
 pub use lease::{LeaseCallback, LeaseClient};
 pub use node::{InputContext, MetadataNode, NodeEffect, NodeIdentity, NodeInput, NodeSettings};
 pub use storage::{QuorumLog, QuorumLogError};
-pub(crate) use thread::spawn;
+pub(crate) use thread::start;
 pub use thread::{NodeParts, NodeThread};

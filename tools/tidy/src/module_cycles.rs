@@ -22,11 +22,6 @@ const EXCEPTIONS: &[Exception] = &[
     ),
     ("broker/replication-tasks/src/replica_manager", "metadata_applier, shortages", "share `impl ReplicaManager`"),
     ("tests/sim/src/cluster", "faults, links, world", "share `impl World`"),
-    (
-        "tests/sim/src/cluster/process",
-        "control, coordinators, fetching, log_jobs, markers, serving",
-        "share `impl Process`",
-    ),
     ("tests/sim/src/quorum", "run, slow_links, world", "share `impl World`"),
 ];
 

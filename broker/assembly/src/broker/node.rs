@@ -82,7 +82,7 @@ pub(super) fn start(
     };
     let stop_node = stop_node_with_tasks(StopNodeOnDrop(broker.cluster.controller.clone()), process.stopped.clone());
     process.spawn("stop of the metadata node", stop_node);
-    metadata_node::spawn(parts)
+    metadata_node::start(parts)
         .map_err(|error| StartError::Thread(format!("cannot start the metadata thread: {error}")))?;
     Ok(images)
 }

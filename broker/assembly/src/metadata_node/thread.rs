@@ -57,7 +57,7 @@ pub struct NodeParts {
 ///
 /// # Errors
 /// If the system cannot start a thread.
-pub(crate) fn spawn(parts: NodeParts) -> std::io::Result<()> {
+pub(crate) fn start(parts: NodeParts) -> std::io::Result<()> {
     // At most one job, since the log has at most one unfinished snapshot.
     let (snapshots, jobs) = mpsc::channel::<SnapshotJob>();
     let handle = parts.handle.clone();

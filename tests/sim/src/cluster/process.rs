@@ -31,7 +31,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::host::Host;
-pub(super) use self::start::{Identity, RECOVERY_TIMEOUT_MS};
+pub(super) use self::host::Identity;
+pub(super) use self::start::RECOVERY_TIMEOUT_MS;
 use super::message::{CallId, Request, Response};
 use super::observation::ProcessObservation;
 use crate::network::Endpoint;

@@ -9,7 +9,7 @@ use odradek_assembly::metadata_node::{LeaseCallback, LeaseClient};
 use odradek_disk::SimulatedDisk;
 use odradek_groups::GroupSettings;
 use odradek_log::CleanerOptions;
-use odradek_model::{BrokerId, MonotonicTime, ProbeOutcome, Timestamp, TopicSettings};
+use odradek_model::{BrokerId, MonotonicTime, ProbeOutcome, Timestamp, TopicSettings, Voter};
 use odradek_peers::controller::QuorumNetwork;
 use odradek_peers::{PeerLane, PeerTransport, ResponseFrame};
 use odradek_platform::clock::{self, Clock};
@@ -22,8 +22,9 @@ use odradek_replication_tasks::events::ReplicaEvent;
 use odradek_transactions::TransactionSettings;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
+use uuid::Uuid;
 
-use super::{Identity, Output};
+use super::Output;
 use crate::Random;
 use crate::cluster::message::{CallId, Request, Response};
 use crate::cluster::peer_frames::SentFetches;
@@ -42,6 +43,28 @@ const CLEANER_RETRY_MS: i64 = 1_000;
 const OFFSET_MAP_BYTES: (usize, usize) = (300, 64 << 10);
 
 type Callback<T> = Box<dyn FnOnce(T) + Send>;
+
+#[derive(Clone, Debug)]
+pub(in crate::cluster) struct Identity {
+    pub(in crate::cluster) id: BrokerId,
+    pub(in crate::cluster) voter: Voter,
+    /// Counts the processes of the broker.
+    pub(in crate::cluster) incarnation: u64,
+    /// That of the kernel: another after each loss of power.
+    pub(in crate::cluster) boot_id: String,
+    /// All brokers in the configuration.
+    pub(in crate::cluster) brokers: Vec<BrokerId>,
+    pub(in crate::cluster) seed: u64,
+    /// How far the machine's clock is ahead.
+    pub(in crate::cluster) clock_offset_ms: i64,
+}
+
+impl Identity {
+    /// The id of the process in its registration.
+    pub(in crate::cluster) fn uuid(&self) -> Uuid {
+        Uuid::from_u128((u128::from(self.incarnation) << 32) | self.id.0 as u128)
+    }
+}
 
 pub(super) struct Host {
     pub(super) scheduler: Scheduler,

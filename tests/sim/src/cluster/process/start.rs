@@ -14,7 +14,7 @@ use odradek_metadata::{
     BrokerCapacity, BrokerSettings, ControllerSettings, Endpoint, MetadataLog, RegisterBroker, SESSION_TIMEOUT_MS,
     SUPPORTED_FEATURE_LEVEL,
 };
-use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, Voter};
+use odradek_model::{BrokerId, BrokerIncarnation, ClusterId};
 use odradek_net::budget::Budget;
 use odradek_peers::Peers;
 use odradek_peers::controller::{self, ControllerHandle};
@@ -29,9 +29,8 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use uuid::Uuid;
 
-use super::host::{Host, SimulatedLease};
+use super::host::{Host, Identity, SimulatedLease};
 use super::requests::CLIENT_LISTENER;
 use super::{Node, Output, Process};
 use crate::cluster::folder::{CLEAN_SHUTDOWN, DATA, METADATA};
@@ -43,28 +42,6 @@ use crate::cluster::profile::{Emphasis, Profile};
 pub(in crate::cluster) const RECOVERY_TIMEOUT_MS: u64 = 12_000;
 /// Each memory budget. No history comes near it.
 const MEMORY_BYTES: usize = 64 << 20;
-
-#[derive(Clone, Debug)]
-pub(in crate::cluster) struct Identity {
-    pub(in crate::cluster) id: BrokerId,
-    pub(in crate::cluster) voter: Voter,
-    /// Counts the processes of the broker.
-    pub(in crate::cluster) incarnation: u64,
-    /// That of the kernel: another after each loss of power.
-    pub(in crate::cluster) boot_id: String,
-    /// All brokers in the configuration.
-    pub(in crate::cluster) brokers: Vec<BrokerId>,
-    pub(in crate::cluster) seed: u64,
-    /// How far the machine's clock is ahead.
-    pub(in crate::cluster) clock_offset_ms: i64,
-}
-
-impl Identity {
-    /// The id of the process in its registration.
-    pub(in crate::cluster) fn uuid(&self) -> Uuid {
-        Uuid::from_u128((u128::from(self.incarnation) << 32) | self.id.0 as u128)
-    }
-}
 
 fn cluster_id() -> ClusterId {
     ClusterId::new("simulated").expect("an id")
