@@ -408,6 +408,10 @@ impl World {
         }
         let topic = self.newest_image.topic_by_id(key.topic);
         let kept = topic.and_then(|topic| topic.overrides.get(RETENTION)?.parse().ok());
+        // A failed visit excuses no records in a topic that has no retention, such as the journal of a coordinator.
+        if left.is_none() && kept.is_none() {
+            return;
+        }
         self.sim.check(self.oracle.records.log_start_raised(key, start, (left, kept)));
     }
 
