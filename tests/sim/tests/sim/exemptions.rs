@@ -9,19 +9,20 @@ use odradek_sim::{Happening, Tally};
 
 /// The highest expected share in per cent, for each of [`Happening::EXEMPTIONS`] in its order.
 ///
-/// These are the shares of the first 150 seeds, plus about two standard deviations of a sample of 12 histories. Lower them
-/// with the table of a run of `make sim`. The first column is high for the emphases in which machines often lose power,
+/// These are the shares of the first 1,200 seeds, plus about two standard deviations of a sample of 100 histories.
+/// The first column is high for the emphases in which machines often lose power,
 /// because a partition stays excused for the rest of its history after a single loss of power beyond the budget.
 const fn limits(emphasis: Emphasis) -> [u8; Happening::EXEMPTIONS.len()] {
     match emphasis {
         Emphasis::Faultless => [0; 5],
-        Emphasis::Restarts | Emphasis::Links => [30, 10, 20, 10, 20],
-        Emphasis::Coordinators | Emphasis::Absences => [50, 10, 20, 10, 20],
-        Emphasis::Calm | Emphasis::Network => [50, 10, 40, 10, 20],
-        Emphasis::Churn => [65, 10, 35, 10, 20],
-        Emphasis::Elections => [85, 10, 50, 10, 20],
-        Emphasis::Disks | Emphasis::Stale => [95, 10, 70, 15, 25],
-        Emphasis::Beyond => [95, 55, 55, 35, 20],
+        Emphasis::Coordinators | Emphasis::Links => [16, 3, 8, 3, 7],
+        Emphasis::Network | Emphasis::Absences => [30, 3, 10, 3, 7],
+        Emphasis::Restarts => [30, 3, 17, 3, 7],
+        Emphasis::Calm => [37, 3, 16, 3, 7],
+        Emphasis::Churn | Emphasis::Elections => [43, 3, 20, 3, 7],
+        Emphasis::Disks => [80, 4, 35, 10, 8],
+        Emphasis::Stale => [95, 3, 62, 3, 12],
+        Emphasis::Beyond => [94, 45, 45, 16, 9],
     }
 }
 
