@@ -11,6 +11,8 @@
 //! Must not depend on the crates of the operator or the brokers. Scenarios use the product as a user does: through
 //! charts, resources, pods and Kafka clients.
 
+#![allow(clippy::missing_errors_doc, reason = "only tests call these functions, and any error fails the test")]
+
 mod artifacts;
 pub mod certificates;
 pub mod cgroups;

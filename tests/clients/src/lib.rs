@@ -11,6 +11,8 @@
 //!
 //! Must not depend on the brokers' crates: only on their sockets, files and exit codes.
 
+#![allow(clippy::missing_errors_doc, reason = "only tests call these functions, and any error fails the test")]
+
 pub mod connect;
 pub mod databases;
 pub mod history;

@@ -5,6 +5,8 @@
 //! A target panics if the product does, or if one of the properties in the target's module does not hold. Most targets
 //! start from valid data and let the input edit it, and they repair checksums: random bytes would end at the first check.
 
+#![allow(clippy::missing_errors_doc, reason = "only tests call these functions, and any error fails the test")]
+
 pub mod batches;
 mod edits;
 pub mod frames;

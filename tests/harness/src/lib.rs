@@ -11,6 +11,8 @@
 //!
 //! Must not depend on librdkafka, on Kubernetes, or on a crate of the product: only on its sockets, files and exit codes.
 
+#![allow(clippy::missing_errors_doc, reason = "only tests call these functions, and any error fails the test")]
+
 mod apache_kafka;
 mod binary;
 mod broker;
