@@ -48,7 +48,7 @@ const FETCH_MAX_WAIT_MS: i32 = 400;
 /// Producer ids from here on are for transactional ids.
 const FIRST_PRODUCER_ID: u64 = 1 << 61;
 
-/// Lets a request of any type use an interface that derives the type of the response from that of the request.
+/// Wraps a request enum, so that it can be passed to a typed call. The response comes back as an enum too.
 struct Untyped<R>(R);
 
 impl From<Untyped<Self>> for GroupRequest {
