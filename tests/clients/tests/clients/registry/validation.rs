@@ -39,6 +39,8 @@ impl Writer {
         let (sender, receiver) = channel();
         let mut configuration = native::configuration(bootstrap);
         configuration.set("batch.num.messages", "1").set("socket.nagle.disable", "true").set(name, value);
+        // Otherwise a writer that refreshes its metadata would bring back a topic that the test has just deleted.
+        configuration.set("allow.auto.create.topics", "false");
         Ok(Self(configuration.create_with_context(Reports(sender))?, receiver))
     }
 
