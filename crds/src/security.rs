@@ -33,7 +33,7 @@ pub struct CertificateAuthority {
     /// Secret that contains your own CA: its certificate in tls.crt and its key in tls.key. If the certificates to
     /// trust differ from tls.crt, put them in ca.crt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub secret_name: Option<String>,
 }
 

@@ -34,6 +34,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
+use crate::api_client::PAGE_SIZE;
 use crate::caches::Cache;
 use crate::context::Context;
 use crate::managed::{self, Reconcile};
@@ -58,10 +59,6 @@ const DEBOUNCE: Duration = Duration::from_millis(50);
 const ERROR_RETRY: Duration = Duration::from_secs(5);
 /// Timeout of a reconciliation. Each call has its own timeout; this one limits their sum.
 const RECONCILE_TIMEOUT: Duration = Duration::from_mins(2);
-/// Objects in a page of a list. All watches list at the same time when the operator starts, and a page is in memory with the
-/// managed fields of its objects, which are trees of dozens of maps. The library's default is 500.
-const PAGE_SIZE: u32 = 100;
-
 type Guarded<K> = DeserializeGuard<K>;
 type Requests<K> = BoxStream<'static, Result<ReconcileRequest<Guarded<K>>, watcher::Error>>;
 

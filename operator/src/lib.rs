@@ -8,6 +8,7 @@
 //! Start reading at `run`, which the binary calls. Then read `controllers`, which sets up the watches, and `cluster`,
 //! which reconciles a `Cluster`.
 
+pub mod api_client;
 pub mod apply;
 pub mod backoff;
 pub mod broker_access;

@@ -26,6 +26,8 @@ fn main() -> anyhow::Result<()> {
             let filter = std::env::var("RUST_LOG").ok().filter(|filter| !filter.is_empty());
             let filter = filter.as_deref().unwrap_or("info,kube_runtime=warn");
             let filter: Targets = filter.parse().context("RUST_LOG is invalid")?;
+            // The library logs each response that it cannot parse, which may contain Secrets.
+            let filter = filter.with_target("kube_client::client", Level::ERROR);
             // A line that cannot be written is lost. The report of that error would go to stderr too, and panic.
             let logs = tracing_subscriber::fmt().log_internal_errors(false);
             let logs = logs.with_max_level(Level::TRACE).with_writer(std::io::stderr);

@@ -5,6 +5,8 @@
 /// A bug that the operator once had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlantedBug {
+    /// One object that cannot be parsed makes its whole list unreadable.
+    ObjectsParsedTogether,
     /// A deletion does not look for other Topics with the same topic.
     SuccessorIgnored,
     /// A paused Topic deletes its topic.
@@ -18,4 +20,4 @@ pub enum PlantedBug {
 }
 
 /// The planted bug that is switched on, if any.
-pub(crate) type Planted = odradek_model::Planted<PlantedBug>;
+pub type Planted = odradek_model::Planted<PlantedBug>;

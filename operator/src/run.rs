@@ -12,6 +12,7 @@ use odradek_plan::kafka::wire::WireKafka;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
 
+use crate::api_client;
 use crate::broker_access::BrokerAccess;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
@@ -20,6 +21,7 @@ use crate::election::{Election, RETRY_PERIOD};
 use crate::http::{self, Health};
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::planted::Planted;
 
 /// Runs until a signal arrives. `version` is that of this operator, and the newest one for brokers. Waits for an API server that is not available, also if the leadership is lost: after a
 /// restart of the process, Kubernetes would wait up to 5 minutes before the next one.
@@ -43,6 +45,7 @@ pub async fn run(options: Options, version: &str) -> anyhow::Result<()> {
     // Here the next reconciliation retries, and asks them again.
     config.default_retry = false;
     let client = Client::try_from(config).context("cannot create a client for the API server")?;
+    let client = api_client::guard(client, Planted::default());
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let mut stop = Box::pin(async move {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reports resources that cannot be deserialized in their own status. That happens if the CustomResourceDefinition
-//! has another version than the operator, or was edited manually. All other fields of the status are kept.
+//! has another version than the operator, or was edited manually, or if the resource is too large. All other fields of
+//! the status are kept.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::api::{Api, ApiResource, DynamicObject, ObjectMeta, Patch, PatchParams};
@@ -9,6 +10,7 @@ use odradek_plan::{OPERATOR, cluster, conditions};
 use serde_json::{Value, json};
 use tracing::warn;
 
+use crate::api_client::TOO_LARGE;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 
@@ -53,13 +55,17 @@ fn status(before: &Value, generation: Option<i64>, error: &str, now: &Time) -> V
     let listed = before.get("conditions").and_then(Value::as_array).cloned().unwrap_or_default();
     let previous: Vec<Condition> =
         listed.iter().filter_map(|condition| serde_json::from_value(condition.clone()).ok()).collect();
-    let message = format!(
-        "the operator cannot deserialize this resource: {error}; install the CustomResourceDefinitions of its version"
-    );
+    let (reason, message) = if error.contains(TOO_LARGE) {
+        let advice = "shorten its spec and metadata, or those of other large resources of its kind in this namespace";
+        ("TooLarge", format!("{TOO_LARGE}; {advice}"))
+    } else {
+        let advice = "install the CustomResourceDefinitions of its version";
+        ("Unreadable", format!("the operator cannot deserialize this resource: {error}; {advice}"))
+    };
     let new_conditions = vec![
-        conditions::new_condition("Ready", false, "Unreadable", message.clone()),
+        conditions::new_condition("Ready", false, reason, message.clone()),
         conditions::new_condition("Reconciling", false, "Stalled", cluster::status::WAITING_FOR_USER),
-        conditions::new_condition("Stalled", true, "Unreadable", message),
+        conditions::new_condition("Stalled", true, reason, message),
     ];
     let ours = conditions::merge(&previous, new_conditions, generation, now);
     let others = listed

@@ -23,9 +23,10 @@ use kube::{Client, ResourceExt};
 use odradek_crds::{Cluster, Kind, Topic, User, names};
 use odradek_harness::eventually_async;
 use odradek_operator::caches::Cache;
-use odradek_operator::cluster;
 use odradek_operator::context::Context;
 use odradek_operator::metrics::Metrics;
+use odradek_operator::planted::Planted;
+use odradek_operator::{api_client, cluster};
 use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::fingerprint;
@@ -407,7 +408,8 @@ impl TestEnvironment {
     pub(crate) fn of_existing(client: &Client, namespace: &str) -> Self {
         let kafka = Arc::new(FakeKafka::default());
         let port: Arc<dyn Kafka> = Arc::<FakeKafka>::clone(&kafka);
-        let context = Arc::new(Context::new(client.clone(), port, operator_settings(), Metrics::default(), "test"));
+        let guarded = api_client::guard(client.clone(), Planted::default());
+        let context = Arc::new(Context::new(guarded, port, operator_settings(), Metrics::default(), "test"));
         Self { client: client.clone(), namespace: namespace.into(), kafka, context }
     }
 

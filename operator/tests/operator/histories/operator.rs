@@ -11,10 +11,11 @@ use hyper::{Method, Request};
 use kube::Client;
 use kube::client::Body;
 use odradek_crds::names;
+use odradek_operator::api_client;
 use odradek_operator::context::Context;
 use odradek_operator::controllers::{self, Scope};
 use odradek_operator::metrics::Metrics;
-use odradek_operator::planted::PlantedBug;
+use odradek_operator::planted::{Planted, PlantedBug};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles, WireKafka};
 use tokio::sync::Notify;
@@ -116,7 +117,7 @@ pub(super) async fn run(
     loop {
         let kafka =
             WireKafka::new(Box::new(LocalBroker { namespaces: namespaces.clone(), kubelet: Arc::clone(&kubelet) }));
-        let client = connection.client(namespaces.client.clone());
+        let client = api_client::guard(connection.client(namespaces.client.clone()), Planted { bug });
         let mut context = Context::new(client, Arc::new(kafka), settings.clone(), Metrics::default(), "test");
         context.planted.bug = bug;
         let context = Arc::new(context);
