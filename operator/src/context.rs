@@ -27,6 +27,7 @@ use self::stalled_clusters::StalledClusters;
 use crate::backoff::Backoff;
 use crate::caches::Cache;
 use crate::connect_workers::ConnectWorkers;
+use crate::http::Health;
 use crate::metrics::{Metrics, Resources};
 use crate::planted::Planted;
 
@@ -40,6 +41,8 @@ pub struct Context {
     pub settings: OperatorSettings,
     /// Metrics of the operator.
     pub metrics: Metrics,
+    /// What the readiness probe reports.
+    pub health: Health,
     /// Requeue intervals of resources that are not ready.
     pub backoff: Backoff,
     /// Limits the Clusters whose brokers are restarted at the same time.
@@ -48,7 +51,7 @@ pub struct Context {
     pub stalled_clusters: StalledClusters,
     /// The Clusters of all watched namespaces.
     pub clusters: Cache<Cluster>,
-    /// The Topics of all watched namespaces.
+    /// The Topics of all watched namespaces. Like Groups and Users, they lack the fields that `controllers/cached.rs` removes.
     pub topics: Cache<Topic>,
     /// The Groups of all watched namespaces.
     pub groups: Cache<Group>,
@@ -88,6 +91,7 @@ impl Context {
             kafka,
             settings,
             metrics,
+            health: Health::default(),
             backoff: Backoff::default(),
             rollout_slots: RolloutSlots::default(),
             stalled_clusters: StalledClusters::default(),

@@ -1,19 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Sets up the watches and the work queues: maps each change to the resources that have to be reconciled.
 //!
-//! Only Odradek's own kinds are cached, without managed fields. Other watches receive metadata only. An object
+//! Only Odradek's own kinds are cached, as far as needed. Other watches receive metadata only. An object
 //! that cannot be deserialized does not stop a watch.
 
+mod cached;
 mod dependents;
 mod outages;
+mod workers;
 
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, SelectAll};
+use futures::{Stream, StreamExt, TryStreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::jiff::Timestamp;
@@ -34,6 +36,8 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
+use self::cached::{Cached, LargeResources};
+use self::workers::Workers;
 use crate::api_client::PAGE_SIZE;
 use crate::caches::Cache;
 use crate::context::Context;
@@ -43,13 +47,18 @@ use crate::reconcile_error::ReconcileError;
 use crate::triggers::{self, ChangeTracker, NamespacedName};
 use crate::{cluster, connect, connector, unreadable, user};
 
-/// Maximum number of concurrent reconciliations of Clusters. Each makes about 20 calls and mostly waits.
-const CLUSTER_CONCURRENCY: u16 = 8;
+/// Maximum number of concurrent reconciliations of Clusters. Each makes about 20 calls and mostly waits. One namespace gets
+/// at most half of them.
+const CLUSTER_CONCURRENCY: u16 = 16;
 /// Maximum number of concurrent reconciliations of Topics, of Groups, and of Users. Each makes a few calls and mostly waits.
-const CONCURRENCY: u16 = 16;
+/// One namespace gets at most half of them.
+const CONCURRENCY: u16 = 32;
 /// How many of them may check resources that are reconciled already, as all are after a start. The other workers stay free for
 /// new and changed resources.
 const ROUTINE_CONCURRENCY: usize = 8;
+/// Maximum number of concurrent reports about unreadable resources of one kind. Each reads a resource of unknown size.
+const REPORT_CONCURRENCY: u16 = 2;
+
 /// A routine check that finds no worker is requeued after a random time, at most this one for each cached resource. So at most 400
 /// ask each second, however many wait.
 const ROUTINE_RETRY_MS: u64 = 5;
@@ -61,6 +70,12 @@ const ERROR_RETRY: Duration = Duration::from_secs(5);
 const RECONCILE_TIMEOUT: Duration = Duration::from_mins(2);
 type Guarded<K> = DeserializeGuard<K>;
 type Requests<K> = BoxStream<'static, Result<ReconcileRequest<Guarded<K>>, watcher::Error>>;
+
+/// The cached resources of one watch.
+struct WatchStore<K: Cached> {
+    resources: Store<Guarded<K>>,
+    large: Arc<LargeResources>,
+}
 
 /// The namespaces of a controller.
 #[derive(Clone, Debug)]
@@ -117,16 +132,15 @@ pub async fn run(scope: Scope, context: Arc<Context>) {
 }
 
 async fn run_clusters(scope: Scope, context: Arc<Context>) {
-    let client = &context.client;
     let on_event = dependents::of_clusters(Arc::clone(&context));
     let (store, mut queue) = watch(cluster::KIND, &scope, &context, &context.clusters, on_event);
     queue.push(secrets(&scope, Arc::clone(&context)));
-    queue.push(related::<StatefulSet, _>(&scope, client, names::CLUSTER_LABEL));
-    queue.push(related::<Service, _>(&scope, client, names::CLUSTER_LABEL));
-    queue.push(related::<ConfigMap, _>(&scope, client, names::CLUSTER_LABEL));
-    queue.push(related::<PersistentVolumeClaim, _>(&scope, client, names::CLUSTER_LABEL));
-    queue.push(related::<Pod, _>(&scope, client, names::CLUSTER_LABEL));
-    queue.push(outages::changes(store.clone(), Arc::clone(&context)));
+    queue.push(related::<StatefulSet, _>(&scope, &context, names::CLUSTER_LABEL));
+    queue.push(related::<Service, _>(&scope, &context, names::CLUSTER_LABEL));
+    queue.push(related::<ConfigMap, _>(&scope, &context, names::CLUSTER_LABEL));
+    queue.push(related::<PersistentVolumeClaim, _>(&scope, &context, names::CLUSTER_LABEL));
+    queue.push(related::<Pod, _>(&scope, &context, names::CLUSTER_LABEL));
+    queue.push(outages::changes(store.resources.clone(), Arc::clone(&context)));
     work(
         cluster::KIND,
         CLUSTER_CONCURRENCY,
@@ -140,7 +154,7 @@ async fn run_clusters(scope: Scope, context: Arc<Context>) {
 }
 
 /// Runs the controller for Topics or for Groups.
-async fn run_managed<K: Reconcile>(
+async fn run_managed<K: Reconcile + Cached>(
     scope: Scope,
     context: Arc<Context>,
     on_event: impl FnMut(&watcher::Event<Guarded<K>>) + Send + 'static,
@@ -183,9 +197,9 @@ async fn run_users(scope: Scope, context: Arc<Context>) {
 async fn run_connects(scope: Scope, context: Arc<Context>) {
     let on_event = dependents::of_connects(Arc::clone(&context));
     let (store, mut queue) = watch(connect::KIND, &scope, &context, &context.connects, on_event);
-    queue.push(related::<StatefulSet, _>(&scope, &context.client, names::CONNECT_LABEL));
-    queue.push(related::<Service, _>(&scope, &context.client, names::CONNECT_LABEL));
-    queue.push(related::<Pod, _>(&scope, &context.client, names::CONNECT_LABEL));
+    queue.push(related::<StatefulSet, _>(&scope, &context, names::CONNECT_LABEL));
+    queue.push(related::<Service, _>(&scope, &context, names::CONNECT_LABEL));
+    queue.push(related::<Pod, _>(&scope, &context, names::CONNECT_LABEL));
     let is_routine = |_: &Connect| false;
     work(connect::KIND, CLUSTER_CONCURRENCY, &context, store, queue, is_routine, move |resource, context| {
         let scope = scope.clone();
@@ -204,7 +218,7 @@ async fn run_connects(scope: Scope, context: Arc<Context>) {
 
 async fn run_connectors(scope: Scope, context: Arc<Context>) {
     /// One reconciliation for each resource. With fewer, connectors that do not respond could occupy all of them.
-    const UNLIMITED: u16 = 0;
+    const UNLIMITED: u16 = u16::MAX;
     let (store, queue) = watch(connector::KIND, &scope, &context, &context.connectors, |_| {});
     let api_calls = Arc::new(Semaphore::new(CONCURRENCY.into()));
     let is_routine = |_: &_| false;
@@ -218,50 +232,53 @@ async fn run_connectors(scope: Scope, context: Arc<Context>) {
 
 /// Reconciles the resources whose keys the queue yields, at most `concurrency` at a time. A resource that cannot be
 /// deserialized gets a status that says so. Never returns.
-async fn work<K>(
+async fn work<K: Cached>(
     kind: &'static str,
     concurrency: u16,
     context: &Arc<Context>,
-    store: Store<Guarded<K>>,
+    store: WatchStore<K>,
     queue: SelectAll<Requests<K>>,
     is_routine: impl Fn(&K) -> bool,
     reconcile: impl Fn(Arc<K>, Arc<Context>) -> BoxFuture<'static, Result<Action, ReconcileError>>,
-) where
-    K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned
-        + Send
-        + Sync
-        + 'static,
-{
-    let (routine, cached) = (Arc::new(Semaphore::new(ROUTINE_CONCURRENCY)), store.clone());
+) {
+    let (routine, workers) = (Arc::new(Semaphore::new(ROUTINE_CONCURRENCY)), Workers::new(concurrency));
+    let reporters = Workers::new(REPORT_CONCURRENCY);
     let reconcile_or_report = |object: Arc<Guarded<K>>, context: Arc<Context>| -> BoxFuture<'static, _> {
+        let requeue = |wait| Box::pin(std::future::ready(Ok(Action::requeue(wait))));
+        let workers = if object.0.is_ok() { &workers } else { &reporters };
+        let worker = match workers.take(
+            &object.namespace().unwrap_or_default(),
+            store.large.weight(&NamespacedName::of(&*object)),
+            Instant::now(),
+        ) {
+            Ok(worker) => worker,
+            Err(wait) => return requeue(wait),
+        };
         match &object.0 {
             Ok(resource) => {
                 let permit = is_routine(resource).then(|| Arc::clone(&routine).try_acquire_owned()).transpose();
                 let Ok(permit) = permit else {
-                    let longest = ROUTINE_RETRY_MS * cached.len().max(1) as u64;
-                    let wait = Duration::from_millis(triggers::hash(&Instant::now()) % longest);
-                    return Box::pin(std::future::ready(Ok(Action::requeue(wait))));
+                    let longest = ROUTINE_RETRY_MS * store.resources.len().max(1) as u64;
+                    return requeue(Duration::from_millis(triggers::hash(&Instant::now()) % longest));
                 };
                 let reconciliation = reconcile(Arc::new(resource.clone()), Arc::clone(&context));
                 Box::pin(async move {
-                    let _permit = permit;
+                    let _held = (worker, permit);
                     reconcile_with_metrics(kind, &context.metrics, RECONCILE_TIMEOUT, reconciliation).await
                 })
             }
             Err(invalid) => {
                 let (metadata, error) = (invalid.metadata.clone(), invalid.error.clone());
                 Box::pin(async move {
+                    let _held = worker;
                     unreadable::report::<K>(&metadata, &error, &context).await;
                     Ok(Action::await_change())
                 })
             }
         }
     };
-    let config = Config::default().concurrency(concurrency).debounce(DEBOUNCE);
-    applier(reconcile_or_report, error_policy, Arc::clone(context), store, queue, config)
+    let config = Config::default().debounce(DEBOUNCE);
+    applier(reconcile_or_report, error_policy, Arc::clone(context), store.resources.clone(), queue, config)
         .for_each(|result| async move {
             if let Err(error) = result {
                 log_error(kind, &error);
@@ -289,33 +306,22 @@ fn state_of(cluster: Option<&Guarded<Cluster>>) -> ClusterState {
 
 /// Watches and caches the resources of kind `K`. The queue has those that have changed, and those that others trigger. `on_event`
 /// gets each event once the cache has it.
-fn watch<K>(
+fn watch<K: Cached>(
     kind: &'static str,
     scope: &Scope,
     context: &Arc<Context>,
     cache: &Cache<K>,
     mut on_event: impl FnMut(&watcher::Event<Guarded<K>>) + Send + 'static,
-) -> (Store<Guarded<K>>, SelectAll<Requests<K>>)
-where
-    K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned
-        + Send
-        + Sync
-        + 'static,
-{
+) -> (WatchStore<K>, SelectAll<Requests<K>>) {
     let (store, writer) = reflector::store::<Guarded<K>>();
     let request = |key: NamespacedName| Ok(ReconcileRequest::from(ObjectRef::new(&key.name).within(&key.namespace)));
     let triggered = cache.add(store.clone(), scope.namespace()).map(request);
     let (context, cache) = (Arc::clone(context), cache.clone());
     let mut tracker = ChangeTracker::default();
-    let requests = watcher(scope.api::<Guarded<K>>(&context.client), watcher::Config::default().page_size(PAGE_SIZE))
-        .default_backoff()
-        .modify(|object| {
-            // Managed fields take twice the memory of the resource and are not needed.
-            object.meta_mut().managed_fields = None;
-        })
+    let store = WatchStore { resources: store, large: Arc::default() };
+    let large = Arc::clone(&store.large);
+    let requests = events(scope.api::<Guarded<K>>(&context.client), watcher::Config::default(), &context)
+        .map_ok(move |event| large.admit(event))
         // Updates the store before the queue, so that the reconciliation finds the change.
         .reflect(writer)
         .flat_map(move |event| {
@@ -325,7 +331,7 @@ where
             };
             on_event(&event);
             let mut requests = Vec::new();
-            for change in tracker.changes(&event, |object| triggers::hash_metadata(object.meta())) {
+            for change in tracker.changes(&event, |object| (triggers::hash_metadata(object.meta()), object.0.is_ok())) {
                 if change.after.is_none() {
                     context.backoff.reset(kind, &change.key.namespace, &change.key.name);
                     cache.take_changed(&change.key);
@@ -341,17 +347,39 @@ where
     (store, stream::select_all([requests.boxed(), triggered.boxed()]))
 }
 
+/// The events of a watch, which is retried for ever. The operator is not ready while the watch cannot list its objects.
+fn events<K>(
+    api: Api<K>,
+    config: watcher::Config,
+    context: &Context,
+) -> impl Stream<Item = watcher::Result<watcher::Event<K>>> + use<K>
+where
+    K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
+{
+    let (health, path, mut problem) = (context.health.clone(), api.resource_url().to_owned(), None);
+    watcher(api, config.page_size(PAGE_SIZE)).default_backoff().inspect(move |event| match event {
+        // A kind whose definition is not installed has no resources that could be waiting.
+        Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) if status.code == 404 => drop(problem.take()),
+        Err(watcher::Error::InitialListFailed(_)) => {
+            problem
+                .get_or_insert_with(|| health.report(format!("cannot list {path}; the operator's log has the cause")));
+        }
+        Ok(watcher::Event::InitDone) => drop(problem.take()),
+        _ => {}
+    })
+}
+
 /// Watches the metadata of all Secrets, since those with passwords or CAs of the user have no label. Caches nothing, and yields
 /// only the errors of the watch.
 fn secrets(scope: &Scope, context: Arc<Context>) -> Requests<Cluster> {
-    let config = watcher::Config::default().page_size(PAGE_SIZE).fields("type!=helm.sh/release.v1");
-    let events = watcher(scope.api::<PartialObjectMeta<Secret>>(&context.client), config).default_backoff();
+    let config = watcher::Config::default().fields("type!=helm.sh/release.v1");
+    let events = events(scope.api::<PartialObjectMeta<Secret>>(&context.client), config, &context);
     let errors = events.map(move |event| event.map(|event| dependents::of_secrets(&event, &context)).err().map(Err));
     errors.filter_map(std::future::ready).boxed()
 }
 
 /// Watches the metadata of objects that have this label, whose value is the name of a `K`.
-fn related<Child, K>(scope: &Scope, client: &Client, label: &'static str) -> Requests<K>
+fn related<Child, K>(scope: &Scope, context: &Context, label: &'static str) -> Requests<K>
 where
     K: Resource<DynamicType = ()> + 'static,
     Child: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
@@ -361,8 +389,8 @@ where
         + Send
         + 'static,
 {
-    let labelled = watcher::Config::default().page_size(PAGE_SIZE).labels(label);
-    let changes = watcher(scope.api::<PartialObjectMeta<Child>>(client), labelled).default_backoff().touched_objects();
+    let labelled = watcher::Config::default().labels(label);
+    let changes = events(scope.api::<PartialObjectMeta<Child>>(&context.client), labelled, context).touched_objects();
     trigger_with(changes, move |child: PartialObjectMeta<Child>| {
         // The label only selects the resource to reconcile; ownership is checked by the controller reference.
         let name = child.labels().get(label)?;

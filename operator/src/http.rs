@@ -3,8 +3,8 @@
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http_body_util::Full;
@@ -29,12 +29,31 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_mins(2);
 #[derive(Clone, Debug, Default)]
 pub struct Health {
     ready: Arc<AtomicBool>,
+    /// At most one for each watch.
+    problems: Arc<parking_lot::Mutex<Vec<Weak<str>>>>,
 }
 
 impl Health {
     /// The operator is ready once it has connected to the API server, also if it is not the leader.
     pub fn set_ready(&self, ready: bool) {
         self.ready.store(ready, Ordering::Relaxed);
+    }
+
+    /// Makes the operator unready until the result is dropped.
+    pub(crate) fn report(&self, problem: String) -> Arc<str> {
+        let (problem, mut problems) = (Arc::from(problem), self.problems.lock());
+        problems.retain(|other| other.strong_count() > 0);
+        problems.push(Arc::downgrade(&problem));
+        problem
+    }
+
+    /// Why the operator is not ready.
+    fn problem(&self) -> Option<Arc<str>> {
+        if self.ready.load(Ordering::Relaxed) {
+            self.problems.lock().iter().find_map(Weak::upgrade)
+        } else {
+            Some("starting".into())
+        }
     }
 }
 
@@ -96,8 +115,10 @@ async fn render(metrics: Arc<Mutex<Metrics>>) -> (StatusCode, String) {
 async fn respond(request: &Request<Incoming>, health: &Health, metrics: Arc<Mutex<Metrics>>) -> Response<Full<Bytes>> {
     let (status, body) = match (request.method(), request.uri().path()) {
         (&Method::GET, "/livez") => (StatusCode::OK, "ok\n".to_owned()),
-        (&Method::GET, "/readyz") if health.ready.load(Ordering::Relaxed) => (StatusCode::OK, "ok\n".to_owned()),
-        (&Method::GET, "/readyz") => (StatusCode::SERVICE_UNAVAILABLE, "starting\n".to_owned()),
+        (&Method::GET, "/readyz") => match health.problem() {
+            None => (StatusCode::OK, "ok\n".to_owned()),
+            Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, format!("{problem}\n")),
+        },
         (&Method::GET, "/metrics") => render(metrics).await,
         _ => (StatusCode::NOT_FOUND, "GET /livez /readyz /metrics\n".to_owned()),
     };

@@ -76,7 +76,7 @@ pub async fn run(options: Options, version: &str) -> anyhow::Result<()> {
     if options.no_leader_election {
         metrics.set_leader(true);
         tokio::select! {
-            () = run_controllers(&options, &settings, &client, &metrics) => {}
+            () = run_controllers(&options, &settings, &client, &metrics, &health) => {}
             () = &mut stop => {}
         }
         return Ok(());
@@ -89,7 +89,7 @@ pub async fn run(options: Options, version: &str) -> anyhow::Result<()> {
         }
         metrics.set_leader(true);
         let lost = tokio::select! {
-            () = run_controllers(&options, &settings, &client, &metrics) => None,
+            () = run_controllers(&options, &settings, &client, &metrics, &health) => None,
             reason = election.renew_until_lost() => Some(reason),
             () = &mut stop => None,
         };
@@ -122,10 +122,17 @@ async fn connect(client: &Client) -> bool {
 }
 
 /// Runs the controllers with new caches and connections, since older ones may be outdated. Never returns.
-async fn run_controllers(options: &Options, settings: &OperatorSettings, client: &Client, metrics: &Metrics) {
+async fn run_controllers(
+    options: &Options,
+    settings: &OperatorSettings,
+    client: &Client,
+    metrics: &Metrics,
+    health: &Health,
+) {
     let kafka = Arc::new(WireKafka::new(Box::new(BrokerAccess::new(client.clone()))));
-    let context =
-        Arc::new(Context::new(client.clone(), kafka, settings.clone(), metrics.clone(), options.identity.clone()));
+    let mut context = Context::new(client.clone(), kafka, settings.clone(), metrics.clone(), options.identity.clone());
+    context.health = health.clone();
+    let context = Arc::new(context);
     context.report_resources();
     let scopes = match options.namespaces() {
         None => vec![Scope::All],

@@ -24,11 +24,13 @@ pub struct RolloutSlots {
 }
 
 impl RolloutSlots {
-    /// Takes a slot for the restart of a broker; false if all are taken by other Clusters.
+    /// Takes a slot for the restart of a broker; false if other Clusters hold too many. A namespace gets a slot only
+    /// while it holds fewer than are free, so that its stuck rollouts cannot stop those of all other namespaces.
     pub fn take(&self, cluster: &ClusterKey, now: Instant) -> bool {
         let mut taken = self.taken.lock();
         taken.retain(|_, since| now.duration_since(*since) < SLOT_TIME);
-        let is_free = taken.contains_key(cluster) || taken.len() < SLOTS;
+        let own = taken.keys().filter(|other| other.namespace == cluster.namespace).count();
+        let is_free = taken.contains_key(cluster) || own < SLOTS - taken.len();
         if is_free {
             taken.insert(cluster.clone(), now);
         }
@@ -46,7 +48,15 @@ mod tests {
     use super::*;
 
     fn key(number: usize) -> ClusterKey {
-        ClusterKey { namespace: "shop".into(), name: format!("c{number}") }
+        ClusterKey { namespace: format!("team-{number}"), name: "c".into() }
+    }
+
+    #[test]
+    fn one_namespace_gets_at_most_half_of_the_slots() {
+        let (slots, now) = (RolloutSlots::default(), Instant::now());
+        let taken = ["a", "b", "c"].map(|name| slots.take(&ClusterKey { name: name.into(), ..key(0) }, now));
+        assert_eq!(taken, [true, true, false]);
+        assert!(slots.take(&key(1), now));
     }
 
     #[test]
