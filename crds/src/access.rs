@@ -35,6 +35,11 @@ pub struct AccessLimits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub partitions: Option<i32>,
+    /// Maximum number of Users. Each of them has its own quotas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub users: Option<i32>,
+
     /// Minimum spec.replicas of a Topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]

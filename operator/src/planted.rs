@@ -7,6 +7,10 @@
 pub enum PlantedBug {
     /// One object that cannot be parsed makes its whole list unreadable.
     ObjectsParsedTogether,
+    /// A User's status decides which user it has in Kafka.
+    UsernameInStatusTrusted,
+    /// A Topic's status decides which topic its deletion removes.
+    TopicIdInStatusTrusted,
     /// A deletion does not look for other Topics with the same topic.
     SuccessorIgnored,
     /// A paused Topic deletes its topic.

@@ -18,6 +18,12 @@ use serde_json::{Value, json};
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 
+/// The fields of a spec that select a Cluster and an object in it.
+const TARGET_FIELDS: [&str; 3] = ["clusterRef", "topicName", "groupName"];
+
+/// How often a status is written while others change the resource. After that, the next reconciliation tries again.
+const STATUS_ATTEMPTS: u32 = 4;
+
 /// Adds or removes the operator's finalizer, if that changes anything. A deleted resource needs none.
 ///
 /// # Errors
@@ -40,27 +46,51 @@ where
     is_written(written).map(drop)
 }
 
-/// Writes the whole status; false if the resource has been deleted.
+/// Writes the whole status; false if the resource has been deleted, or now refers to something else in Kafka.
+///
+/// Once a status says that the object exists in Kafka, the schema forbids changes of the [`TARGET_FIELDS`]. Until then they can
+/// change during a reconciliation, and the status must not end up beside the new values.
 ///
 /// # Errors
-/// Fails if the API server rejects the status or does not respond in time.
+/// Fails if the API server rejects the status or does not respond in time, or if the resource keeps changing.
 pub async fn write_status<K>(resource: &K, status: &impl Serialize, client: &Client) -> Result<bool, CallError>
 where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
 {
-    let name = resource.name_any();
-    let patch: Value = json!({
+    let (kind, name, api) = (K::kind(&()), resource.name_any(), api(resource, client));
+    let mut patch: Value = json!({
         "apiVersion": K::api_version(&()),
-        "kind": K::kind(&()),
+        "kind": kind,
         "metadata": {"name": name, "uid": resource.uid()},
         "status": status,
     });
-    let written = with_timeout(
-        format!("write the status of {} {name}", K::kind(&())),
-        api(resource, client).patch_status(&name, &PatchParams::apply(OPERATOR).force(), &Patch::Apply(&patch)),
-    )
-    .await;
-    is_written(written)
+    let reconciled = target(resource);
+    if !reconciled.is_empty() {
+        patch["metadata"]["resourceVersion"] = json!(resource.resource_version());
+    }
+    let (params, mut attempts) = (PatchParams::apply(OPERATOR).force(), 0);
+    loop {
+        let written = with_timeout(
+            format!("write the status of {kind} {name}"),
+            api.patch_status(&name, &params, &Patch::Apply(&patch)),
+        )
+        .await;
+        attempts += 1;
+        if attempts == STATUS_ATTEMPTS || !written.as_ref().is_err_and(|error| error.code() == Some(409)) {
+            return is_written(written);
+        }
+        let live = with_timeout(format!("get {kind} {name}"), api.get_opt(&name)).await?;
+        let Some(live) = live.filter(|live| live.uid() == resource.uid() && target(live) == reconciled) else {
+            return Ok(false);
+        };
+        patch["metadata"]["resourceVersion"] = json!(live.resource_version());
+    }
+}
+
+/// The values of those [`TARGET_FIELDS`] that a resource has.
+fn target(resource: &impl Serialize) -> Vec<Value> {
+    let resource = json!(resource);
+    TARGET_FIELDS.iter().filter_map(|field| resource["spec"].get(field).cloned()).collect()
 }
 
 /// Writes the status if it has changed, and publishes a warning for each new problem; true if it has changed.
@@ -75,7 +105,7 @@ pub async fn update_status<K, S: PartialEq + Serialize>(
     context: &Context,
 ) -> Result<bool, CallError>
 where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
 {
     if previous == Some(status) {
         return Ok(false);

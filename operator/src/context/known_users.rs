@@ -58,9 +58,14 @@ impl ClusterUsers {
         self.listed.lock().clone()
     }
 
-    /// Whether the list has this user.
-    pub fn has(&self, username: &str) -> bool {
-        self.listed.lock().as_ref().is_some_and(|listed| listed.contains_key(username))
+    /// Whether the list was read.
+    pub fn is_loaded(&self) -> bool {
+        self.listed.lock().is_some()
+    }
+
+    /// The namespace of a user, if the list has that user.
+    pub fn namespace_of(&self, username: &str) -> Option<String> {
+        self.listed.lock().as_ref()?.get(username).cloned()
     }
 
     /// Records the content of the list.
@@ -73,13 +78,38 @@ impl ClusterUsers {
         self.listed.lock().as_mut().and_then(|listed| listed.remove(username));
     }
 
-    /// Adds a user to the next write.
-    pub fn add_waiting(&self, username: &str, namespace: &str) {
-        self.waiting.lock().insert(username.to_owned(), namespace.to_owned());
+    /// Adds a user to the next writes, until the result is dropped. The caller holds the lock of the name. `check` gets the listed
+    /// and the waiting users, so that concurrent reconciliations cannot grant the same room twice.
+    ///
+    /// # Errors
+    /// Returns the error of `check`.
+    pub fn add_waiting<'a, E>(
+        &'a self,
+        username: &'a str,
+        namespace: &str,
+        check: impl FnOnce([&BTreeMap<String, String>; 2]) -> Result<(), E>,
+    ) -> Result<Waiting<'a>, E> {
+        let (listed, mut waiting) = (self.listed.lock(), self.waiting.lock());
+        check([listed.as_ref().unwrap_or(&BTreeMap::new()), &waiting])?;
+        waiting.insert(username.to_owned(), namespace.to_owned());
+        Ok(Waiting { users: self, username })
     }
 
     /// The users that the next write has to add.
-    pub fn take_waiting(&self) -> BTreeMap<String, String> {
-        std::mem::take(&mut *self.waiting.lock())
+    pub fn waiting(&self) -> BTreeMap<String, String> {
+        self.waiting.lock().clone()
+    }
+}
+
+/// A user that waits for a write of the list.
+#[derive(Debug)]
+pub struct Waiting<'a> {
+    users: &'a ClusterUsers,
+    username: &'a str,
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.users.waiting.lock().remove(self.username);
     }
 }

@@ -54,7 +54,7 @@ async fn carry_out<K: ManagedResource, State>(
             Deletion::Keep(reason) => (EventType::Normal, &*kept, format!("kept {noun} {name}, since {reason}")),
             Deletion::Delete(id) => {
                 let object = if id == name { format!("{noun} {name}") } else { format!("{noun} {name} with id {id}") };
-                match K::delete(&*context.kafka, &key, &id).await {
+                match delete(resource, &id, context).await {
                     Ok(true) => {
                         context.metrics.count_write(kind.name());
                         let reason = format!("its only {kind} was deleted with deletionPolicy Delete");
@@ -76,6 +76,14 @@ async fn carry_out<K: ManagedResource, State>(
     info!(%kind, name, cluster = key.name, namespace = key.namespace, "{note}");
     context.publish_event(&resource.object_ref(&()), None, type_, reason, "Delete", note).await;
     Ok(())
+}
+
+/// Deletes the object with this id; false if the resource's name has another id, or does not exist.
+async fn delete<K: ManagedResource>(resource: &K, id: &str, context: &Context) -> Result<bool, KafkaError> {
+    let (kafka, key) = (&*context.kafka, cluster_key(resource));
+    let mut is_own = resource.has_id(kafka, &key, id).await?;
+    is_own |= context.planted.has(PlantedBug::TopicIdInStatusTrusted);
+    Ok(is_own && K::delete(kafka, &key, id).await?)
 }
 
 async fn decide<K: ManagedResource, State>(

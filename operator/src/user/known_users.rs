@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, PostParams};
+use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, User};
@@ -15,10 +16,10 @@ use odradek_plan::cluster::reference::{CLUSTER_NOT_AVAILABLE, ClusterState};
 use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::ownership::{Ownership, check_owner};
-use odradek_plan::user::known_users::{self, has_access, is_needed};
-use odradek_plan::user::reconcile::revoke;
+use odradek_plan::user::known_users::{self, has_access, is_admitted, is_needed};
+use odradek_plan::user::reconcile::{enforce_quota_limits, remove_refused_acls, revoke};
 use odradek_plan::user::status::UserOutcome;
-use odradek_plan::user::validate::cluster_key;
+use odradek_plan::user::validate::{cluster_key, is_managed};
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
@@ -26,59 +27,96 @@ use super::own_secret::outcome_of;
 use crate::apply::{ApplyError, phase_failure};
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
+use crate::context::known_users::ClusterUsers;
 use crate::live_cluster;
+use crate::planted::PlantedBug;
 
 /// Time in which further deletions are handled together, as after the deletion of a namespace.
 const DELETIONS_PAUSE: Duration = Duration::from_millis(200);
 
-/// The Users of a Cluster with this name, apart from that in the namespace `except`, as the API server has them now. The caller
-/// holds the lock of the name, so their status is final. One that the cache lacks has not been reconciled.
+/// The Users of a Cluster with this name, as the API server has them now, and without the names in their statuses that cannot be
+/// trusted. `own` is one of them that the caller has just read; it is the first of the result. The caller holds the lock of the
+/// name, so their status is final. One that the cache lacks has not been reconciled.
 pub(super) async fn live_users(
     cluster: &ClusterKey,
     name: &str,
-    except: Option<&str>,
+    own: Option<User>,
+    state: &ClusterState,
     context: &Context,
 ) -> Result<Vec<Arc<User>>, CallError> {
-    let mut live = Vec::new();
+    let own_namespace = own.as_ref().and_then(ResourceExt::namespace);
+    let mut live = Vec::from_iter(own);
     for cached in context.users.select(|user| {
         user.metadata.name.as_deref() == Some(name)
-            && user.metadata.namespace.as_deref() != except
+            && user.metadata.namespace != own_namespace
             && cluster_key(user) == *cluster
     }) {
-        let users: Api<User> = Api::namespaced(context.client.clone(), &cached.namespace().unwrap_or_default());
+        let users =
+            Api::<DeserializeGuard<User>>::namespaced(context.client.clone(), &cached.namespace().unwrap_or_default());
         match with_timeout(format!("get User {name}"), users.get_opt(name)).await {
-            Ok(found) => live.extend(found.filter(|user| cluster_key(user) == *cluster).map(Arc::new)),
-            // The operator has lost its permissions in that namespace.
-            Err(error) if error.code() == Some(403) => live.push(cached),
-            Err(error) => return Err(error),
+            Ok(None) => {}
+            Ok(Some(DeserializeGuard(Ok(user)))) => live.extend((cluster_key(&user) == *cluster).then_some(user)),
+            Err(error) if error.code() != Some(403) => return Err(error),
+            // The User has just become unreadable, or the operator has lost its permissions in that namespace.
+            Ok(Some(_)) | Err(_) => live.push(Arc::unwrap_or_clone(cached)),
         }
     }
-    Ok(live)
+    let mut has_claims = matches!(state, ClusterState::Exists(_)) && live.iter().any(is_managed);
+    has_claims &= !context.planted.has(PlantedBug::UsernameInStatusTrusted);
+    if has_claims {
+        let users = load(cluster, context).await?;
+        known_users::verify_names(&mut live, |username| users.namespace_of(username), state);
+    }
+    Ok(live.into_iter().map(Arc::new).collect())
 }
 
-/// Lists the name of a User, before the brokers get to know it.
-pub(super) async fn record(user: &User, username: String, context: &Context) -> Result<(), UserOutcome> {
-    let key = cluster_key(user);
-    let users = context.known_users.of(&key);
-    if users.has(&username) {
+/// The known users of a Cluster. Reads its list, unless that has been done before.
+async fn load(key: &ClusterKey, context: &Context) -> Result<Arc<ClusterUsers>, CallError> {
+    let users = context.known_users.of(key);
+    if !users.is_loaded() {
+        let _writing = users.writing.lock().await;
+        if !users.is_loaded()
+            && let Some(cluster) = live_cluster::find(key, context).await?
+        {
+            users.set_listed(read(&cluster, key, context).await?.as_ref().map(known_users::listed).unwrap_or_default());
+        }
+    }
+    Ok(users)
+}
+
+/// Lists a name for the namespace of a User, before the brokers get to know it. Fails if the namespace has no room for another
+/// user.
+pub(super) async fn record(
+    user: &User,
+    username: &str,
+    state: &ClusterState,
+    context: &Context,
+) -> Result<(), UserOutcome> {
+    let (key, namespace) = (cluster_key(user), user.namespace().unwrap_or_default());
+    let failed = |error: ApplyError| outcome_of(&phase_failure(&error));
+    let users = load(&key, context).await.map_err(|error| failed(error.into()))?;
+    let is_listed = || users.namespace_of(username).as_ref() == Some(&namespace);
+    if is_listed() {
         return Ok(());
     }
-    let namespace = user.namespace().unwrap_or_default();
-    users.add_waiting(&username, &namespace);
+    let mut waiting = users.add_waiting(username, &namespace, |entries| known_users::check_room(user, entries, state));
+    // Limits reject only growth. A user that a restored Cluster already has must be listed, or it could never be revoked.
+    if waiting.is_err() && context.kafka.user(&key, username).await?.exists() {
+        waiting = users.add_waiting(username, &namespace, |_| Ok(()));
+    }
+    let _waiting = waiting.map_err(|error| UserOutcome::Rejected { reason: error.reason, message: error.message })?;
     let _writing = users.writing.lock().await;
     // Another User has written it.
-    if users.has(&username) {
+    if is_listed() {
         return Ok(());
     }
-    let failed = |error: ApplyError| outcome_of(&phase_failure(&error));
     let cluster = live_cluster::find(&key, context).await.map_err(|error| failed(error.into()))?;
     let Some(cluster) = cluster else {
         let message = format!("Cluster {} does not exist any more", key.name);
         return Err(UserOutcome::WaitingForCluster { reason: CLUSTER_NOT_AVAILABLE, message });
     };
     let live = read_or_create(&cluster, &key, context).await.map_err(failed)?;
-    let mut new = users.take_waiting();
-    new.insert(username, namespace);
+    let new = users.waiting();
     let written = patch(&live, known_users::addition(&new), context).await.map_err(|error| failed(error.into()))?;
     users.set_listed(known_users::listed(&written));
     Ok(())
@@ -112,8 +150,8 @@ pub async fn revoke_after_deletions(context: Arc<Context>) {
     }
 }
 
-/// Revokes the access of the deleted Users of a Cluster whose brokers respond. Failures are retried in its next
-/// reconciliation.
+/// Revokes the access of the deleted and excluded Users of a Cluster whose brokers respond. Failures are retried in its
+/// next reconciliation.
 pub async fn revoke_deleted(cluster: &Cluster, context: &Context) {
     let key = ClusterKey { namespace: cluster.namespace().unwrap_or_default(), name: cluster.name_any() };
     if let Err(error) = try_revoke_deleted(cluster, &key, context).await {
@@ -122,16 +160,8 @@ pub async fn revoke_deleted(cluster: &Cluster, context: &Context) {
 }
 
 async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Context) -> anyhow::Result<()> {
-    let users = context.known_users.of(key);
-    let mut listed = if let Some(listed) = users.listed() {
-        listed
-    } else {
-        let _writing = users.writing.lock().await;
-        let Some(secret) = read(cluster, key, context).await? else { return Ok(()) };
-        let listed = known_users::listed(&secret);
-        users.set_listed(listed.clone());
-        listed
-    };
+    let users = load(key, context).await?;
+    let mut listed = users.listed().unwrap_or_default();
     if listed.is_empty() {
         return Ok(());
     }
@@ -139,32 +169,69 @@ async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Conte
     let state = ClusterState::of(cluster);
     // Users in namespaces that this operator does not watch may exist.
     listed.retain(|_, namespace| context.users.covers(namespace));
+    let mut unreadable = Vec::new();
     context.users.visit(|user| {
-        let name = user.map_or_else(|metadata| metadata, |user| &user.metadata).name.clone().unwrap_or_default();
-        for username in [format!("CN={name}"), name] {
-            // A User may be unreadable after a change of the operator's version. It exists, so it keeps its access.
-            if listed.contains_key(&username) && user.ok().is_none_or(|user| has_access(user, &username, key)) {
-                listed.remove(&username);
+        let metadata = user.map_or_else(|metadata| metadata, |user| &user.metadata);
+        let (Some(name), Some(namespace)) = (&metadata.name, &metadata.namespace) else { return };
+        for username in [format!("CN={name}"), name.clone()] {
+            if listed.get(&username) != Some(namespace) || metadata.deletion_timestamp.is_some() {
+                continue;
             }
+            match user {
+                Ok(user) if !has_access(user, &username, key) || !is_admitted(&username, namespace, key, &state) => {
+                    continue;
+                }
+                Ok(_) => {}
+                Err(_) => unreadable.push((username.clone(), namespace.clone())),
+            }
+            listed.remove(&username);
         }
     });
-    for username in listed.keys() {
-        let name = known_users::resource_name(username);
-        let _name = users.lock_name(name).await;
-        let live = live_users(key, name, None, context).await?;
-        if !users.has(username) || is_needed(&live, username, key, &state) {
-            continue;
+    let unreadable = unreadable.into_iter().map(|entry| (entry, true));
+    for ((username, namespace), is_unreadable) in listed.into_iter().map(|entry| (entry, false)).chain(unreadable) {
+        let _name = users.lock_name(known_users::resource_name(&username)).await;
+        if users.namespace_of(&username).as_ref() == Some(&namespace) {
+            Box::pin(revoke_unless_needed(key, &username, &namespace, is_unreadable, context)).await?;
         }
-        revoke(key, username, &*context.kafka).await?;
-        let note = format!("revoked the access of the deleted User {username}");
-        info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of deleted User");
-        context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "Revoked", "Revoke", note).await;
-        let _writing = users.writing.lock().await;
-        // First: a write may fail and still have its effect, and the next User with this name has to list it again.
-        users.remove(username);
-        if let Some(live) = read(cluster, key, context).await? {
-            patch(&live, known_users::removal(username), context).await?;
-        }
+    }
+    Ok(())
+}
+
+/// Decides about one entry of the list, from the Cluster and the Users that the API server has now. The caller holds the lock of
+/// the name.
+async fn revoke_unless_needed(
+    key: &ClusterKey,
+    username: &str,
+    namespace: &str,
+    is_unreadable: bool,
+    context: &Context,
+) -> anyhow::Result<()> {
+    let Some(cluster) = live_cluster::find(key, context).await? else { return Ok(()) };
+    let (state, kafka) = (ClusterState::of(&cluster), &*context.kafka);
+    let is_admitted = is_admitted(username, namespace, key, &state);
+    // A User may be unreadable after a change of the operator's version. It keeps as much access as the Cluster admits.
+    if is_unreadable && is_admitted {
+        let (user, ClusterState::Exists(referenced)) = (known_users::stand_in(username, namespace, key), &state) else {
+            return Ok(());
+        };
+        remove_refused_acls(&user, username, referenced, kafka).await?;
+        return Ok(enforce_quota_limits(&user, &[], &state, kafka).await?);
+    }
+    let (name, users) = (known_users::resource_name(username), context.known_users.of(key));
+    let live = live_users(key, name, None, &state, context).await?;
+    if is_needed(&live, username, key, &state) {
+        return Ok(());
+    }
+    revoke(key, username, kafka).await?;
+    let cause = if is_admitted { "deleted" } else { "excluded" };
+    let note = format!("revoked the access of the {cause} User {username}");
+    info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of {cause} User");
+    context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "Revoked", "Revoke", note).await;
+    let _writing = users.writing.lock().await;
+    // First: a write may fail and still have its effect, and the next User with this name has to list it again.
+    users.remove(username);
+    if let Some(live) = read(&cluster, key, context).await? {
+        patch(&live, known_users::removal(username), context).await?;
     }
     Ok(())
 }

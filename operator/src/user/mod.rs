@@ -26,7 +26,7 @@ use odradek_plan::cluster::client_access::ClientListener;
 use odradek_plan::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, ClusterState, ReferencedCluster};
 use odradek_plan::failure::ValidationError;
 use odradek_plan::kafka::KafkaError;
-use odradek_plan::kafka::users::{UserChanges, UserView};
+use odradek_plan::kafka::users::UserView;
 use odradek_plan::user::client_files::{self, Login, Proof};
 use odradek_plan::user::credential::Credential;
 use odradek_plan::user::known_users::is_needed;
@@ -72,7 +72,7 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
     // Reads the User again, since the cached one may lack the status that the previous reconciliation has written.
     let users: Api<User> = Api::namespaced(context.client.clone(), &user.namespace().unwrap_or_default());
     let cached = user;
-    let Some(mut user) = with_timeout(format!("get User {name}"), users.get_opt(&name)).await? else {
+    let Some(user) = with_timeout(format!("get User {name}"), users.get_opt(&name)).await? else {
         return Ok(Action::await_change());
     };
     if user.uid() != cached.uid() || !validate::is_same_user(&user, cached) {
@@ -84,14 +84,14 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
         context.known_users.deletion.notify_one();
         return Ok(Action::await_change());
     }
+    let mut siblings = known_users::live_users(&key, &name, Some(user), cluster, context).await?;
+    let (mut user, siblings) = (Arc::unwrap_or_clone(siblings.remove(0)), &siblings);
     // A restored Cluster has the old users on its volumes and an empty list, which paused and invalid Users have to join too.
-    if let (ClusterState::Exists(_), Some(known)) =
-        (cluster, user.status.as_ref().and_then(|status| status.username.clone()))
-        && let Err(outcome) = known_users::record(&user, known, context).await
+    if let (ClusterState::Exists(_), Some(known)) = (cluster, validate::managed_name(&user))
+        && let Err(outcome) = known_users::record(&user, known, cluster, context).await
     {
         return update_status(&user, &outcome, context).await;
     }
-    let siblings = &known_users::live_users(&key, &name, user.metadata.namespace.as_deref(), context).await?;
     let outcome = match validate::validate(&user, siblings, cluster) {
         Err(errors) => {
             let outcome = refuse(&user, siblings, errors, context).await?;
@@ -116,7 +116,7 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
                     renewed.err().unwrap_or(UserOutcome::Paused(reason))
                 }
                 // Before the first change in Kafka, so that no deletion leaves access behind.
-                (None, Ok(reachable)) => match known_users::record(&user, user.username(), context).await {
+                (None, Ok(reachable)) => match known_users::record(&user, &user.username(), cluster, context).await {
                     Ok(()) => manage(&mut user, &valid, reachable, context).await.unwrap_or_else(|outcome| outcome),
                     Err(outcome) => outcome,
                 },
@@ -153,24 +153,19 @@ async fn refuse(
     };
     let ClusterState::Exists(cluster) = &state else { return Ok(UserOutcome::Invalid(errors)) };
     let is_excluded = validate::is_excluded(user, &errors, cluster);
-    let has_other_owner = |username: &str| is_needed(siblings, username, &key, &state);
+    let (name, listed) = (user.name_any(), context.known_users.of(&key));
     let ended = async {
-        if let Some(former) = validate::former_name(user).filter(|former| is_excluded && !has_other_owner(former)) {
-            reconcile::revoke(&key, former, &*context.kafka).await?;
+        for username in [format!("CN={name}"), name] {
+            if listed.namespace_of(&username) != user.namespace() || is_needed(siblings, &username, &key, &state) {
+                continue;
+            }
+            if is_excluded {
+                reconcile::revoke(&key, &username, &*context.kafka).await?;
+            } else {
+                reconcile::remove_refused_acls(user, &username, cluster, &*context.kafka).await?;
+            }
         }
-        if has_other_owner(&user.username()) {
-            return Ok(());
-        }
-        if is_excluded {
-            return reconcile::revoke(&key, &user.username(), &*context.kafka).await;
-        }
-        let view = context.kafka.user(&key, &user.username()).await?;
-        let deleted_acls = validate::refused_acls(user, &view.acls.unwrap_or_default(), cluster);
-        if deleted_acls.is_empty() {
-            return Ok(());
-        }
-        let changes = UserChanges { deleted_acls, ..UserChanges::default() };
-        context.kafka.alter_user(&key, &user.username(), &changes).await
+        Ok::<_, KafkaError>(())
     };
     Ok(match ended.await {
         Ok(()) if is_excluded => UserOutcome::Revoked(errors),
@@ -317,9 +312,7 @@ async fn alter(
         context.metrics.count_write(KIND);
         info!(user = desired.name, cluster = cluster.name, namespace = cluster.namespace, "{note}");
         // The status shows the creation of a user that the brokers did not know.
-        let is_known =
-            !view.mechanisms.is_empty() || !view.quotas.is_empty() || view.acls.iter().any(|acls| !acls.is_empty());
-        if is_known || validate::is_managed(user) {
+        if view.exists() || validate::is_managed(user) {
             context
                 .publish_event(&user.object_ref(&()), None, EventType::Normal, "ChangedAccess", "Reconcile", note)
                 .await;

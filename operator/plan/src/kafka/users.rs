@@ -22,6 +22,13 @@ pub struct UserView {
     pub quotas: BTreeMap<QuotaKey, QuotaValue>,
 }
 
+impl UserView {
+    /// Whether the brokers have a password, a quota or an access control list for the user.
+    pub fn exists(&self) -> bool {
+        !self.mechanisms.is_empty() || !self.quotas.is_empty() || self.acls.iter().any(|acls| !acls.is_empty())
+    }
+}
+
 /// A password to set for a mechanism.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramPassword {

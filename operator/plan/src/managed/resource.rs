@@ -31,6 +31,13 @@ pub trait ManagedResource:
 
     fn fields(&self) -> Fields<'_>;
 
+    /// Whether this id belongs to the object that the spec names. A tenant may be able to write any id into the status, whereas
+    /// the Cluster has admitted the name.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request.
+    fn has_id<'a>(&'a self, kafka: &'a dyn Kafka, cluster: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool>;
+
     /// Deletes the object with this [`Fields::id`]; false if it does not exist.
     ///
     /// # Errors
@@ -73,6 +80,10 @@ impl ManagedResource for Topic {
     fn delete<'a>(kafka: &'a dyn Kafka, cluster: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool> {
         kafka.delete_topic(cluster, id)
     }
+
+    fn has_id<'a>(&'a self, kafka: &'a dyn Kafka, cluster: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool> {
+        Box::pin(async move { Ok(kafka.topic(cluster, self.topic_name()).await?.is_some_and(|topic| topic.id == id)) })
+    }
 }
 
 impl ManagedResource for Group {
@@ -98,6 +109,10 @@ impl ManagedResource for Group {
 
     fn delete<'a>(kafka: &'a dyn Kafka, cluster: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool> {
         kafka.delete_group(cluster, id)
+    }
+
+    fn has_id<'a>(&'a self, _: &'a dyn Kafka, _: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool> {
+        Box::pin(std::future::ready(Ok(id == self.group_name())))
     }
 }
 

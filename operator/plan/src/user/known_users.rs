@@ -6,22 +6,28 @@
 //! a deleted User later, even if no operator was running or no broker responded at the time of the deletion. As a
 //! result, Users need no finalizer, which would block the deletion of their namespace.
 //!
-//! The list is a Secret and not a ConfigMap because write access to it is enough to prevent revocations. A Secret can
-//! hold 10,000 users with names of 60 characters.
+//! The list is a Secret and not a ConfigMap because write access to it is enough to prevent revocations. It is also the
+//! only authority on which namespace a user belongs to, since a tenant may be able to write the status of its Users.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube_core::ResourceExt;
 use odradek_crds::{User, names};
 use serde_json::{Value, json};
 
 use super::status;
 use super::validate::{self, cluster_key};
 use crate::OPERATOR;
-use crate::cluster::reference::{self, ClusterState};
+use crate::cluster::reference::{self, ClusterState, LIMIT_EXCEEDED, NameKind};
+use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
+
+/// The bytes of names and namespaces that the list can hold, which is enough for 10,000 users with names of 60 characters. An
+/// object in etcd has at most 1.5 MB, and the managed fields repeat each name.
+const CAPACITY: usize = 700_000;
 
 /// The Secret without any user. It is deleted with the Cluster.
 pub fn secret(cluster: &ClusterKey, owner: &OwnerReference) -> Secret {
@@ -67,6 +73,90 @@ pub fn resource_name(username: &str) -> &str {
     username.strip_prefix("CN=").unwrap_or(username)
 }
 
+/// Whether the Cluster admits a user of this namespace. Nothing is revoked in a Cluster that is deleted.
+pub fn is_admitted(username: &str, namespace: &str, cluster: &ClusterKey, state: &ClusterState) -> bool {
+    let ClusterState::Exists(state) = state else { return true };
+    reference::check_access(state, cluster, namespace, &[(NameKind::User, resource_name(username))]).is_ok()
+}
+
+/// A minimal User for an entry of the list, for decisions that must not depend on what the tenant has written.
+pub fn stand_in(username: &str, namespace: &str, cluster: &ClusterKey) -> User {
+    let user = json!({
+        "metadata": {"name": resource_name(username), "namespace": namespace},
+        "spec": {
+            "clusterRef": {"name": cluster.name, "namespace": cluster.namespace},
+            "authentication": {"type": if username == resource_name(username) { "oauth" } else { "tls" }},
+        },
+        "status": {"username": username},
+    });
+    serde_json::from_value(user).expect("these are the required fields of a User")
+}
+
+/// Removes each `status.username` that cannot be trusted from these Users, which have the same name and Cluster. `namespace_of`
+/// looks a user up in the Cluster's list.
+///
+/// A name is trusted if the list has it for the User's namespace. The list of a restored Cluster is empty, so a name is also
+/// trusted if the User could take it anyway: the Cluster admits it, and the list confirms no other User.
+pub fn verify_names(users: &mut [User], namespace_of: impl Fn(&str) -> Option<String>, state: &ClusterState) {
+    fn own_name(user: &User) -> Option<&str> {
+        validate::managed_name(user).filter(|name| resource_name(name) == user.name_any())
+    }
+    let is_listed = |user: &User| own_name(user).and_then(&namespace_of).is_some_and(|of| user.namespace() == Some(of));
+    let is_taken = users.iter().any(is_listed);
+    for user in users {
+        let may_take = |name| {
+            let claimed = stand_in(name, &user.namespace().unwrap_or_default(), &cluster_key(user));
+            !is_taken && validate::check_name(&claimed, &[], state).is_ok()
+        };
+        let is_trusted = is_listed(user) || own_name(user).is_some_and(may_take);
+        if !is_trusted && let Some(status) = &mut user.status {
+            status.username = None;
+        }
+    }
+}
+
+/// Checks whether a User may join a list with these entries. Besides `limits.users`, a tenant never gets more of the list than
+/// remains free, so that it cannot keep other tenants out.
+///
+/// # Errors
+/// Fails if the namespace has reached its limit or its share.
+pub fn check_room<'a>(
+    user: &User,
+    entries: impl Iterator<Item = (&'a String, &'a String)>,
+    state: &ClusterState,
+) -> Result<(), ValidationError> {
+    let (key, own_namespace) = (cluster_key(user), user.namespace().unwrap_or_default());
+    let ClusterState::Exists(cluster) = state else { return Ok(()) };
+    if own_namespace == key.namespace {
+        return Ok(());
+    }
+    let (mut own_names, mut own_bytes, mut bytes) = (BTreeSet::new(), 0, 0);
+    for (username, namespace) in entries {
+        bytes += username.len() + namespace.len();
+        if *namespace == own_namespace {
+            own_bytes += username.len() + namespace.len();
+            own_names.insert(resource_name(username));
+        }
+    }
+    // A change of the type of authentication replaces an entry.
+    if own_names.contains(user.name_any().as_str()) {
+        return Ok(());
+    }
+    let message = match validate::check_access(user, cluster)?.users {
+        Some(limit) if own_names.len() as i64 >= i64::from(limit) => format!(
+            "this namespace may have at most {limit} Users; delete another User first; the limits are in spec.access of Cluster {}",
+            key.name
+        ),
+        _ if own_bytes + bytes >= CAPACITY => format!(
+            "the {} Users of this namespace fill its share of the users that Cluster {} can have; delete another User first",
+            own_names.len(),
+            key.name
+        ),
+        _ => return Ok(()),
+    };
+    Err(ValidationError { reason: LIMIT_EXCEEDED, message })
+}
+
 /// Whether the User has access to the Cluster under this name.
 pub fn has_access(user: &User, username: &str, cluster: &ClusterKey) -> bool {
     validate::is_managed_as(user, username) && remains_in(user, cluster)
@@ -88,7 +178,9 @@ pub fn is_needed(users: &[Arc<User>], username: &str, cluster: &ClusterKey, stat
             && !status::is_blocked(user)
             && validate::validate(user, &siblings, state).is_ok()
     };
-    users.iter().any(|user| has_access(user, username, cluster) || takes_over(user))
+    let mut admitted =
+        users.iter().filter(|user| is_admitted(username, &user.namespace().unwrap_or_default(), cluster, state));
+    admitted.any(|user| has_access(user, username, cluster) || takes_over(user))
 }
 
 #[cfg(test)]
@@ -116,6 +208,41 @@ mod tests {
         assert_eq!(removal("CN=shop"), json!({"data": {"CN_shop": null}}));
     }
 
+    fn shared(limits: &str) -> ClusterState {
+        let access =
+            format!("[{{namespaces: {{from: Names, names: [a, b]}}, prefixes: {{users: [s]}}, limits: {{{limits}}}}}]");
+        let (access, super_users) = (serde_yaml::from_str(&access).unwrap(), vec!["CN=shop".into()]);
+        ClusterState::Exists(ReferencedCluster { access, super_users, ..ReferencedCluster::default() })
+    }
+
+    #[test]
+    fn a_name_in_a_status_needs_the_list_or_an_admission() {
+        let trusted = |claims: [(&str, &str); 2], listed: Option<&str>| {
+            let mut users = claims.map(|(namespace, username)| User {
+                status: stand_in(username, namespace, &cluster()).status,
+                ..stand_in("shop", namespace, &cluster())
+            });
+            verify_names(&mut users, |_| listed.map(str::to_owned), &shared(""));
+            users.each_ref().map(validate::is_managed)
+        };
+        assert_eq!(trusted([("a", "shop"), ("b", "shop")], Some("b")), [false, true]);
+        assert_eq!(trusted([("a", "shop"), ("excluded", "shop")], Some("excluded")), [false, true]);
+        assert_eq!(trusted([("a", "shop"), ("stranger", "shop")], None), [true, false]);
+        assert_eq!(trusted([("a", "sales"), ("b", "CN=shop")], Some("a")), [false, false]);
+    }
+
+    #[test]
+    fn a_tenant_gets_its_limit_and_at_most_half_of_the_list() {
+        let has_room = |username, namespace, list: &BTreeMap<String, String>, limits| {
+            check_room(&stand_in(username, namespace, &cluster()), list.iter(), &shared(limits)).is_ok()
+        };
+        let one = [("shop".to_owned(), "a".to_owned())].into();
+        let users = [("sales", "a"), ("CN=shop", "a"), ("sales", "b")];
+        assert_eq!(users.map(|(name, namespace)| has_room(name, namespace, &one, "users: 1")), [false, true, true]);
+        let half = (0..CAPACITY / 500).map(|number| (format!("s{number:0248}"), "a".to_owned())).collect();
+        assert_eq!(["a", "b"].map(|namespace| has_room("shop", namespace, &half, "")), [false, true]);
+    }
+
     #[test]
     fn only_a_user_with_access_keeps_a_name() {
         let user = |namespace: &str, status: &str| -> User {
@@ -135,7 +262,7 @@ mod tests {
         assert_eq!(needed(&user("kafka", "null")), ["shop"], "it will have access");
         assert_eq!(needed(&user("kafka", "{username: CN=shop}")), ["CN=shop", "shop"], "its name changes");
         assert_eq!(needed(&user("elsewhere", "null")), [""; 0], "the Cluster does not admit it");
-        assert_eq!(needed(&user("elsewhere", "{username: shop}")), ["shop"], "its own reconciliation ends the access");
+        assert_eq!(needed(&user("elsewhere", "{username: shop}")), [""; 0], "its status does not admit it");
         let mut paused = user("kafka", "null");
         paused.spec.paused = Some(true);
         assert_eq!(needed(&paused), [""; 0], "it would keep the password of its predecessor");

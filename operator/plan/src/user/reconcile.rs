@@ -8,7 +8,7 @@ use odradek_crds::User;
 use super::credential::Credential;
 use super::plan;
 use super::validate::{self, DesiredUser, ValidatedUser};
-use crate::cluster::reference::ClusterState;
+use crate::cluster::reference::{ClusterState, ReferencedCluster};
 use crate::kafka::users::{UserChanges, UserView};
 use crate::kafka::{ClusterKey, Kafka, KafkaError};
 
@@ -35,6 +35,25 @@ pub async fn apply(
 pub async fn revoke(cluster: &ClusterKey, username: &str, kafka: &dyn Kafka) -> Result<(), KafkaError> {
     let nothing = DesiredUser { name: username.to_owned(), ..DesiredUser::default() };
     alter(cluster, &nothing, None, kafka).await.map(drop)
+}
+
+/// Removes the access control lists that the Cluster no longer admits from a User whose spec is not applied.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached or reject a request.
+pub async fn remove_refused_acls(
+    user: &User,
+    username: &str,
+    cluster: &ReferencedCluster,
+    kafka: &dyn Kafka,
+) -> Result<(), KafkaError> {
+    let key = validate::cluster_key(user);
+    let present = kafka.user(&key, username).await?.acls.unwrap_or_default();
+    let deleted_acls = validate::refused_acls(user, &present, cluster);
+    if deleted_acls.is_empty() {
+        return Ok(());
+    }
+    kafka.alter_user(&key, username, &UserChanges { deleted_acls, ..UserChanges::default() }).await
 }
 
 /// Lowers the quotas of a User whose spec is not applied to the limits of its namespace. Otherwise a tenant could escape a

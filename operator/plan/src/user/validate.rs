@@ -123,12 +123,12 @@ pub fn claim(user: &User) -> Claim {
 
 /// Whether the brokers may have access for this User.
 pub fn is_managed(user: &User) -> bool {
-    user.status.as_ref().is_some_and(|status| status.username.is_some())
+    managed_name(user).is_some()
 }
 
 /// Whether the brokers may have access for this User under this name of Kafka.
 pub fn is_managed_as(user: &User, username: &str) -> bool {
-    user.status.as_ref().is_some_and(|status| status.username.as_deref() == Some(username))
+    managed_name(user) == Some(username)
 }
 
 /// Whether the access of a User has to be revoked, since the Cluster does not admit its namespace or its name. If only
@@ -162,8 +162,12 @@ pub fn cluster_key(user: &User) -> ClusterKey {
 
 /// The name that the User had in Kafka before its kind of authentication changed.
 pub fn former_name(user: &User) -> Option<&str> {
-    let managed = user.status.as_ref()?.username.as_deref()?;
-    (managed != user.username()).then_some(managed)
+    managed_name(user).filter(|managed| *managed != user.username())
+}
+
+/// The name in Kafka according to the status.
+pub fn managed_name(user: &User) -> Option<&str> {
+    user.status.as_ref()?.username.as_deref()
 }
 
 /// Whether two Users have the same name in the same Cluster. Their kinds of authentication do not matter: otherwise a
@@ -173,7 +177,7 @@ pub fn is_same_user(one: &User, other: &User) -> bool {
 }
 
 /// Checks the namespace and the name, and returns the limits of the namespace.
-fn check_access(user: &User, cluster: &ReferencedCluster) -> Result<AccessLimits, ValidationError> {
+pub(super) fn check_access(user: &User, cluster: &ReferencedCluster) -> Result<AccessLimits, ValidationError> {
     let namespace = user.namespace().unwrap_or_default();
     reference::check_access(cluster, &cluster_key(user), &namespace, &[(NameKind::User, &user.name_any())])
 }
