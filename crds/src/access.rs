@@ -23,11 +23,11 @@ pub struct AccessRule {
     pub limits: Option<AccessLimits>,
 }
 
-/// Limits for the Topics and Users of one namespace. An unset field means no limit.
+/// Limits for the Topics, Groups and Users of one namespace. An unset field means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessLimits {
-    /// Maximum number of topics.
+    /// Maximum number of topics, including those with the prefixes of this entry that no Topic manages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub topics: Option<i32>,
@@ -35,6 +35,11 @@ pub struct AccessLimits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub partitions: Option<i32>,
+    /// Maximum number of Groups, including the groups whose settings were retained after their Group was deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub groups: Option<i32>,
+
     /// Maximum number of Users. Each of them has its own quotas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]

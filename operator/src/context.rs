@@ -2,6 +2,7 @@
 //! Shared context of all reconciliations: clients, caches, images, metrics, back-off and events.
 
 pub mod certificate_checks;
+pub mod grants;
 pub mod known_users;
 pub mod rollout_slots;
 pub mod stalled_clusters;
@@ -21,6 +22,7 @@ use odradek_plan::kafka::Kafka;
 use tracing::warn;
 
 use self::certificate_checks::CertificateChecks;
+use self::grants::Grants;
 use self::known_users::KnownUsers;
 use self::rollout_slots::RolloutSlots;
 use self::stalled_clusters::StalledClusters;
@@ -63,6 +65,8 @@ pub struct Context {
     pub connectors: Cache<Connector>,
     /// Client of the workers of Connects.
     pub connect_workers: ConnectWorkers,
+    /// The growth of namespaces with limits.
+    pub grants: Grants,
     /// The users that the brokers may know.
     pub known_users: KnownUsers,
     /// What was found out about the certificates of Clusters.
@@ -102,6 +106,7 @@ impl Context {
             connects: Cache::default(),
             connectors: Cache::default(),
             connect_workers: ConnectWorkers::default(),
+            grants: Grants::default(),
             known_users: KnownUsers::default(),
             certificate_checks: CertificateChecks::default(),
             planted: Planted::default(),

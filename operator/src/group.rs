@@ -10,7 +10,10 @@ use odradek_plan::failure::ValidationError;
 use odradek_plan::group::reconcile;
 use odradek_plan::group::status::{self, GroupOutcome, GroupState};
 use odradek_plan::group::validate::{self, ValidatedGroup};
+use odradek_plan::kafka::KafkaError;
+use odradek_plan::managed::limits;
 use odradek_plan::managed::outcome::KafkaChange;
+use odradek_plan::managed::resource::{ManagedResource, cluster_key};
 
 use crate::caches::Cache;
 use crate::calls::CallError;
@@ -33,11 +36,13 @@ impl Reconcile for Group {
     async fn apply(
         &self,
         valid: ValidatedGroup,
-        _: &ReferencedCluster,
+        cluster: &ReferencedCluster,
         context: &Context,
         changes: &mut Vec<KafkaChange>,
     ) -> GroupOutcome {
-        reconcile::reconcile(self, &valid, &*context.kafka, changes).await
+        apply_within_limit(self, &valid, cluster, context, changes)
+            .await
+            .unwrap_or_else(|error| GroupOutcome::of_error(&error))
     }
 
     async fn write_status(&self, outcome: &GroupOutcome, context: &Context) -> Result<bool, CallError> {
@@ -48,4 +53,29 @@ impl Reconcile for Group {
     fn interval(state: &GroupState) -> Option<Duration> {
         (*state == GroupState::Complete).then_some(RESYNC)
     }
+}
+
+/// Brings the settings in line with the spec, unless the group is new and its namespace has reached its limit.
+async fn apply_within_limit(
+    group: &Group,
+    valid: &ValidatedGroup,
+    cluster: &ReferencedCluster,
+    context: &Context,
+    changes: &mut Vec<KafkaChange>,
+) -> Result<GroupOutcome, KafkaError> {
+    let (kafka, name, limit) = (&*context.kafka, group.group_name(), limits::of(group, cluster).groups);
+    let stays_empty = valid.config.is_empty() && group.fields().id.is_some();
+    if limit.is_none() || stays_empty || !kafka.group_settings(&valid.cluster, name).await?.is_empty() {
+        return Ok(reconcile::reconcile(group, valid, kafka, changes).await);
+    }
+    let mut grants = context.grants.lock(group).await;
+    let in_kafka = kafka.groups_with_settings(&valid.cluster).await?.into_iter().map(|name| (name, 0)).collect();
+    let others = context.groups.select(|other| cluster_key(other) == valid.cluster);
+    let counted = limits::counted(group, grants.add_to(in_kafka), &others, cluster);
+    if let Err(problem) = limits::check_count::<Group>(&counted, limit) {
+        return Ok(limits::exceeded(group, &problem));
+    }
+    let outcome = reconcile::reconcile(group, valid, kafka, changes).await;
+    grants.record(name, 0);
+    Ok(outcome)
 }

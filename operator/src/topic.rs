@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The steps of a reconciliation that are specific to a `Topic`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,8 @@ use kube::runtime::events::EventType;
 use odradek_crds::Topic;
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
 use odradek_plan::failure::ValidationError;
+use odradek_plan::kafka::KafkaError;
+use odradek_plan::managed;
 use odradek_plan::managed::outcome::KafkaChange;
 use odradek_plan::managed::resource::cluster_key;
 use odradek_plan::topic::status::{self, TopicOutcome, TopicState};
@@ -43,22 +46,7 @@ impl Reconcile for Topic {
         context: &Context,
         changes: &mut Vec<KafkaChange>,
     ) -> TopicOutcome {
-        let is_neighbour = |other: &Self| {
-            other.metadata.namespace == self.metadata.namespace
-                && other.metadata.name != self.metadata.name
-                && cluster_key(other) == valid.cluster
-        };
-        let state = ClusterState::Exists(cluster.clone());
-        let Err(error) = limits::check(self, || context.topics.select(is_neighbour), &state) else {
-            return reconcile::reconcile(self, &valid, cluster, &*context.kafka, changes)
-                .await
-                .unwrap_or_else(Into::into);
-        };
-        if let Some(rest) = limits::without_growth(self, valid) {
-            // The status reports the limit, and its retries repeat what fails here.
-            let _ = reconcile::reconcile(self, &rest, cluster, &*context.kafka, changes).await;
-        }
-        TopicOutcome::Rejected { reason: error.reason, message: error.message }
+        apply_within_limits(self, valid, cluster, context, changes).await.unwrap_or_else(Into::into)
     }
 
     async fn write_status(&self, outcome: &TopicOutcome, context: &Context) -> Result<bool, CallError> {
@@ -84,4 +72,42 @@ impl Reconcile for Topic {
             TopicState::Reassigning { .. } => REASSIGNMENT_RETRY,
         })
     }
+}
+
+/// Brings the topic in line with the spec, as far as the limits of its namespace allow.
+async fn apply_within_limits(
+    topic: &Topic,
+    valid: ValidatedTopic,
+    cluster: &ReferencedCluster,
+    context: &Context,
+    changes: &mut Vec<KafkaChange>,
+) -> Result<TopicOutcome, KafkaError> {
+    let (kafka, allowed) = (&*context.kafka, managed::limits::of(topic, cluster));
+    let is_counted = allowed.topics.or(allowed.partitions).is_some();
+    if !is_counted && allowed.min_replicas.is_none() {
+        return reconcile::reconcile(topic, &valid, cluster, kafka, changes).await;
+    }
+    let present = kafka.topic(&valid.cluster, topic.topic_name()).await?;
+    let (mut grants, mut counted) = (None, BTreeMap::new());
+    if is_counted && limits::grows(topic, present.as_ref()) {
+        let grants = grants.insert(context.grants.lock(topic).await);
+        let in_kafka = grants.add_to(kafka.partition_counts(&valid.cluster).await?);
+        let others = context.topics.select(|other| cluster_key(other) == valid.cluster);
+        counted = managed::limits::counted(topic, in_kafka, &others, cluster);
+    }
+    if let Err(problem) = limits::check(topic, present.as_ref(), &counted, cluster) {
+        if let Some(rest) = present.and_then(|present| limits::without_growth(topic, &present, valid)) {
+            // The status reports the limit, and its retries repeat what fails here.
+            let _ = reconcile::reconcile(topic, &rest, cluster, kafka, changes).await;
+        }
+        return Ok(managed::limits::exceeded(topic, &problem));
+    }
+    let outcome = reconcile::reconcile(topic, &valid, cluster, kafka, changes).await;
+    // A request that has failed may still take effect.
+    if let Some(grants) = &mut grants
+        && (!changes.is_empty() || outcome.is_err())
+    {
+        grants.record(topic.topic_name(), topic.spec.partitions.unwrap_or(0));
+    }
+    outcome
 }

@@ -91,6 +91,12 @@ pub trait KafkaGroups: Send + Sync {
         cluster: &'a ClusterKey,
         group: &'a str,
     ) -> KafkaFuture<'a, BTreeMap<String, String>>;
+    /// The names of the groups that have settings of their own.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request.
+    fn groups_with_settings<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, Vec<String>>;
+
     /// Changes settings, all of them or none. `None` removes a setting.
     ///
     /// # Errors
@@ -157,6 +163,12 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
     /// # Errors
     /// Fails if the brokers cannot be reached, or return an error other than an unknown topic.
     fn topic<'a>(&'a self, cluster: &'a ClusterKey, name: &'a str) -> KafkaFuture<'a, Option<TopicView>>;
+    /// The number of partitions of each topic.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request.
+    fn partition_counts<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, BTreeMap<String, i32>>;
+
     /// Creates a topic.
     ///
     /// # Errors

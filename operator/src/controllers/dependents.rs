@@ -16,8 +16,9 @@ use odradek_plan::cluster::reference::{Claim, ClusterState};
 use odradek_plan::connect::build::own_secrets;
 use odradek_plan::connect::revision::given_secrets;
 use odradek_plan::kafka::ClusterKey;
+use odradek_plan::managed::limits;
 use odradek_plan::managed::resource::{self, ManagedResource};
-use odradek_plan::{connect, group, topic, user};
+use odradek_plan::{connect, group, user};
 
 use crate::caches::Cache;
 use crate::cluster;
@@ -105,9 +106,9 @@ pub(super) fn of_topics(context: Arc<Context>) -> impl FnMut(&Event<DeserializeG
         let changes = tracker.changes(event, |topic| topic.0.as_ref().ok().map(managed_rank));
         let deleted = changes.iter().filter(|change| change.after.is_none());
         for namespace in deleted.map(|change| &change.key.namespace).collect::<BTreeSet<_>>() {
-            context.topics.trigger(|other| {
-                other.metadata.namespace.as_ref() == Some(namespace) && topic::limits::is_exceeded(other)
-            });
+            context
+                .topics
+                .trigger(|other| other.metadata.namespace.as_ref() == Some(namespace) && limits::is_exceeded(other));
         }
         let changed = by_name(changes);
         if !changed.is_empty() {

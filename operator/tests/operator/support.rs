@@ -285,6 +285,15 @@ impl Kafka for FakeKafka {
         })
     }
 
+    fn partition_counts<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, BTreeMap<String, i32>> {
+        Box::pin(async move {
+            self.reached(cluster, |state| {
+                let topics = state.topics.iter().filter(|((of, _), _)| of == cluster);
+                topics.map(|((_, name), topic)| (name.clone(), topic.partitions)).collect()
+            })
+        })
+    }
+
     fn create_topic<'a>(&'a self, cluster: &'a ClusterKey, topic: &'a NewTopic) -> KafkaFuture<'a, TopicView> {
         Box::pin(async move {
             self.reached(cluster, |state| {

@@ -10,8 +10,8 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::events::v1::Event;
 use kube::ResourceExt;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
-use odradek_crds::{Cluster, Topic, User, names};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
+use odradek_crds::{Cluster, Kind, Topic, User, names};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_harness::eventually_async;
 use odradek_operator::controllers::{self, Scope};
@@ -27,8 +27,8 @@ use serde_json::json;
 use crate::scenario::scenario;
 use crate::support::users::FakeUser;
 use crate::support::{
-    PATIENCE, TestEnvironment, cluster_condition, condition, install_definitions, small_cluster, topic_condition,
-    until, until_all, until_cached, user_condition,
+    PATIENCE, TestEnvironment, api_of, cluster_condition, condition, install_definitions, small_cluster,
+    topic_condition, until, until_all, until_cached, user_condition,
 };
 
 const AUTHORIZATION: &str = "  authorization: {type: simple}\n";
@@ -462,6 +462,7 @@ async fn other_namespaces_use_a_cluster_within_their_prefixes() {
 
     scenario!(admitted_names_are_created(&kafka, &teams[0]));
     scenario!(a_new_limit_reaches_paused_users_and_refuses_only_growth(&kafka, &teams[0]));
+    scenario!(limits_hold_against_a_tenant_who_wants_more(&kafka, &teams[1]));
     scenario!(attacks_are_refused(&kafka, &teams));
     scenario!(access_ends_with_its_entry(&kafka, &teams[0]));
     controllers.abort();
@@ -502,15 +503,18 @@ async fn admitted_names_are_created(kafka: &TestEnvironment, team: &TestEnvironm
     assert_eq!(kafka.kafka.user_of("kafka", "c", "team-shop").unwrap().acls.len(), 1);
 }
 
+async fn set_limits(kafka: &TestEnvironment, limits: serde_json::Value) {
+    let mut access = json!(kafka.cluster("c").await.spec.access);
+    access[0]["limits"] = limits;
+    let patch = Patch::Merge(json!({"spec": {"access": access}}));
+    kafka.api::<Cluster>().patch("c", &PatchParams::default(), &patch).await.unwrap();
+    until_cached(kafka, &kafka.context.clusters, "c").await;
+}
+
 async fn a_new_limit_reaches_paused_users_and_refuses_only_growth(kafka: &TestEnvironment, team: &TestEnvironment) {
     let params = PatchParams::default();
-    let set_limits = async |limits| {
-        let mut access = json!(kafka.cluster("c").await.spec.access);
-        access[0]["limits"] = limits;
-        kafka.api::<Cluster>().patch("c", &params, &Patch::Merge(json!({"spec": {"access": access}}))).await.unwrap();
-    };
     edit(team, "team-shop", json!({"spec": {"paused": true}})).await;
-    set_limits(json!({"partitions": 5, "producerByteRate": 10})).await;
+    set_limits(kafka, json!({"partitions": 5, "producerByteRate": 10})).await;
     until("the paused User has the quota", async || kafka.kafka.user_of("kafka", "c", "team-shop")?.quotas.pop_first())
         .await;
 
@@ -520,10 +524,36 @@ async fn a_new_limit_reaches_paused_users_and_refuses_only_growth(kafka: &TestEn
     let limited = kafka.kafka.topic_of("kafka", "c", "team-orders").unwrap();
     assert!(limited.partitions < 6 && limited.config.contains_key("retention.ms"), "{limited:?}");
 
-    set_limits(json!(null)).await;
+    set_limits(kafka, json!(null)).await;
     topic_is(team, "team-orders", "True/Reconciled").await;
     edit(team, "team-shop", json!({"spec": {"paused": null}})).await;
     wait(team, "team-shop", DONE).await;
+}
+
+async fn limits_hold_against_a_tenant_who_wants_more(kafka: &TestEnvironment, team: &TestEnvironment) {
+    set_limits(kafka, json!({"topics": 1, "groups": 1, "users": 1})).await;
+    for (kind, rest) in [
+        (Kind::Topic, ""),
+        (Kind::Group, "  config: {share.record.lock.duration.ms: 20000}"),
+        (Kind::User, "  authentication: {type: oauth}"),
+    ] {
+        let api = api_of(&team.client, &team.namespace, kind);
+        let is_granted = async |number: usize| {
+            let name = format!("team-{number}");
+            let yaml = topic(&name).replace("Topic", kind.name()) + rest;
+            api.create(&PostParams::default(), &serde_yaml::from_str(&yaml).unwrap()).await.unwrap();
+            until(&format!("{kind} {name} is granted or rejected"), async || {
+                let reason = api.get(&name).await.unwrap().data["status"]["conditions"][0]["reason"].take();
+                (reason == "Reconciled" || reason == "LimitExceeded").then(|| reason == "Reconciled")
+            })
+            .await
+        };
+        let granted = futures::future::join_all((0..8).rev().map(&is_granted)).await;
+        assert_eq!(granted.into_iter().filter(|granted| *granted).count(), 1, "{kind}");
+        api.delete_collection(&DeleteParams::default(), &ListParams::default()).await.unwrap();
+        assert!(kind == Kind::User || !is_granted(8).await, "the retained object of a {kind} does not count");
+    }
+    set_limits(kafka, json!(null)).await;
 }
 
 async fn attacks_are_refused(kafka: &TestEnvironment, [team, rival]: &[TestEnvironment; 2]) {

@@ -21,7 +21,7 @@ pub use odradek_wire::client::tls::TlsClient;
 use odradek_wire::client::{ClientError, Connection};
 use odradek_wire::messages::{
     ConfigResourceType, ConfigSource, DeleteTopicState, DeleteTopicsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, ElectLeadersRequest, ElectionType,
+    DescribeConfigsRequest, ElectLeadersRequest, ElectionType, MetadataRequest,
 };
 use odradek_wire::{ErrorCode, Request, requests};
 use parking_lot::{Mutex, MutexGuard};
@@ -288,6 +288,19 @@ impl Kafka for WireKafka {
                 uneven_partitions: i32::try_from(uneven).unwrap_or(i32::MAX),
                 config,
             }))
+        })
+    }
+
+    fn partition_counts<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, BTreeMap<String, i32>> {
+        Box::pin(async move {
+            let request =
+                MetadataRequest { topics: None, allow_auto_topic_creation: false, ..MetadataRequest::default() };
+            let metadata = self.call(cluster, request).await?;
+            check_error(metadata.error_code, None)?;
+            let counts = metadata.topics.into_iter().filter_map(|topic| {
+                Some((topic.name?.as_str().to_owned(), i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)))
+            });
+            Ok(counts.collect())
         })
     }
 

@@ -38,6 +38,15 @@ impl KafkaGroups for FakeKafka {
         })
     }
 
+    fn groups_with_settings<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, Vec<String>> {
+        Box::pin(async move {
+            self.reached(cluster, |state| {
+                let groups = state.groups.iter().filter(|((of, _), group)| of == cluster && !group.settings.is_empty());
+                groups.map(|((_, name), _)| name.clone()).collect()
+            })
+        })
+    }
+
     fn alter_group_settings<'a>(
         &'a self,
         cluster: &'a ClusterKey,

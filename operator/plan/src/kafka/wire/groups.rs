@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     ConfigResourceType, ConfigSource, DeleteGroupsRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    FindCoordinatorRequest,
+    FindCoordinatorRequest, ListConfigResourcesRequest,
 };
 
 use super::connect::unreachable;
@@ -26,6 +26,15 @@ impl KafkaGroups for WireKafka {
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
         Box::pin(self.own_settings(cluster, request, ConfigSource::Group))
+    }
+
+    fn groups_with_settings<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, Vec<String>> {
+        Box::pin(async move {
+            let request = ListConfigResourcesRequest { resource_types: vec![ConfigResourceType::Group.into()] };
+            let response = self.call(cluster, request).await?;
+            check_error(response.error_code, None)?;
+            Ok(response.config_resources.into_iter().map(|group| group.resource_name.into()).collect())
+        })
     }
 
     fn alter_group_settings<'a>(

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Determines what counts towards the limits that `spec.access` of a Cluster sets for a namespace. Does no I/O.
+//!
+//! The objects in Kafka are counted, and not the resources. Otherwise a tenant could delete a resource with the policy `Retain`
+//! and create the next one, or write smaller numbers into a status.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kube_core::ResourceExt;
+use odradek_crds::access::AccessLimits;
+
+use super::outcome::Outcome;
+use super::resource::{ManagedResource, claim, cluster_key};
+use crate::cluster::reference::{self, Claim, LIMIT_EXCEEDED, ReferencedCluster};
+use crate::conditions;
+
+/// The limits for a resource that the Cluster admits.
+pub fn of<K: ManagedResource>(resource: &K, cluster: &ReferencedCluster) -> AccessLimits {
+    limits_for(resource, resource.fields().name, cluster).unwrap_or_default()
+}
+
+/// The limits for this name in the namespace of the resource; `None` if that namespace may not use the name.
+fn limits_for<K: ManagedResource>(resource: &K, name: &str, cluster: &ReferencedCluster) -> Option<AccessLimits> {
+    let namespace = resource.namespace().unwrap_or_default();
+    reference::check_access(cluster, &cluster_key(resource), &namespace, &[(K::OBJECT, name)]).ok()
+}
+
+/// The other objects that count for the namespace of a resource, with their partitions. These are the `objects` in Kafka that
+/// the namespace may use, unless another namespace manages them. `others` are the resources of all namespaces for this Cluster.
+pub fn counted<K: ManagedResource>(
+    resource: &K,
+    mut objects: BTreeMap<String, i32>,
+    others: &[Arc<K>],
+    cluster: &ReferencedCluster,
+) -> BTreeMap<String, i32> {
+    for owner in others.iter().map(Arc::as_ref).filter(|other| claim(*other) == Claim::Owner) {
+        let name = owner.fields().name;
+        if owner.meta().namespace == resource.meta().namespace {
+            // A Group without settings leaves no trace in Kafka.
+            objects.entry(name.to_owned()).or_insert(0);
+        } else if limits_for(owner, name, cluster).is_some() {
+            objects.remove(name);
+        }
+    }
+    objects.retain(|name, _| name != resource.fields().name && limits_for(resource, name, cluster).is_some());
+    objects
+}
+
+/// Checks whether there is room for one more object beside the [`counted`] ones.
+///
+/// # Errors
+/// Returns the problem for [`exceeded`] if the limit is reached.
+pub fn check_count<K: ManagedResource>(counted: &BTreeMap<String, i32>, limit: Option<i32>) -> Result<(), String> {
+    let Some(limit) = limit.filter(|limit| counted.len() as i64 >= i64::from(*limit)) else { return Ok(()) };
+    let (noun, kind) = (K::OBJECT.description(), K::KIND);
+    Err(format!(
+        "this namespace may have at most {limit} {noun}s, including those that no {kind} manages any more; delete another \
+         {noun} first"
+    ))
+}
+
+/// The outcome for a resource that asks for more than a limit allows.
+pub fn exceeded<State>(resource: &impl ManagedResource, problem: &str) -> Outcome<State> {
+    let message = format!("{problem}; the limits are in spec.access of Cluster {}", resource.fields().cluster_ref.name);
+    Outcome::Rejected { reason: LIMIT_EXCEEDED, message }
+}
+
+/// Whether the status says that the resource is waiting for room.
+pub fn is_exceeded(resource: &impl ManagedResource) -> bool {
+    conditions::find(resource.fields().conditions, "Stalled").is_some_and(|stalled| stalled.reason == LIMIT_EXCEEDED)
+}
+
+#[cfg(test)]
+mod tests {
+    use odradek_crds::Topic;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_topic_with_the_prefix_counts_unless_another_admitted_namespace_manages_it() {
+        let topic = |(namespace, name)| -> Arc<Topic> {
+            let (metadata, spec) = (
+                json!({"namespace": namespace, "name": name}),
+                json!({"clusterRef": {"name": "c", "namespace": "kafka"}}),
+            );
+            Arc::new(
+                serde_json::from_value(
+                    json!({"metadata": metadata, "spec": spec, "status": {"topicId": "id", "partitions": 1}}),
+                )
+                .unwrap(),
+            )
+        };
+        let access =
+            serde_yaml::from_str("[{namespaces: {from: Names, names: [a, b]}, prefixes: {topics: [t-]}}]").unwrap();
+        let cluster = ReferencedCluster { access, ..ReferencedCluster::default() };
+        let topics = [("a", "t-self"), ("a", "t-own"), ("b", "t-other"), ("stranger", "t-forged")].map(topic);
+        let in_kafka =
+            ["t-self", "t-own", "t-other", "t-forged", "t-retained", "unrelated"].map(|name| (name.to_owned(), 5));
+        let expected = ["t-own", "t-forged", "t-retained"].map(|name| (name.to_owned(), 5));
+        assert_eq!(counted(&*topics[0], in_kafka.into(), &topics, &cluster), expected.into());
+    }
+}
