@@ -19,6 +19,7 @@ use odradek_crds::{Cluster, Connect, Connector, Group, Topic, User};
 use odradek_plan::OPERATOR;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::kafka::Kafka;
+use odradek_plan::managed::deletion::SUCCESSOR_WAIT;
 use tracing::warn;
 
 use self::certificate_checks::CertificateChecks;
@@ -71,6 +72,8 @@ pub struct Context {
     pub known_users: KnownUsers,
     /// What was found out about the certificates of Clusters.
     pub certificate_checks: CertificateChecks,
+    /// How long a deletion waits for a possible successor. Only tests shorten it.
+    pub successor_wait: Duration,
     /// Set only by tests.
     pub planted: Planted,
     recorder: Recorder,
@@ -109,6 +112,7 @@ impl Context {
             grants: Grants::default(),
             known_users: KnownUsers::default(),
             certificate_checks: CertificateChecks::default(),
+            successor_wait: SUCCESSOR_WAIT,
             planted: Planted::default(),
             recorder,
         }

@@ -32,7 +32,7 @@ struct ClusterHashes {
     uid: u64,
     /// All Users follow each change: new listeners change their Secrets, and brokers that were all gone may have lost them.
     for_users: u64,
-    /// Groups follow the same changes as Topics.
+    /// Groups follow the same changes as Topics. Brokers that were all gone may have lost both.
     for_all_topics: u64,
     for_waiting_topics: u64,
 }
@@ -46,7 +46,7 @@ fn cluster_hashes(cluster: &DeserializeGuard<Cluster>) -> ClusterHashes {
     ClusterHashes {
         uid,
         for_users: hash(&(uid, &state)),
-        for_all_topics: hash(&(uid, state.is_paused, &state.access)),
+        for_all_topics: hash(&(uid, state.is_paused, &state.access, state.has_ready_broker)),
         for_waiting_topics: hash(&(&state, ready >= state.brokers)),
     }
 }

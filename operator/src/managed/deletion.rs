@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads the facts for `odradek_plan::managed::deletion` from the API server, and carries out its decision.
 
-use std::sync::Arc;
-
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
+use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
 use odradek_crds::{DeletionPolicy, names};
 use odradek_plan::cluster::reference::{ClusterState, DELETION_PAUSED};
 use odradek_plan::kafka::KafkaError;
-use odradek_plan::managed::deletion::{self, Deletion, how_to_keep};
+use odradek_plan::managed::deletion::{self, Deletion, Namesakes, how_to_keep};
 use odradek_plan::managed::outcome::Outcome;
-use odradek_plan::managed::resource::{Fields, ManagedResource, cluster_key, is_same_object};
+use odradek_plan::managed::resource::{Fields, ManagedResource, cluster_key};
 use odradek_plan::summary::DELETION_FAILED;
 use tracing::info;
 
+use crate::api_client::PAGE_SIZE;
 use crate::caches::Cache;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
@@ -91,17 +91,30 @@ async fn decide<K: ManagedResource, State>(
     cache: &Cache<K>,
     context: &Context,
 ) -> Result<Deletion<State>, CallError> {
-    let (mut siblings, mut cluster) = (Vec::new(), None);
+    let (mut namesakes, mut cluster) = (Namesakes::default(), ClusterState::NotFound);
     // `Retain` is the way out if these reads fail.
-    if resource.fields().deletion_policy == DeletionPolicy::Delete {
-        siblings = live_siblings(resource, cache, context).await?;
-        cluster = live_cluster::find(&cluster_key(resource), context).await?;
+    if resource.fields().deletion_policy == DeletionPolicy::Delete
+        && let Some(live) = live_cluster::find(&cluster_key(resource), context).await?
+    {
+        cluster = ClusterState::of(&live);
+        namesakes = live_namesakes(resource, &cluster, cache, context).await?;
+        // The Cluster may have been paused, or may have admitted a successor, while the lists were read.
+        let after = live_cluster::find(&cluster_key(resource), context).await?;
+        if after.is_none_or(|after| (after.uid(), after.metadata.generation) != (live.uid(), live.metadata.generation))
+        {
+            let message = "the Cluster changed while the deletion was being checked".to_owned();
+            return Ok(Deletion::Wait(Outcome::Retrying { reason: "ClusterChanged", message }));
+        }
     }
     if context.planted.has(PlantedBug::SuccessorIgnored) {
-        siblings.clear();
+        namesakes.siblings.clear();
     }
-    let decision =
-        deletion::decide(resource, &siblings, &cluster.as_ref().map_or(ClusterState::NotFound, ClusterState::of));
+    let decision = deletion::decide(resource, &namesakes.siblings, &cluster);
+    if let Deletion::Delete(_) = decision
+        && let Some(waiting) = namesakes.delay(resource, context.successor_wait, Context::now().0)
+    {
+        return Ok(Deletion::Wait(waiting));
+    }
     if context.planted.has(PlantedBug::DeletedDuringPause)
         && let Deletion::Wait(Outcome::Rejected { reason: DELETION_PAUSED, .. }) = decision
         && let Fields { paused: Some(true), id: Some(id), .. } = resource.fields()
@@ -111,36 +124,43 @@ async fn decide<K: ManagedResource, State>(
     Ok(decision)
 }
 
-/// The other resources for the same object. The cache may lack one that was created with the same commit as this one was deleted.
-async fn live_siblings<K: ManagedResource>(
+/// The other resources with the same name. The cache may lack one that was created with the same commit as this one was deleted.
+async fn live_namesakes<K: ManagedResource>(
     resource: &K,
+    cluster: &ClusterState,
     cache: &Cache<K>,
     context: &Context,
-) -> Result<Vec<Arc<K>>, CallError> {
-    let (mut siblings, call) = (Vec::new(), format!("list {}s", K::KIND));
+) -> Result<Namesakes<K>, CallError> {
+    let (mut namesakes, call) = (Namesakes::default(), format!("list {}s", K::KIND));
     // The name of a group can have the special characters of a field selector.
     let name = resource.fields().name.replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=");
     for namespace in cache.namespaces() {
-        let api: Api<K> = match &namespace {
+        let api: Api<DeserializeGuard<K>> = match &namespace {
             Some(namespace) => Api::namespaced(context.client.clone(), namespace),
             None => Api::all(context.client.clone()),
         };
         for field in [K::NAME_FIELD, "metadata.name"] {
-            let params = ListParams::default().fields(&format!("{field}={name}"));
-            let mut listed = with_timeout(call.clone(), api.list(&params)).await;
-            // The definition of an earlier version has no selectable field.
-            if listed.as_ref().is_err_and(|error| error.code() == Some(400)) {
-                listed = with_timeout(call.clone(), api.list(&ListParams::default())).await;
-            }
-            match listed {
-                Ok(found) => siblings.extend(found.into_iter().map(Arc::new)),
-                // Another watched namespace is deleted, and the operator's permissions with it.
-                Err(error) if error.code() == Some(403) && namespace.is_some() && namespace != resource.namespace() => {
+            let mut params = ListParams::default().fields(&format!("{field}={name}")).limit(PAGE_SIZE);
+            loop {
+                let page = match with_timeout(call.clone(), api.list(&params)).await {
+                    Ok(page) => page,
+                    // The definition of an earlier version has no selectable field.
+                    Err(error) if error.code() == Some(400) && params.field_selector.take().is_some() => continue,
+                    // Another watched namespace is deleted, and the operator's permissions with it.
+                    Err(error)
+                        if error.code() == Some(403) && namespace.is_some() && namespace != resource.namespace() =>
+                    {
+                        break;
+                    }
+                    Err(error) => return Err(error),
+                };
+                for other in page.items {
+                    namesakes.add(other, resource, cluster);
                 }
-                Err(error) => return Err(error),
+                let Some(token) = page.metadata.continue_.filter(|token| !token.is_empty()) else { break };
+                params.continue_token = Some(token);
             }
         }
     }
-    siblings.retain(|other| other.uid() != resource.uid() && is_same_object(resource, other.as_ref()));
-    Ok(siblings)
+    Ok(namesakes)
 }

@@ -2,12 +2,25 @@
 //! Decides whether the deletion of a Topic or Group deletes its object in Kafka. Does no I/O.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube_core::{DeserializeGuard, Resource, ResourceExt};
 use odradek_crds::DeletionPolicy;
 
 use super::outcome::Outcome;
-use super::resource::{ManagedResource, check_access, check_owner, claim, cluster_key};
+use super::resource::{ManagedResource, check_access, check_owner, claim, cluster_key, is_same_object};
 use crate::cluster::reference::{self, Claim, ClusterState, DELETION_PAUSED};
+
+/// How long a deletion waits for a resource that may be a successor with a mistake. Anybody can create such a resource, so the
+/// wait has to end.
+pub const SUCCESSOR_WAIT: Duration = Duration::from_mins(5);
+
+/// A resource that was created longer than this before the deletion is not part of the same move.
+const MAX_SUCCESSOR_AGE: SignedDuration = SignedDuration::from_hours(24);
+
+/// One resource that remains is enough to keep the object. Of those that are being deleted too, this many are compared.
+const MAX_SIBLINGS: usize = 8;
 
 /// The end of each message about a deletion that waits.
 pub fn how_to_keep<K: ManagedResource>() -> String {
@@ -59,6 +72,65 @@ pub fn decide<K: ManagedResource, State>(resource: &K, siblings: &[Arc<K>], clus
     }
 }
 
+/// What a deletion needs to know about the other resources with the same name in Kafka. Any namespace can create any number of
+/// them, so only a few are kept.
+pub struct Namesakes<K> {
+    /// Admitted resources for the same object, for [`decide`].
+    pub siblings: Vec<Arc<K>>,
+    /// A recent resource that may be meant for the same object, but is not admitted or names another Cluster.
+    mistaken: Option<String>,
+    /// A resource that cannot be read, in a namespace that may use the name.
+    unreadable: Option<String>,
+}
+
+impl<K> Default for Namesakes<K> {
+    fn default() -> Self {
+        Self { siblings: Vec::new(), mistaken: None, unreadable: None }
+    }
+}
+
+impl<K: ManagedResource> Namesakes<K> {
+    /// Considers another resource that may have the name of the `deleted` one.
+    pub fn add(&mut self, other: DeserializeGuard<K>, deleted: &K, cluster: &ClusterState) {
+        let (name, namespace) = (deleted.fields().name, other.namespace().unwrap_or_default());
+        let described = format!("{} {} in namespace {namespace}", K::KIND, other.name_any());
+        let remains = other.meta().deletion_timestamp.is_none();
+        let is_admitted = matches!(cluster, ClusterState::Exists(cluster)
+            if reference::check_access(cluster, &cluster_key(deleted), &namespace, &[(K::OBJECT, name)]).is_ok());
+        let times = deleted.meta().deletion_timestamp.as_ref().zip(other.creation_timestamp());
+        let is_recent = times.is_some_and(|(deleted, created)| deleted.0.duration_since(created.0) < MAX_SUCCESSOR_AGE);
+        match other.0 {
+            Ok(other) if other.uid() == deleted.uid() || other.fields().name != name => {}
+            Ok(other) if is_admitted && is_same_object(deleted, &other) => {
+                self.siblings.insert(if remains { 0 } else { self.siblings.len() }, Arc::new(other));
+                self.siblings.truncate(MAX_SIBLINGS);
+            }
+            Ok(other) if remains && is_recent && other.fields().id.is_none() => self.mistaken = Some(described),
+            Err(_) if remains && is_admitted => self.unreadable = Some(described),
+            Ok(_) | Err(_) => {}
+        }
+    }
+
+    /// The status while a deletion that is otherwise due has to wait; `wait` is [`SUCCESSOR_WAIT`].
+    pub fn delay<State>(&self, deleted: &K, wait: Duration, now: Timestamp) -> Option<Outcome<State>> {
+        let (noun, how_to_keep) = (K::OBJECT.description(), how_to_keep::<K>());
+        let end = deleted.meta().deletion_timestamp.as_ref()?.0.checked_add(wait).ok()?;
+        let message = match (&self.unreadable, &self.mistaken) {
+            (Some(other), _) => {
+                format!(
+                    "the operator cannot read {other}, which may name this {noun} too; correct or delete it; {how_to_keep}"
+                )
+            }
+            (None, Some(other)) if now < end => format!(
+                "the {noun} will be deleted after {end}; if {other} is meant to take it over, correct its spec.clusterRef \
+                 or the Cluster's spec.access; {how_to_keep}"
+            ),
+            (None, _) => return None,
+        };
+        Some(Outcome::Rejected { reason: "PossibleSuccessor", message })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use odradek_crds::{Topic, names};
@@ -92,6 +164,25 @@ mod tests {
         assert_eq!(with(topic("kafka", "new", json!({}))), Deletion::Keep("Topic new names it too".into()));
         assert_eq!(with(topic("elsewhere", "new", json!({}))), Deletion::Delete("id".into()));
         assert_eq!(with(deleted(topic("kafka", "new", json!({})))), Deletion::Delete("id".into()));
+    }
+
+    #[test]
+    fn a_recent_topic_with_a_mistake_delays_the_deletion_for_a_while() {
+        let (owner, cluster) =
+            (deleted(topic("kafka", "owner", json!({}))), ClusterState::Exists(ReferencedCluster::default()));
+        let is_delayed = |mut other: Topic, created: &str, now: &str| {
+            other.metadata.creation_timestamp = serde_json::from_value(json!(created)).unwrap();
+            let mut namesakes = Namesakes::default();
+            namesakes.add(DeserializeGuard(Ok(other)), &owner, &cluster);
+            namesakes.delay::<()>(&owner, SUCCESSOR_WAIT, now.parse().unwrap()).is_some()
+        };
+        let mut for_other_cluster = topic("kafka", "new", json!({}));
+        for_other_cluster.spec.cluster_ref.name = "missing".into();
+        for other in [topic("elsewhere", "new", json!({})), for_other_cluster] {
+            assert!(is_delayed(other.clone(), "2025-12-31T23:59:00Z", "2026-01-01T00:04:00Z"));
+            assert!(!is_delayed(other.clone(), "2026-01-01T00:04:00Z", "2026-01-01T00:05:00Z"));
+            assert!(!is_delayed(other, "2025-01-01T00:00:00Z", "2026-01-01T00:00:00Z"));
+        }
     }
 
     #[test]

@@ -120,6 +120,7 @@ pub(super) async fn run(
         let client = api_client::guard(connection.client(namespaces.client.clone()), Planted { bug });
         let mut context = Context::new(client, Arc::new(kafka), settings.clone(), Metrics::default(), "test");
         context.planted.bug = bug;
+        context.successor_wait = Duration::from_secs(2);
         let context = Arc::new(context);
         let scopes = [Namespace::Home, Namespace::Tenant].map(|namespace| Scope::Namespace(namespaces.name(namespace)));
         tokio::select! {
