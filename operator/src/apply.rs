@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectM
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Client, Resource, ResourceExt};
 use odradek_crds::names::APPLIED_ANNOTATION;
-use odradek_plan::failure::PhaseFailure;
+use odradek_plan::failure::{PhaseFailure, WRITE_CONFLICT};
 use odradek_plan::ownership::{Ownership, OwnershipError, check_owner};
 use odradek_plan::quantity::bytes;
 use odradek_plan::{OPERATOR, fingerprint};
@@ -21,6 +21,10 @@ use serde_json::{Value, json};
 use thiserror::Error;
 
 use crate::calls::{CallError, with_timeout};
+
+/// Maximum number of immediate retries after a write conflict. Kubernetes writes a new claim about this often while it
+/// provisions and binds the volume.
+const MAX_CONFLICT_RETRIES: usize = 4;
 
 /// The result of an apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +54,7 @@ pub(crate) fn phase_failure(error: &ApplyError) -> PhaseFailure {
         ApplyError::Ownership(error) => return error.into(),
         // Forbidden and Invalid do not go away by retrying.
         ApplyError::Call(call) if matches!(call.code(), Some(403 | 422)) => ("Rejected", true),
+        ApplyError::Call(call) if call.is_conflict() => (WRITE_CONFLICT, false),
         ApplyError::Call(_) => ("ApiServerUnavailable", false),
     };
     PhaseFailure { reason, message: error.to_string(), stalled }
@@ -120,7 +125,7 @@ where
     let api: Api<K> = Api::namespaced(client.clone(), &namespace);
     let desired = with_fingerprint(desired);
 
-    let (mut outcome, mut live) = if let Some(live) = observed {
+    let (mut outcome, live) = if let Some(live) = observed {
         (ApplyOutcome::Unchanged, live.clone())
     } else {
         let params = PostParams { field_manager: Some(OPERATOR.into()), ..PostParams::default() };
@@ -128,8 +133,10 @@ where
         match with_timeout(format!("create {kind} {name}"), api.create(&params, &object)).await {
             Ok(live) => (ApplyOutcome::Created, live),
             // Created concurrently; the owner decides.
-            Err(error) if error.code() == Some(409) => {
-                (ApplyOutcome::Unchanged, with_timeout(format!("get {kind} {name}"), api.get(&name)).await?)
+            Err(error) if error.is_conflict() => {
+                // If the object does not exist, the conflict was about the usage of a ResourceQuota.
+                let live = with_timeout(format!("get {kind} {name}"), api.get_opt(&name)).await?.ok_or(error)?;
+                (ApplyOutcome::Unchanged, live)
             }
             Err(error) => return Err(error.into()),
         }
@@ -139,15 +146,7 @@ where
     if covers(&live_json, &desired) {
         return Ok((outcome, live));
     }
-    // Brokers write their Leases too, and would lose what they have written.
-    let is_restored = ownership.is_restored(&live) && kind != "Lease";
-    if let Some(patch) = field_ownership_patch(live.meta(), is_restored) {
-        live = with_timeout(
-            format!("migrate the field ownership of {kind} {name}"),
-            api.patch(&name, &PatchParams::default(), &Patch::Merge(&patch)),
-        )
-        .await?;
-    }
+    let live = Box::pin(migrate_field_ownership(&api, live, ownership)).await?;
     let before = live.resource_version();
     let after = with_timeout(
         format!("apply {kind} {name}"),
@@ -158,6 +157,31 @@ where
         outcome = ApplyOutcome::Updated;
     }
     Ok((outcome, after))
+}
+
+/// Sends [`field_ownership_patch`] if the object needs it. After a conflict, it reads the object again and retries.
+async fn migrate_field_ownership<K>(api: &Api<K>, mut live: K, ownership: &Ownership) -> Result<K, ApplyError>
+where
+    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
+{
+    let (kind, name, uid) = (K::kind(&()).into_owned(), live.name_any(), live.uid());
+    let mut retries = 0;
+    loop {
+        // Brokers write their Leases too, and would lose what they have written.
+        let is_restored = ownership.is_restored(&live) && kind != "Lease";
+        let Some(patch) = field_ownership_patch(live.meta(), is_restored) else { return Ok(live) };
+        let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+        let what = format!("migrate the field ownership of {kind} {name}");
+        let conflict = match with_timeout(what, api.patch(&name, &params, &patch)).await {
+            Err(error) if error.is_conflict() && retries < MAX_CONFLICT_RETRIES => error,
+            result => return Ok(result?),
+        };
+        retries += 1;
+        let current = with_timeout(format!("get {kind} {name}"), api.get_opt(&name)).await?;
+        // The caller's decision does not hold for another object with the same name.
+        live = current.filter(|current| current.uid() == uid).ok_or(conflict)?;
+        check_owner(&live, ownership)?;
+    }
 }
 
 /// The desired object as JSON, with its hash as an annotation. A removed field changes the hash, which triggers another

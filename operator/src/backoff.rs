@@ -11,6 +11,9 @@ use parking_lot::{Mutex, MutexGuard};
 pub const MIN_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum interval, and so the maximum delay until changes without a watch are noticed.
 pub const MAX_INTERVAL: Duration = Duration::from_mins(1);
+/// Interval after a write conflict. The other write is complete, so this only keeps repeated conflicts from becoming a
+/// busy loop.
+pub const CONFLICT_RETRY: Duration = Duration::from_millis(500);
 
 /// Back-off of all resources that are not ready.
 #[derive(Debug, Default)]

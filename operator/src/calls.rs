@@ -38,6 +38,11 @@ fn describe(error: &kube::Error) -> String {
 }
 
 impl CallError {
+    /// Whether another writer has created or changed the object since it was read.
+    pub fn is_conflict(&self) -> bool {
+        self.code() == Some(409)
+    }
+
     /// HTTP status code, if the API server responded.
     pub fn code(&self) -> Option<u16> {
         match self {

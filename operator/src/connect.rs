@@ -19,13 +19,14 @@ use odradek_plan::connect::rollout::{self, Workers};
 use odradek_plan::connect::status::{self, Outcome};
 use odradek_plan::connect::validate::{self, cluster_key};
 use odradek_plan::connect::{account, build, certificates};
-use odradek_plan::failure::PhaseFailure;
+use odradek_plan::failure::{PhaseFailure, WRITE_CONFLICT};
 use odradek_plan::ownership::{OwnershipError, check_owner};
 use odradek_plan::{OPERATOR, summary};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::apply::{ApplyOutcome, apply, phase_failure};
+use crate::backoff::CONFLICT_RETRY;
 use crate::calls::{CallError, with_timeout};
 use crate::cluster::deletion::delete;
 use crate::context::Context;
@@ -60,6 +61,9 @@ pub async fn reconcile(
     let reconciler = Reconciler { connect, context };
     let mut workers = Box::pin(reconciler.fetch_workers()).await?;
     let outcome = Box::pin(reconciler.converge(cluster, &mut workers)).await.unwrap_or_else(Outcome::Failed);
+    if matches!(outcome, Outcome::Failed(PhaseFailure { reason: WRITE_CONFLICT, .. })) {
+        return Ok(Action::requeue(CONFLICT_RETRY));
+    }
 
     let mut status = status::status(connect, &outcome, &workers, &Context::now());
     if let Some(reported) = context.connect_workers.summary(connect) {

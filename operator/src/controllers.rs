@@ -39,6 +39,7 @@ use tracing::{debug, warn};
 use self::cached::{Cached, LargeResources};
 use self::workers::Workers;
 use crate::api_client::PAGE_SIZE;
+use crate::backoff::CONFLICT_RETRY;
 use crate::caches::Cache;
 use crate::context::Context;
 use crate::managed::{self, Reconcile};
@@ -188,7 +189,7 @@ async fn run_users(scope: Scope, context: Arc<Context>) {
                 return Ok(Action::requeue(ERROR_RETRY));
             };
             context.users.wait_until_ready().await;
-            user::reconcile(&user, &cluster, &context).await
+            Box::pin(user::reconcile(&user, &cluster, &context)).await
         })
     });
     tokio::join!(reconciliations, revocations);
@@ -409,6 +410,10 @@ async fn reconcile_with_metrics(
 ) -> Result<Action, ReconcileError> {
     let begun = Instant::now();
     let result = tokio::time::timeout(limit, reconciliation).await.unwrap_or(Err(ReconcileError::TimedOut { limit }));
+    let result = match result {
+        Err(ReconcileError::Call(error)) if error.is_conflict() => Ok(Action::requeue(CONFLICT_RETRY)),
+        result => result,
+    };
     let now = Timestamp::now().as_millisecond() as f64 / 1000.0;
     metrics.record_reconciliation(kind, result.is_ok(), begun.elapsed(), now);
     result

@@ -24,6 +24,9 @@ pub struct PhaseFailure {
     pub stalled: bool,
 }
 
+/// Reason if an object has changed between the operator's read and its write. No status reports it, since the next
+/// reconciliation reads the object again.
+pub const WRITE_CONFLICT: &str = "WriteConflict";
 /// Reason if other objects have names that a resource needs.
 pub const NAME_TAKEN: &str = "NameTaken";
 /// Begins the message about such objects, which then lists all of them.

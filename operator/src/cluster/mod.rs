@@ -43,6 +43,7 @@ use odradek_plan::kafka::ClusterKey;
 use self::objects::{Writer, broker_states, build_brokers};
 use self::rollout::Rollout;
 use self::scaling::Scaler;
+use crate::backoff::CONFLICT_RETRY;
 use crate::calls::with_timeout;
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
@@ -109,9 +110,12 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     if !is_rolling {
         context.rollout_slots.free(&key(cluster));
     }
-    let changed = write_status(cluster, status, &context).await?;
+    let changed = !report.has_write_conflict() && write_status(cluster, status, &context).await?;
     if matches!(report.bootstrap, Some(Ok(()))) {
         Box::pin(revoke_deleted(cluster, &context)).await;
+    }
+    if report.has_write_conflict() {
+        return Ok(Action::requeue(CONFLICT_RETRY));
     }
     if settled && !needs_polling || changed {
         context.backoff.reset(KIND, &namespace, &name);

@@ -123,10 +123,6 @@ impl Writer<'_> {
                 self.publish_write(what, &lease).await;
                 Ok(LeaseAction::Keep { formed: false })
             }
-            // Another process has created or changed it. The next reconciliation decides again.
-            Err(error) if error.code() == Some(409) => {
-                Err(PhaseFailure { reason: "LeaseChanged", message: format!("{error}; trying again"), stalled: false })
-            }
             Err(error) => Err(phase_failure(&ApplyError::Call(error))),
         }
     }

@@ -16,6 +16,7 @@ use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, build, volume, volume_reader};
 use odradek_plan::failure::PhaseFailure;
+use odradek_plan::ownership::OwnershipError;
 use tracing::info;
 
 use super::deletion::delete;
@@ -39,6 +40,10 @@ pub(super) async fn identify(writer: &Writer<'_>, observed: &ObservedCluster) ->
             let params = PostParams::default();
             match with_timeout(format!("create Pod {name}"), pods.create(&params, &reader)).await {
                 Ok(created) => writer.publish_write("Created", &created).await,
+                Err(error) if error.is_conflict() => {
+                    let reason = "does not belong to this Cluster".into();
+                    return Some((&OwnershipError::NameTaken { kind: "Pod".into(), name, reason }).into());
+                }
                 Err(error) => return Some(call_failure(error)),
             }
             Some(volume_reader::obstacle(claim, None))

@@ -24,7 +24,7 @@ use odradek_crds::{Kind, User, UserStatus, names};
 use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::client_access::ClientListener;
 use odradek_plan::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, ClusterState, ReferencedCluster};
-use odradek_plan::failure::ValidationError;
+use odradek_plan::failure::{ValidationError, WRITE_CONFLICT};
 use odradek_plan::kafka::KafkaError;
 use odradek_plan::kafka::users::UserView;
 use odradek_plan::user::client_files::{self, Login, Proof};
@@ -36,7 +36,7 @@ use odradek_plan::user::{plan, reconcile, secret, status, validate};
 use tracing::{info, warn};
 
 use crate::apply::{ApplyOutcome, apply, phase_failure};
-use crate::backoff::MIN_INTERVAL;
+use crate::backoff::{CONFLICT_RETRY, MIN_INTERVAL};
 use crate::calls::with_timeout;
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
@@ -361,6 +361,9 @@ async fn write_secret(
 
 /// Writes the status and returns when to reconcile again.
 async fn update_status(user: &User, outcome: &UserOutcome, context: &Context) -> Result<Action, ReconcileError> {
+    if matches!(outcome, UserOutcome::Retrying { reason: WRITE_CONFLICT, .. }) {
+        return Ok(Action::requeue(CONFLICT_RETRY));
+    }
     let (namespace, name) = (user.namespace().unwrap_or_default(), user.name_any());
     let status = status::status(user, outcome, &Context::now());
     let changed =

@@ -7,7 +7,9 @@ use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams};
 use odradek_crds::{Cluster, names};
 use odradek_e2e::control_plane::ControlPlane;
+use odradek_operator::apply::apply;
 use odradek_plan::cluster::certificates::authority_secret_names;
+use odradek_plan::ownership::Ownership;
 use serde_json::json;
 
 use crate::scenario::scenario;
@@ -24,6 +26,7 @@ async fn restores() {
     original.reconcile("c").await;
     scenario!(restored_keys_wait_for_their_volumes(&original));
     scenario!(an_earlier_request_does_not_delete_a_restored_claim(&original.beside("released").await));
+    scenario!(a_write_conflict_is_retried(&original));
     scenario!(no_annotation_prevents_the_status(&original));
 }
 
@@ -95,6 +98,19 @@ async fn an_earlier_request_does_not_delete_a_restored_claim(test: &TestEnvironm
         }
     }
     assert!(is_deleted_after("0 now").await);
+}
+
+async fn a_write_conflict_is_retried(test: &TestEnvironment) {
+    let claim = test.api::<PersistentVolumeClaim>().get("data-c-0").await.unwrap();
+    let ownership = Ownership::ClusterId(claim.annotations()[names::CLUSTER_ID_ANNOTATION].clone());
+    let metadata =
+        ObjectMeta { name: Some("contended".into()), namespace: claim.namespace(), ..saved(claim.metadata.clone()) };
+    let mut desired = PersistentVolumeClaim { metadata, spec: claim.spec, status: None };
+    let (_, outdated) = Box::pin(apply(&test.client, &desired, &ownership, None)).await.unwrap();
+    test.bind_fake_volume(&outdated).await;
+    desired.labels_mut().insert("team".into(), "shop".into());
+    let (_, written) = Box::pin(apply(&test.client, &desired, &ownership, Some(&outdated))).await.unwrap();
+    assert_eq!(written.labels()["team"], "shop");
 }
 
 /// A reconciliation fails if the API server refuses its status.

@@ -25,7 +25,7 @@ use super::rollout::BrokerState;
 use super::validated::{Pause, ValidatedCluster};
 use super::{ObservedCluster, build, client_access, findings, pod, rebalance, volume};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
-use crate::failure::PhaseFailure;
+use crate::failure::{PhaseFailure, WRITE_CONFLICT};
 use crate::kafka::{ClusterView, KafkaError, LogDirFindings};
 use crate::quantity::{bytes, count};
 
@@ -98,6 +98,14 @@ impl ScalingReport {
 }
 
 impl ReconcileReport {
+    /// Whether a write has failed only because its object had changed. The status then waits for the next
+    /// reconciliation.
+    pub fn has_write_conflict(&self) -> bool {
+        let others = [&self.configuration, &self.certificates.failure, &self.restart, &self.scaling.failure];
+        self.storage.values().chain(others.into_iter().flatten()).any(|failure| failure.reason == WRITE_CONFLICT)
+            || self.http_services.iter().any(|condition| condition.reason == WRITE_CONFLICT)
+    }
+
     /// Records a failure of objects other than volumes ([`PhaseFailure::and`]).
     pub fn fail(&mut self, failure: Option<PhaseFailure>) {
         let Some(failure) = failure else { return };
