@@ -64,6 +64,9 @@ pub const RELEASE_VOLUME_ANNOTATION: &str = "odradek.dev/release-volume";
 pub const ADOPT_VOLUMES_ANNOTATION: &str = "odradek.dev/adopt-volumes";
 /// Annotation of a PersistentVolumeClaim that is younger than its StatefulSet: its own uid. A restored copy has another one.
 pub const CLAIM_UID_ANNOTATION: &str = "odradek.dev/claim-uid";
+/// Annotation of a PersistentVolumeClaim that the operator has created: `<uid of the Cluster>/<uid of the claim>`. A
+/// restored copy has another uid. The second part is empty until the reconciliation that follows the creation.
+pub const CREATED_BY_ANNOTATION: &str = "odradek.dev/created-by";
 /// Annotation of a broker's PersistentVolumeClaim and StatefulSet: the last values of [`RELEASE_VOLUME_ANNOTATION`] that have
 /// had their effect, one on each line.
 pub const RELEASED_ANNOTATION: &str = "odradek.dev/released";

@@ -136,6 +136,11 @@ where
             Err(error) if error.is_conflict() => {
                 // If the object does not exist, the conflict was about the usage of a ResourceQuota.
                 let live = with_timeout(format!("get {kind} {name}"), api.get_opt(&name)).await?.ok_or(error)?;
+                if kind == "PersistentVolumeClaim" {
+                    // It may be a restored claim, which must not be annotated as one that the operator has created.
+                    check_owner(&live, ownership)?;
+                    return Ok((ApplyOutcome::Unchanged, live));
+                }
                 (ApplyOutcome::Unchanged, live)
             }
             Err(error) => return Err(error.into()),

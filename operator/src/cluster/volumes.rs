@@ -53,11 +53,14 @@ pub(super) async fn identify(writer: &Writer<'_>, observed: &ObservedCluster) ->
 
 /// Deletes the claims that have never had a volume and differ from the spec, such as one with a class that does not exist.
 /// Kubernetes allows no change of them. The StatefulSet is deleted first: its existence would prove that there were records.
-/// The next reconciliation creates both again.
+/// The next reconciliation creates both again. A claim that the Cluster has not created stays, since a backup program may
+/// be filling its volume.
 pub(super) async fn recreate_unbound(writer: &Writer<'_>, report: &mut ReconcileReport) {
     let (storage, observed) = (&writer.valid.storage, &mut report.observed);
-    let has_to_go =
-        |id: &i32, claim: &PersistentVolumeClaim| volume::has_to_be_recreated(storage, claim, observed.pods.get(id));
+    let has_to_go = |id: &i32, claim: &PersistentVolumeClaim| {
+        let is_own = volume::is_created_by(writer.cluster, claim);
+        is_own && volume::has_to_be_recreated(storage, claim, observed.pods.get(id))
+    };
     let outdated: Vec<i32> =
         observed.volume_claims.iter().filter(|(id, claim)| has_to_go(id, claim)).map(|(id, _)| *id).collect();
     for id in outdated {

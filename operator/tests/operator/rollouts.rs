@@ -393,7 +393,7 @@ async fn objects(test: &TestEnvironment) -> Vec<Value> {
 
 /// Removes times, uids, versions, addresses, and hashes of what contains them.
 fn remove_differences(value: &mut Value) {
-    const FIELDS: [&str; 18] = [
+    const FIELDS: [&str; 19] = [
         "uid",
         "resourceVersion",
         "generation",
@@ -411,6 +411,7 @@ fn remove_differences(value: &mut Value) {
         "leaseUid",
         "odradek.dev/applied",
         "odradek.dev/config",
+        "odradek.dev/created-by",
         "odradek.dev/spec",
     ];
     match value {

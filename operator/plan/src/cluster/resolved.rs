@@ -59,6 +59,8 @@ pub struct Broker {
     pub volume_fault: Option<PhaseFailure>,
     /// The value of [`odradek_crds::names::CLAIM_UID_ANNOTATION`].
     pub replacement_claim: Option<String>,
+    /// The value of [`odradek_crds::names::CREATED_BY_ANNOTATION`]; `None` if the Cluster has not created the claim.
+    pub claim_created_by: Option<String>,
     /// The last requests to give up its volume that have had their effect ([`super::volume::with_request`]).
     pub released: Option<String>,
     /// The same, and the request with which its missing volume is given up now. It has had its effect once the new claim exists.

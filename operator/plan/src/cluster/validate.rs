@@ -199,6 +199,7 @@ fn resolve_brokers(
                 }
                 Storage::Ephemeral { .. } => None,
             };
+            let is_own = claim.is_none_or(|claim| volume::is_created_by(images.cluster, claim));
             let is_scheduled = observed.pods.get(id).is_some_and(pod::is_scheduled);
             Broker {
                 id: *id,
@@ -207,7 +208,7 @@ fn resolve_brokers(
                 image: images.of(*id),
                 config: settings
                     .for_file(&present(&observed.config_maps, *id).and_then(build::settings_of).unwrap_or_default()),
-                volume_size: volume_size(storage, observed, *id),
+                volume_size: volume_size(storage, claim, is_own),
                 requested_class: requested_class(storage, claim),
                 volume_kind: claim
                     .and_then(|claim| claim.spec.as_ref())
@@ -217,6 +218,7 @@ fn resolve_brokers(
                     .find_map(|annotations| annotations.get(names::RELEASED_ANNOTATION).cloned()),
                 releasing: None,
                 replacement_claim: volume::replacement_claim(*id, observed),
+                claim_created_by: is_own.then(|| volume::creation_record(images.cluster, claim)),
                 held_back: volume_fault.is_some() && !is_scheduled,
                 volume_fault,
                 advertised: external.advertised(*id),
@@ -271,9 +273,13 @@ fn requested_class(storage: &Storage, claim: Option<&PersistentVolumeClaim>) -> 
 
 /// The size that a claim has to request. A volume cannot shrink, so a larger one keeps its size. But a growth that does not
 /// end can be replaced by a smaller one.
-fn volume_size(storage: &Storage, observed: &ObservedCluster, id: i32) -> Option<String> {
+fn volume_size(storage: &Storage, claim: Option<&PersistentVolumeClaim>, is_own: bool) -> Option<String> {
     let Storage::PersistentClaim { size, size_of_new, .. } = storage else { return None };
-    let Some(claim) = observed.volume_claims.get(&id) else { return Some(size_of_new.clone()) };
+    let Some(claim) = claim else { return Some(size_of_new.clone()) };
+    if !is_own && volume::capacity(claim).is_none() {
+        // Kubernetes rejects another size until the claim is bound, and binding may have to wait for the broker's pod.
+        return Some(volume::requested_size(claim).unwrap_or(size).to_owned());
+    }
     let requested = volume::requested_size(claim).filter(|requested| bytes(requested) > bytes(size));
     let is_growing = || volume::capacity(claim).is_some_and(|capacity| bytes(capacity) < bytes(size));
     Some(requested.filter(|_| !is_growing()).unwrap_or(size).to_owned())

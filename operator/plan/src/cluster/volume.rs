@@ -76,17 +76,31 @@ pub fn is_bound(claim: &PersistentVolumeClaim) -> bool {
         || claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Bound")
 }
 
-/// Whether a claim is restored from a snapshot. Its volume has records, also if it does not exist yet.
+/// Whether a claim waits for a volume from a snapshot or from a backup program. That volume contains records, even if it
+/// does not exist yet.
 pub fn is_restored(claim: &PersistentVolumeClaim) -> bool {
-    claim.spec.as_ref().is_some_and(|spec| spec.data_source.is_some() || spec.data_source_ref.is_some())
+    let Some(spec) = &claim.spec else { return false };
+    spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some()
+}
+
+/// Whether this very Cluster has created this very claim. Backup programs copy labels and annotations, and some of them
+/// create a claim with the same spec as the operator's, so only the uids distinguish a copy from its original.
+pub fn is_created_by(cluster: &Cluster, claim: &PersistentVolumeClaim) -> bool {
+    let Some(recorded) = claim.annotations().get(names::CREATED_BY_ANNOTATION) else { return false };
+    !is_restored(claim) && [creation_record(cluster, Some(claim)), creation_record(cluster, None)].contains(recorded)
+}
+
+/// The value of [`names::CREATED_BY_ANNOTATION`] for a claim that the Cluster has created, or is about to create.
+pub(super) fn creation_record(cluster: &Cluster, claim: Option<&PersistentVolumeClaim>) -> String {
+    format!("{}/{}", cluster.uid().unwrap_or_default(), claim.and_then(ResourceExt::uid).unwrap_or_default())
 }
 
 /// Whether a claim has never had a volume, and cannot get the one that the spec describes now, since Kubernetes allows no
 /// change of such a claim. Then it has to be created again, together with the StatefulSet of its broker, which has never
-/// started.
+/// started. The caller must check [`is_created_by`] first.
 pub fn has_to_be_recreated(storage: &Storage, claim: &PersistentVolumeClaim, pod: Option<&Pod>) -> bool {
     let Storage::PersistentClaim { size, size_of_new, class } = storage else { return false };
-    let Some(requested) = claim.annotations().get(names::CLASS_ANNOTATION).filter(|_| !is_restored(claim)) else {
+    let Some(requested) = claim.annotations().get(names::CLASS_ANNOTATION) else {
         return false;
     };
     // Other volumes may have grown since the claim was created. The API server rounds fractions of a byte.
@@ -335,15 +349,6 @@ mod tests {
             let scheduled = serde_json::from_value(json!({"spec": {"nodeName": "n", "containers": []}})).unwrap();
             assert!(!has_to_be_recreated(&corrected, &pending, Some(&scheduled)));
         }
-    }
-
-    #[test]
-    fn a_claim_that_is_restored_from_a_snapshot_is_never_replaced() {
-        let claim = serde_json::from_value(json!({
-            "metadata": {"annotations": {"odradek.dev/storage-class": ""}},
-            "spec": {"dataSource": {"kind": "VolumeSnapshot", "name": "s"}, "resources": {"requests": {"storage": "9Gi"}}},
-        }));
-        assert!(!has_to_be_recreated(&storage("1Gi", None), &claim.unwrap(), None));
     }
 
     #[test]

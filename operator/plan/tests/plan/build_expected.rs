@@ -11,7 +11,7 @@ use odradek_plan::cluster::build::{self, BrokerObjects, Workload};
 use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::cluster::validated::ValidatedCluster;
-use odradek_plan::cluster::{ObservedCluster, validate};
+use odradek_plan::cluster::{ObservedCluster, validate, volume};
 use serde::Serialize;
 
 fn settings() -> OperatorSettings {
@@ -220,6 +220,29 @@ fn a_manually_resized_claim_keeps_its_size() {
     requests.get_mut("storage").unwrap().0 = "20Gi".into();
     let claim = built(&cluster, &existing).volume_claim.unwrap();
     assert_eq!(claim.spec.unwrap().resources.unwrap().requests.unwrap()["storage"].0, "20Gi");
+}
+
+#[test]
+fn a_restored_claim_is_not_the_clusters_own_and_keeps_its_spec() {
+    let mut cluster = fixture("small.yaml");
+    let mut existing = observed(built(&cluster, &ObservedCluster::default()));
+    existing.volume_claims.get_mut(&0).unwrap().metadata.uid = Some("original".into());
+    let mut claim = built(&cluster, &existing).volume_claim.unwrap();
+    claim.metadata.uid = Some("original".into());
+    assert!(volume::is_created_by(&cluster, &claim));
+    let mut successor = cluster.clone();
+    successor.metadata.uid = Some("00000000-0000-4000-8000-000000000001".into());
+    assert!(!volume::is_created_by(&successor, &claim));
+
+    claim.metadata.uid = Some("copy".into());
+    assert!(!volume::is_created_by(&cluster, &claim));
+    existing.volume_claims.insert(0, claim.clone());
+    cluster.spec.storage.volumes[0].size = Some("1Ti".into());
+    cluster.spec.storage.volumes[0].class = Some("other".into());
+    let mut written = built(&cluster, &existing).volume_claim.unwrap();
+    written.metadata.uid = Some("copy".into());
+    assert!(!volume::is_created_by(&cluster, &written));
+    assert_eq!(written.spec, claim.spec);
 }
 
 #[test]

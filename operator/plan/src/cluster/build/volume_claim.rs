@@ -14,7 +14,7 @@ pub(super) fn volume_claim(valid: &ValidatedCluster, broker: &Broker) -> Option<
     let Storage::PersistentClaim { class, .. } = &valid.storage else { return None };
     let size = broker.volume_size.clone()?;
     // Immutable. A restored claim may have other values.
-    let (present_class, present_modes) = broker.volume_kind.clone().unwrap_or_default();
+    let (class, present_modes) = broker.volume_kind.clone().unwrap_or_else(|| (class.clone(), None));
     let additions = valid.template.persistent_volume_claim.as_ref().and_then(|claim| claim.metadata.clone());
     let additions = additions.unwrap_or_default();
     let mut all_labels = additions.labels;
@@ -33,6 +33,7 @@ pub(super) fn volume_claim(valid: &ValidatedCluster, broker: &Broker) -> Option<
     ]);
     annotations.extend(broker.version.clone().map(|version| (names::VERSION_ANNOTATION.to_owned(), version)));
     annotations.extend(broker.replacement_claim.clone().map(|uid| (names::CLAIM_UID_ANNOTATION.to_owned(), uid)));
+    annotations.extend(broker.claim_created_by.clone().map(|uids| (names::CREATED_BY_ANNOTATION.to_owned(), uids)));
     let released = broker.releasing.as_ref().or(broker.released.as_ref());
     annotations.extend(released.cloned().map(|request| (names::RELEASED_ANNOTATION.to_owned(), request)));
     annotations.extend(broker.zone.clone().map(|zone| (names::ZONE_ANNOTATION.to_owned(), zone)));
@@ -46,7 +47,7 @@ pub(super) fn volume_claim(valid: &ValidatedCluster, broker: &Broker) -> Option<
         },
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: present_modes.or_else(|| Some(vec!["ReadWriteOnce".into()])),
-            storage_class_name: present_class.or_else(|| class.clone()),
+            storage_class_name: class,
             resources: Some(VolumeResourceRequirements {
                 requests: Some([("storage".to_owned(), Quantity(size))].into()),
                 ..VolumeResourceRequirements::default()
