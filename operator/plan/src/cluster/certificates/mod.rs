@@ -323,7 +323,9 @@ impl Planner<'_> {
         let authority = authority.map_err(|error| refuse(error.to_string()))?;
         let trusted = authority.trusted().map_err(|error| refuse(error.to_string()))?;
         self.state.describe_replacement(of.title, of.replacement_annotation, &authority);
-        if present.as_ref() != Some(&authority) {
+        // The write gives a restored key the id of this cluster.
+        let is_adopted = usable.is_some_and(|secret| self.writer.is_left_over(secret));
+        if is_adopted || present.as_ref() != Some(&authority) {
             let mut files: BTreeMap<&str, String> =
                 [("ca.crt", authority.current.certificate.clone()), ("ca.key", authority.current.key.clone())].into();
             if let Some(next) = &authority.next {

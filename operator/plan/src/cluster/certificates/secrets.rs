@@ -73,10 +73,13 @@ pub(super) struct SecretWriter<'a> {
 
 impl SecretWriter<'_> {
     /// Checks a Secret that belongs to the data. Returns `None` if there is none, or it is left over from a Cluster
-    /// whose data is gone: then it may be replaced. Restored keys wait for their volumes.
+    /// whose data is gone: then it may be replaced. Restored keys wait for their volumes. A Cluster with ephemeral
+    /// storage has no volumes to wait for, and adopts them.
     pub(super) fn check_kept<'s>(&self, live: Option<&'s Secret>) -> Result<Option<&'s Secret>, PhaseFailure> {
-        let has_volumes = matches!(self.valid.storage, Storage::PersistentClaim { .. });
-        if let Some(live) = live.filter(|live| has_volumes && self.is_left_over(live) && has_restored_key(live)) {
+        if let Some(live) = live.filter(|live| self.is_left_over(live) && has_restored_key(live)) {
+            if matches!(self.valid.storage, Storage::Ephemeral { .. }) {
+                return Ok(Some(live));
+            }
             let message = format!(
                 "Secret {} was restored, but not the volumes of its Kafka cluster; restore their claims, or delete the Secret to \
                  start with empty volumes and a new CA",
@@ -97,7 +100,8 @@ impl SecretWriter<'_> {
         check_owner(live, &owner).map_err(|error| PhaseFailure::from(&error))
     }
 
-    fn is_left_over(&self, live: &Secret) -> bool {
+    /// Whether a Secret is from a former Cluster with this name whose data is gone.
+    pub(super) fn is_left_over(&self, live: &Secret) -> bool {
         let Some(cluster_id) = annotation(live, names::CLUSTER_ID_ANNOTATION) else { return false };
         let label = live.metadata.labels.as_ref().and_then(|labels| labels.get(names::CLUSTER_LABEL));
         let has_data = self.observed.volume_claims.values().any(|claim| {

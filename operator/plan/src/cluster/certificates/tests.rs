@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use odradek_crds::Cluster;
 use odradek_crds::cluster::ListenerType;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
@@ -372,6 +372,24 @@ fn secrets_of_others_are_not_touched() {
     let failure = state.failure.unwrap();
     assert_eq!((failure.reason, failure.stalled), ("NameTaken", true));
     assert_eq!(state.brokers, [1].into(), "the other broker has a certificate");
+}
+
+#[test]
+fn an_ephemeral_cluster_adopts_restored_keys() {
+    let mut store = Store::new(&json!({}));
+    store.reconcile();
+    store.cluster.metadata.uid = Some("00000000-0000-4000-8000-000000000001".into());
+    store.secrets.retain(|name, _| name.contains("-ca"));
+    for secret in store.secrets.values_mut() {
+        secret.metadata.creation_timestamp = Some(Time(store.now));
+    }
+    let restored = store.secrets.clone();
+    assert_eq!(store.reconcile().1.failure, None);
+    let cluster_id = store.valid().cluster_id;
+    for (name, secret) in &restored {
+        assert_eq!(store.secrets[name].data, secret.data, "{name}");
+        assert_eq!(annotation(&store.secrets[name], names::CLUSTER_ID_ANNOTATION), Some(cluster_id.as_str()));
+    }
 }
 
 #[test]
