@@ -168,6 +168,23 @@ fn another_operator_does_not_restart_brokers() {
 }
 
 #[test]
+fn an_image_that_was_set_by_hand_is_put_back() {
+    let cluster = fixture("small.yaml");
+    let mut existing = observed(built(&cluster, &ObservedCluster::default()));
+    let before = existing.stateful_sets[&0].clone();
+    let spec = existing.stateful_sets.get_mut(&0).unwrap().spec.as_mut().unwrap();
+    let container = &mut spec.template.spec.as_mut().unwrap().containers[0];
+    (container.image, container.image_pull_policy) = (Some("other:1".into()), Some("Never".into()));
+    assert_eq!(workload(&cluster, &existing).stateful_set, before);
+
+    // An earlier operator has not recorded its choice, and its brokers must not restart.
+    let annotations = existing.stateful_sets.get_mut(&0).unwrap().metadata.annotations.as_mut().unwrap();
+    annotations.remove("odradek.dev/image");
+    annotations.remove("odradek.dev/image-pull-policy");
+    assert_eq!(workload(&cluster, &existing).stateful_set.spec, existing.stateful_sets[&0].spec);
+}
+
+#[test]
 fn another_broker_changes_no_existing_one() {
     let mut cluster = fixture("full.yaml");
     let first = built(&cluster, &ObservedCluster::default());

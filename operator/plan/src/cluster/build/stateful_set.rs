@@ -39,6 +39,10 @@ const CONFIG_ANNOTATION: &str = "odradek.dev/config";
 const SPEC_ANNOTATION: &str = "odradek.dev/spec";
 /// Annotation of the StatefulSet with the field that determined the image.
 const IMAGE_SOURCE_ANNOTATION: &str = "odradek.dev/image-source";
+/// Annotation of the StatefulSet with the image that the operator has chosen.
+const IMAGE_ANNOTATION: &str = "odradek.dev/image";
+/// Annotation of the StatefulSet with the pull policy that the operator has chosen.
+const PULL_POLICY_ANNOTATION: &str = "odradek.dev/image-pull-policy";
 /// Begins the source of an image that a version determined.
 pub const VERSION_SOURCE: &str = "version ";
 /// Lifetime of the pod's token. The kubelet replaces it in time.
@@ -64,6 +68,8 @@ pub(super) fn stateful_set(
     let annotations = metadata.annotations.get_or_insert_default();
     annotations.extend([
         (SPEC_ANNOTATION.to_owned(), spec_hash),
+        (IMAGE_ANNOTATION.to_owned(), image.name.clone()),
+        (PULL_POLICY_ANNOTATION.to_owned(), image.pull_policy.clone()),
         (IMAGE_SOURCE_ANNOTATION.to_owned(), image.source.clone()),
         (names::VERSION_ANNOTATION.to_owned(), version_of(image, &valid.version).to_owned()),
     ]);
@@ -106,14 +112,15 @@ pub fn version_of<'a>(image: &'a Image, target: &'a str) -> &'a str {
     image.source.strip_prefix(VERSION_SOURCE).unwrap_or(target)
 }
 
-/// The image in an existing StatefulSet.
+/// The image that the operator has chosen for an existing StatefulSet. The pod template may have been edited by hand, so it
+/// counts only if an earlier operator has not recorded its choice.
 pub fn image_of(stateful_set: &StatefulSet) -> Option<Image> {
-    let source = stateful_set.metadata.annotations.as_ref()?.get(IMAGE_SOURCE_ANNOTATION)?;
+    let recorded = |annotation: &str| stateful_set.annotations().get(annotation).cloned();
     let container = stateful_set.spec.as_ref()?.template.spec.as_ref()?.containers.first()?;
     Some(Image {
-        name: container.image.clone()?,
-        source: source.clone(),
-        pull_policy: container.image_pull_policy.clone()?,
+        name: recorded(IMAGE_ANNOTATION).or_else(|| container.image.clone())?,
+        source: recorded(IMAGE_SOURCE_ANNOTATION)?,
+        pull_policy: recorded(PULL_POLICY_ANNOTATION).or_else(|| container.image_pull_policy.clone())?,
     })
 }
 
