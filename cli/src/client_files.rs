@@ -21,6 +21,7 @@ use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::client_access::{self, ClientListener};
 use odradek_plan::cluster::http_service::ServiceKind;
 use odradek_plan::conditions;
+use odradek_plan::request_history::RequestHistory;
 use odradek_plan::user::client_files::{
     self, CERTIFICATE, KEY, Login, PASSWORD, PROXY_URL, Proof, REGISTRY_URL, USERNAME,
 };
@@ -174,9 +175,8 @@ fn not_ready(user: &User) -> Option<String> {
 fn warnings(user: &User, object: &Object, secret: &Secret) -> Vec<String> {
     let mut warnings: Vec<_> =
         not_ready(user).map(|reason| format!("{object} is not ready: {reason}")).into_iter().collect();
-    let [requested, completed] = [&user.metadata, &secret.metadata]
-        .map(|metadata| metadata.annotations.as_ref().and_then(|all| all.get(ROTATE_ANNOTATION)));
-    if requested.is_some() && requested != completed {
+    let requested = user.metadata.annotations.as_ref().and_then(|all| all.get(ROTATE_ANNOTATION));
+    if RequestHistory::of_rotations(secret).is_new(requested.map(String::as_str)) {
         warnings.push(format!(
             "the operator has yet to replace the credential of {object}, as the annotation {ROTATE_ANNOTATION} requests; \
              write the files again after that"

@@ -464,7 +464,7 @@ pub struct RolloutStatus {
     /// Id of the broker that is being restarted, or that is blocking the rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<i32>,
-    /// The last value of the annotation odradek.dev/restart.
+    /// The last new value of the annotation odradek.dev/restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub restart: Option<String>,

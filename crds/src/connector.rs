@@ -175,6 +175,11 @@ pub struct ConnectorStatus {
     #[schemars(length(max = 256))]
     pub observed_restart: Option<String>,
 
+    /// Hashes of earlier values of the annotation odradek.dev/restart. A return to one of them restarts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub earlier_restarts: Option<String>,
+
     /// Ready, Reconciling and Stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::conditions")]

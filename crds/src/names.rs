@@ -46,6 +46,9 @@ pub const ZONE_ANNOTATION: &str = "odradek.dev/zone";
 pub const RESTART_ANNOTATION: &str = "odradek.dev/restart";
 /// Annotation of a User. Each new value replaces the generated password. The User's Secret has the last value too.
 pub const ROTATE_ANNOTATION: &str = "odradek.dev/rotate";
+/// Annotation of a broker's StatefulSet and of a User's Secret: hashes of the values of [`RESTART_ANNOTATION`] or
+/// [`ROTATE_ANNOTATION`] before the last one.
+pub const EARLIER_REQUESTS_ANNOTATION: &str = "odradek.dev/earlier-requests";
 /// Annotation of an HTTP service's User with the name of the listener that its Secret is for.
 pub const LISTENER_ANNOTATION: &str = "odradek.dev/listener";
 /// Annotation of a User's Secret with the salt of the password.

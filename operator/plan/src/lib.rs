@@ -22,6 +22,7 @@ pub mod managed;
 pub mod ownership;
 pub mod placement;
 pub mod quantity;
+pub mod request_history;
 pub mod summary;
 pub mod topic;
 pub mod user;

@@ -285,7 +285,8 @@ async fn renew_certificates(user: &User, cluster: &ClusterState, context: &Conte
         let proof = Proof::Password(password, mechanism);
         if lacks_authority(&proof) {
             let mut kept = live.annotations().clone();
-            kept.retain(|key, _| [names::SALT_ANNOTATION, names::ROTATE_ANNOTATION].contains(&key.as_str()));
+            let own = [names::SALT_ANNOTATION, names::ROTATE_ANNOTATION, names::EARLIER_REQUESTS_ANNOTATION];
+            kept.retain(|key, _| own.contains(&key.as_str()));
             write_secret(user, proof, kept, cluster, Some(&live), context).await?;
         }
     } else if let (AuthenticationType::Tls, Some(present)) = (user.spec.authentication.type_, present) {

@@ -27,6 +27,7 @@ use crate::failure::ValidationError;
 use crate::fingerprint;
 use crate::kafka::wire::kafka_id;
 use crate::quantity::{bytes, requirements};
+use crate::request_history::RequestHistory;
 
 /// Label of the nodes with their zone, unless the spec names another one.
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
@@ -125,7 +126,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         resources: spec.resources.as_ref().map(requirements),
         template: spec.template.clone().unwrap_or_default(),
         http_services: http_service::validate(cluster, operator),
-        restart: restart_request(cluster, observed),
+        restarts: restart_requests(cluster, observed),
         pause,
         operator_namespace: operator.namespace.clone(),
         assigns_users: operator.assigns_users,
@@ -135,16 +136,19 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     }
 }
 
-/// The last value of the annotation that requests a restart. Its removal, for example by a GitOps tool, must not restart the
-/// brokers again.
-fn restart_request(cluster: &Cluster, observed: &ObservedCluster) -> Option<String> {
+/// The values of the annotation that requests a restart. Neither its removal, for example by a GitOps tool, nor a return to an
+/// earlier value may restart the brokers again.
+fn restart_requests(cluster: &Cluster, observed: &ObservedCluster) -> RequestHistory {
     let recorded = || cluster.status.as_ref().and_then(|status| status.rollout.as_ref()?.restart.clone());
-    let of_brokers = || observed.stateful_sets.values().find_map(build::restart_of);
+    let of_brokers: Vec<RequestHistory> = observed.stateful_sets.values().filter_map(build::restarts_of).collect();
+    // During a rollout, only some brokers have recorded the latest request.
+    let is_superseded = |request: &str| of_brokers.iter().any(|history| history.is_earlier(request));
+    let latest = of_brokers.iter().find(|history| !history.last.as_deref().is_some_and(is_superseded));
     let requested = cluster
         .annotations()
         .get(names::RESTART_ANNOTATION)
         .map(|request| fingerprint::shortened(request, MAX_RESTART_LENGTH));
-    requested.or_else(recorded).or_else(of_brokers)
+    latest.cloned().unwrap_or_default().with(requested.or_else(recorded).as_deref())
 }
 
 fn former_ports(listeners: &[Listener], observed: &ObservedCluster) -> BTreeMap<i32, String> {

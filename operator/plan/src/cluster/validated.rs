@@ -18,6 +18,7 @@ use super::omitted::OmittedKinds;
 use super::pod_additions::Additions;
 use super::resolved::{Broker, Image, Storage};
 use crate::failure::ValidationError;
+use crate::request_history::RequestHistory;
 
 /// What the operator must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,8 +91,8 @@ pub struct ValidatedCluster {
     pub template: Template,
     /// Console, schema registry and REST proxy. A refused one does not affect the brokers.
     pub http_services: HttpServices,
-    /// Value of the annotation that requests a restart.
-    pub restart: Option<String>,
+    /// The values of the annotation that requests a restart. The pod template contains the last one.
+    pub restarts: RequestHistory,
     /// What the operator must not change.
     pub pause: Pause,
     /// Namespace of the operator.

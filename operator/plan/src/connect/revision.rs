@@ -23,6 +23,7 @@ use crate::cluster::build::label_selector;
 use crate::cluster::certificates::text_of;
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::fingerprint;
+use crate::request_history::RequestHistory;
 use crate::user::client_files::{CA, CERTIFICATE, PASSWORD};
 
 /// The image of a new Connect without `spec.image`: the version that the tests run.
@@ -47,6 +48,9 @@ pub struct Revision {
     pub default_image: Option<String>,
     /// The last value of the annotation that requests a restart. Its removal restarts nothing.
     pub restart: Option<String>,
+    /// Hashes of the values before it. A return to one of them restarts nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier_restarts: Option<String>,
     /// Name of the workers' listener.
     pub listener: String,
     /// Whether the workers have a User.
@@ -88,8 +92,10 @@ impl Revision {
         present: Option<&Self>,
         operator: &OperatorSettings,
     ) -> Self {
-        let restart =
-            connect.annotations().get(names::RESTART_ANNOTATION).cloned().or_else(|| present?.restart.clone());
+        let restarts =
+            present.map(|of| RequestHistory { last: of.restart.clone(), earlier: of.earlier_restarts.clone() });
+        let requested = connect.annotations().get(names::RESTART_ANNOTATION).map(String::as_str);
+        let RequestHistory { last: restart, earlier: earlier_restarts } = restarts.unwrap_or_default().with(requested);
         let inputs = hash_inputs(connect, valid, secrets, restart.as_deref());
         if let Some(present) = present.filter(|present| present.inputs == inputs) {
             return present.clone();
@@ -110,6 +116,7 @@ impl Revision {
             inputs,
             default_image: connect.spec.image.is_none().then(|| default_image.to_owned()),
             restart,
+            earlier_restarts,
             listener: valid.listener.name.clone(),
             has_user: valid.user.is_some(),
             client_settings: config::client_settings(connect, &valid.listener),

@@ -4,11 +4,12 @@
 use k8s_openapi::jiff::Timestamp;
 use kube_core::ResourceExt;
 use odradek_crds::connector::{Restarts, TargetState};
-use odradek_crds::{Connector, names};
+use odradek_crds::{Connector, ConnectorStatus, names};
 
 use super::owner::is_established;
 use super::workers::{ObservedConnector, Settings, State};
 use crate::fingerprint;
+use crate::request_history::RequestHistory;
 
 /// Seconds from a failure to the first restart. Each further delay is twice as long.
 const FIRST_RESTART_SECONDS: i64 = 10;
@@ -70,8 +71,7 @@ pub fn plan<'a>(
     };
     let (state, status) = (observed.connector().state, resource.status.as_ref());
     let is_requested = is_established(resource)
-        && restart_request(resource)
-            .is_some_and(|request| status.is_some_and(|status| status.observed_restart != Some(request)));
+        && status.is_some_and(|status| completed_restarts(status).is_new(restart_request(resource).as_deref()));
     let is_due = observed.has_failure()
         && resource.spec.auto_restart != Some(false)
         && status.and_then(|status| status.restarts.as_ref()).is_some_and(|past| seconds_to_restart(past, now) <= 0);
@@ -102,6 +102,10 @@ pub fn seconds_to_restart(past: &Restarts, now: Timestamp) -> i64 {
 pub(super) fn restart_request(resource: &Connector) -> Option<String> {
     let request = resource.annotations().get(names::RESTART_ANNOTATION)?;
     Some(fingerprint::shortened(request, MAX_RESTART_REQUEST_LENGTH))
+}
+
+pub(super) fn completed_restarts(status: &ConnectorStatus) -> RequestHistory {
+    RequestHistory { last: status.observed_restart.clone(), earlier: status.earlier_restarts.clone() }
 }
 
 pub(super) fn state_of(target: TargetState) -> State {

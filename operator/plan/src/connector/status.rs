@@ -8,7 +8,7 @@ use odradek_crds::{Connect, Connector, ConnectorStatus};
 
 use super::owner::{CONFLICT, is_established};
 use super::redaction::Redactor;
-use super::requests::{MAX_RESTART_SECONDS, Request, restart_request, state_of};
+use super::requests::{MAX_RESTART_SECONDS, Request, completed_restarts, restart_request, state_of};
 use super::workers::{Instance, ObservedConnector, State};
 use crate::conditions::{self, NewCondition};
 use crate::failure::PhaseFailure;
@@ -59,6 +59,7 @@ pub fn derive(resource: &Connector, report: &Report<'_>, redactor: &Redactor, no
     let is_owner = report.observed.is_some() || !report.done.is_empty() || (is_established(resource) && !has_lost);
     // The annotation of a new or restored resource is not a request.
     let is_restarted = !is_established(resource) || report.done.contains(&Request::Restart);
+    let completed = completed_restarts(&previous).with(restart_request(resource).filter(|_| is_restarted).as_deref());
     let mut status = ConnectorStatus {
         observed_generation: resource.metadata.generation,
         connector_name: is_owner.then(|| resource.connector_name().to_owned()),
@@ -66,8 +67,8 @@ pub fn derive(resource: &Connector, report: &Report<'_>, redactor: &Redactor, no
         topics: previous.topics.clone(),
         restarts: restarts(previous.restarts.clone(), report, now)
             .filter(|_| resource.spec.auto_restart != Some(false)),
-        observed_restart: restart_request(resource)
-            .and_then(|request| if is_restarted { Some(request) } else { previous.observed_restart.clone() }),
+        observed_restart: completed.last,
+        earlier_restarts: completed.earlier,
         ..ConnectorStatus::default()
     };
     if let Some(observed) = report.observed {

@@ -15,6 +15,7 @@ use crate::certificates::{
 };
 use crate::cluster::certificates::text_of;
 use crate::cluster::client_access::ClientsAuthority;
+use crate::request_history::RequestHistory;
 
 /// The CA that signs the certificates of clients.
 #[derive(Clone, Debug)]
@@ -32,8 +33,8 @@ pub struct UserCertificate {
     pub identity: Identity,
     /// End of its validity.
     pub expires_at: Timestamp,
-    /// Value of the annotation that requested the last rotation.
-    pub rotation: Option<String>,
+    /// The requests for a rotation that have had their effect.
+    pub rotation: RequestHistory,
 }
 
 /// Determines the certificate. `present` is the User's Secret. Its certificate is kept until it expires soon, the key
@@ -48,8 +49,8 @@ pub fn determine(
     present: Option<&Secret>,
     now: Timestamp,
 ) -> Result<UserCertificate, CertificateError> {
-    let requested = user.annotations().get(names::ROTATE_ANNOTATION);
-    let rotated = present.and_then(|secret| secret.annotations().get(names::ROTATE_ANNOTATION)).cloned();
+    let requested = user.annotations().get(names::ROTATE_ANNOTATION).map(String::as_str);
+    let rotated = present.map(RequestHistory::of_rotations).unwrap_or_default();
     let text = |file| present.and_then(|secret| text_of(secret, file));
     let present = text(CERTIFICATE).zip(text(KEY)).map(|(certificate, key)| Identity { certificate, key });
     let days = |days: Option<i32>, default: Duration| {
@@ -64,8 +65,7 @@ pub fn determine(
         // Otherwise a certificate with a short validity would be renewed all the time.
         renewal: days(spec.renewal_days, authority.renewal).min(validity / 2),
     };
-    let is_due = why_due(present.as_ref(), &request, &signer.identity, now).is_some()
-        || requested.is_some_and(|requested| rotated.as_ref() != Some(requested));
+    let is_due = why_due(present.as_ref(), &request, &signer.identity, now).is_some() || rotated.is_new(requested);
     let identity = match present {
         Some(present) if !is_due => present,
         // Brokers would refuse a certificate of a CA that they do not trust yet.
@@ -74,7 +74,7 @@ pub fn determine(
         }
         _ => sign(&signer.identity, &request, now)?,
     };
-    Ok(UserCertificate { expires_at: end(&identity)?, identity, rotation: requested.cloned().or(rotated) })
+    Ok(UserCertificate { expires_at: end(&identity)?, identity, rotation: rotated.with(requested) })
 }
 
 /// The certificates in the Secret of a User, if its clients may still depend on one of these CAs: it has signed them, or they have
@@ -98,7 +98,7 @@ pub fn is_distrusted(secret: &Secret, published: &Secret) -> bool {
 impl UserCertificate {
     /// The annotations of the User's Secret.
     pub fn annotations(&self) -> BTreeMap<String, String> {
-        self.rotation.iter().map(|value| (names::ROTATE_ANNOTATION.to_owned(), value.clone())).collect()
+        self.rotation.rotation_annotations()
     }
 }
 
@@ -192,6 +192,8 @@ mod tests {
         assert_ne!(second.identity, first.identity);
         assert_eq!(with(Some("1"), Some(&second)), second);
         assert_eq!(with(None, Some(&second)), second);
+        let third = with(Some("2"), Some(&second));
+        assert_eq!(with(Some("1"), Some(&third)), third, "a revert");
     }
 
     #[test]

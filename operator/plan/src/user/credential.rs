@@ -16,6 +16,7 @@ use odradek_security::sasl::salt_like_kafka;
 
 use super::client_files::PASSWORD;
 use crate::cluster::certificates::text_of;
+use crate::request_history::RequestHistory;
 
 /// Letters of generated passwords: 32, so that each has 5 random bits, and none that URLs, shells or YAML interpret.
 const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
@@ -37,16 +38,15 @@ pub struct Credential {
     pub password: String,
     /// The salt, as text. It is not secret.
     pub salt: String,
-    /// Value of the annotation that requested the last rotation.
-    pub rotation: Option<String>,
+    /// The requests for a rotation that have had their effect.
+    pub rotation: RequestHistory,
 }
 
 impl Credential {
     /// The annotations of the User's Secret.
     pub fn annotations(&self) -> BTreeMap<String, String> {
         let salt = (names::SALT_ANNOTATION.to_owned(), self.salt.clone());
-        let rotation = self.rotation.iter().map(|value| (names::ROTATE_ANNOTATION.to_owned(), value.clone()));
-        rotation.chain([salt]).collect()
+        self.rotation.rotation_annotations().into_iter().chain([salt]).collect()
     }
 }
 
@@ -60,20 +60,20 @@ impl fmt::Debug for Credential {
 /// Determines the credential: `chosen` is the password that the spec refers to, `present` the User's Secret. Without
 /// either, the password is generated.
 pub fn determine(user: &User, chosen: Option<String>, present: Option<&Secret>, entropy: &Entropy) -> Credential {
-    let requested = user.annotations().get(names::ROTATE_ANNOTATION);
+    let requested = user.annotations().get(names::ROTATE_ANNOTATION).map(String::as_str);
     let annotation = |name: &str| present.and_then(|secret| secret.annotations().get(name)).cloned();
-    let rotated = annotation(names::ROTATE_ANNOTATION);
+    let rotated = present.map(RequestHistory::of_rotations).unwrap_or_default();
     let present_password = present.and_then(|secret| text_of(secret, PASSWORD)).filter(|text| check(text).is_ok());
     let password = match (chosen, &present_password) {
         (Some(chosen), _) => chosen,
-        (None, Some(present)) if requested.is_none() || requested == rotated.as_ref() => present.clone(),
+        (None, Some(present)) if !rotated.is_new(requested) => present.clone(),
         (None, _) => generate(&entropy.password),
     };
     let salt = annotation(names::SALT_ANNOTATION).filter(|_| present_password.as_ref() == Some(&password));
     Credential {
         password,
         salt: salt.unwrap_or_else(|| String::from_utf8_lossy(&salt_like_kafka(&entropy.salt)).into_owned()),
-        rotation: requested.cloned().or(rotated),
+        rotation: rotated.with(requested),
     }
 }
 
@@ -166,6 +166,8 @@ mod tests {
         // Without the annotation, the Secret remembers it.
         assert_eq!(determine(&user(None), None, Some(&secret(&rotated)), &FIRST), rotated);
         assert_eq!(determine(&user(Some("2")), None, Some(&secret(&rotated)), &FIRST).password, first.password);
+        let again = determine(&user(Some("2")), None, Some(&secret(&rotated)), &FIRST);
+        assert_eq!(determine(&user(Some("1")), None, Some(&secret(&again)), &SECOND), again, "a revert");
         // A new User with the annotation has a new password anyway.
         let new = determine(&user(Some("1")), None, None, &FIRST);
         assert_eq!(determine(&user(Some("1")), None, Some(&secret(&new)), &SECOND), new);

@@ -87,6 +87,7 @@ mod tests {
     use odradek_security::sasl::ScramMechanism::{Sha256, Sha512};
 
     use super::*;
+    use crate::request_history::RequestHistory;
 
     fn desired() -> DesiredUser {
         let rules = "
@@ -106,7 +107,7 @@ mod tests {
     }
 
     fn credential() -> Credential {
-        Credential { password: "secret".into(), salt: "salt".into(), rotation: None }
+        Credential { password: "secret".into(), salt: "salt".into(), rotation: RequestHistory::default() }
     }
 
     /// What the brokers have after the changes.

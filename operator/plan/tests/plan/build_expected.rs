@@ -325,6 +325,23 @@ fn the_removal_of_a_request_restarts_no_broker() {
 }
 
 #[test]
+fn a_reverted_request_restarts_no_broker_again() {
+    let requesting = |value: &str| {
+        let mut cluster = fixture("small.yaml");
+        cluster.metadata.annotations = Some([(names::RESTART_ANNOTATION.to_owned(), value.to_owned())].into());
+        cluster
+    };
+    let mut existing = observed(built(&requesting("1"), &ObservedCluster::default()));
+    let restarted = workload(&requesting("2"), &existing).stateful_set;
+    assert_ne!(restarted.spec, existing.stateful_sets[&0].spec);
+    // The rollout reaches another broker first.
+    for id in [1, 0] {
+        existing.stateful_sets.insert(id, restarted.clone());
+        assert_eq!(workload(&requesting("1"), &existing).stateful_set, restarted);
+    }
+}
+
+#[test]
 fn dynamic_settings_and_log_levels_restart_no_broker() {
     let mut cluster = fixture("small.yaml");
     let existing = observed(built(&cluster, &ObservedCluster::default()));

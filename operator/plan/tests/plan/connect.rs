@@ -120,6 +120,18 @@ fn only_a_changed_input_replaces_the_revision_of_an_older_operator() {
 }
 
 #[test]
+fn a_reverted_request_restarts_no_worker() {
+    let mut restarted = connect("{}");
+    let mut present: Option<Revision> = None;
+    for (value, is_changed) in [(1, true), (2, true), (1, false), (2, false), (3, true)] {
+        restarted.metadata.annotations = yaml(&format!("{{odradek.dev/restart: '{value}'}}"));
+        let next = Some(revision(&restarted, "YQ==", present.as_ref()));
+        assert_eq!(next != present, is_changed, "{value}");
+        present = next;
+    }
+}
+
+#[test]
 fn a_value_cannot_add_a_worker_setting() {
     let built = revision(&connect(r#"{config: {z: " é\\\nlisteners=x"}}"#), "", None);
     let file = &built.template.metadata.unwrap().annotations.unwrap()["odradek.dev/worker.properties"];

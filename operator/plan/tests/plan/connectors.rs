@@ -146,7 +146,9 @@ fn restarts_back_off_although_the_task_runs_for_a_moment_after_each() {
 #[test]
 fn each_new_value_of_the_annotation_restarts_once_but_not_after_a_restore() {
     let (mut resource, long) = (resource(""), "x".repeat(300));
-    for (value, requests) in [("1", ""), ("1", ""), ("2", "Restarted"), ("2", ""), (&long, "Restarted"), (&long, "")] {
+    for (value, requests) in
+        [("1", ""), ("1", ""), ("2", "Restarted"), ("1", ""), ("2", ""), (&long, "Restarted"), (&long, "")]
+    {
         resource.annotations_mut().insert("odradek.dev/restart".into(), value.into());
         assert_eq!(reconcile(&mut resource, "RUNNING RUNNING", 0).0, requests, "{value}");
     }

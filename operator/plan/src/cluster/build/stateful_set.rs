@@ -32,6 +32,7 @@ use crate::cluster::pod_layout::{
 use crate::cluster::resolved::{Broker, Image, Storage};
 use crate::cluster::validated::ValidatedCluster;
 use crate::fingerprint;
+use crate::request_history::RequestHistory;
 
 /// Annotation of the pod template with a hash of the configuration, so that a change creates a new revision.
 const CONFIG_ANNOTATION: &str = "odradek.dev/config";
@@ -78,6 +79,8 @@ pub(super) fn stateful_set(
         let json = serde_json::to_string(additions).expect("Kubernetes objects are plain JSON");
         annotations.insert(ADDITIONS_ANNOTATION.to_owned(), json);
     }
+    let earlier = valid.restarts.earlier.clone();
+    annotations.extend(earlier.map(|hashes| (names::EARLIER_REQUESTS_ANNOTATION.to_owned(), hashes)));
     // It outlives the claim.
     annotations.extend(broker.released.clone().map(|request| (names::RELEASED_ANNOTATION.to_owned(), request)));
     StatefulSet {
@@ -124,10 +127,12 @@ pub fn image_of(stateful_set: &StatefulSet) -> Option<Image> {
     })
 }
 
-/// The last request for a restart that an existing StatefulSet has.
-pub fn restart_of(stateful_set: &StatefulSet) -> Option<String> {
+/// The requests for a restart that an existing StatefulSet has recorded, if any.
+pub fn restarts_of(stateful_set: &StatefulSet) -> Option<RequestHistory> {
     let template = stateful_set.spec.as_ref()?.template.metadata.as_ref()?;
-    template.annotations.as_ref()?.get(names::RESTART_ANNOTATION).cloned()
+    let last = template.annotations.as_ref()?.get(names::RESTART_ANNOTATION)?;
+    let earlier = stateful_set.annotations().get(names::EARLIER_REQUESTS_ANNOTATION).cloned();
+    Some(RequestHistory { last: Some(last.clone()), earlier })
 }
 
 /// The Secret that the brokers share, in an existing StatefulSet.
@@ -155,7 +160,7 @@ fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config
     all_labels.extend(scheduling::host_spread_label(valid));
     let mut annotations = additions.annotations;
     annotations.insert(CONFIG_ANNOTATION.into(), config_hash(config_map));
-    annotations.extend(valid.restart.clone().map(|value| (names::RESTART_ANNOTATION.to_owned(), value)));
+    annotations.extend(valid.restarts.last.clone().map(|value| (names::RESTART_ANNOTATION.to_owned(), value)));
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(all_labels),

@@ -43,7 +43,7 @@ pub(super) fn status(previous: &ClusterStatus, valid: &ValidatedCluster, report:
         updated: count(updated),
         total: count(total),
         current: report.current.filter(|_| !is_complete),
-        restart: valid.restart.clone(),
+        restart: valid.restarts.last.clone(),
         settings: settings_to_restart(previous, valid, report),
         reason,
     }
