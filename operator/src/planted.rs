@@ -21,6 +21,10 @@ pub enum PlantedBug {
     ClientsCaDroppedAtOnce,
     /// A broker is restarted for a pod that Kubernetes refuses.
     NoDryRun,
+    /// An unbound claim that differs from the spec is deleted, even if a backup program has created it.
+    RestoredClaimRecreated,
+    /// A return to an earlier value of the annotation rotates the credential again.
+    EarlierRotationsForgotten,
 }
 
 /// The planted bug that is switched on, if any.

@@ -24,6 +24,7 @@ use super::key;
 use super::objects::{Writer, call_failure};
 use crate::calls::with_timeout;
 use crate::context::Context;
+use crate::planted::PlantedBug;
 
 /// Starts a pod that reads to which Kafka cluster the volumes belong, if only they know. Deletes it once that is known.
 /// Returns what the adoption of the volumes waits for.
@@ -59,6 +60,7 @@ pub(super) async fn recreate_unbound(writer: &Writer<'_>, report: &mut Reconcile
     let (storage, observed) = (&writer.valid.storage, &mut report.observed);
     let has_to_go = |id: &i32, claim: &PersistentVolumeClaim| {
         let is_own = volume::is_created_by(writer.cluster, claim);
+        let is_own = is_own || writer.context.planted.has(PlantedBug::RestoredClaimRecreated);
         is_own && volume::has_to_be_recreated(storage, claim, observed.pods.get(id))
     };
     let outdated: Vec<i32> =

@@ -4,7 +4,7 @@
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
 use kube::{Resource, ResourceExt};
-use odradek_crds::User;
+use odradek_crds::{User, names};
 use odradek_plan::failure::PhaseFailure;
 use odradek_plan::ownership::check_owner;
 use odradek_plan::user::secret;
@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 use crate::apply::{ApplyError, phase_failure};
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
+use crate::planted::PlantedBug;
 
 /// The User's own Secret. Refuses one of another owner, and adopts one that was restored without its owner.
 pub(super) async fn read(user: &User, context: &Context) -> Result<Option<Secret>, UserOutcome> {
@@ -26,6 +27,11 @@ pub(super) async fn read(user: &User, context: &Context) -> Result<Option<Secret
     if let Some(present) = &present {
         check_owner(present, &secret::ownership(user))
             .map_err(|error| outcome_of(&phase_failure(&ApplyError::Ownership(error))))?;
+    }
+    if context.planted.has(PlantedBug::EarlierRotationsForgotten)
+        && let Some(present) = &mut present
+    {
+        present.annotations_mut().remove(names::EARLIER_REQUESTS_ANNOTATION);
     }
     Ok(present)
 }

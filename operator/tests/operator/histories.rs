@@ -125,6 +125,8 @@ async fn each_planted_bug_is_found() {
         (PlantedBug::SecretsNotWatched, "Secret"),
         (PlantedBug::ClientsCaDroppedAtOnce, "has locked out"),
         (PlantedBug::NoDryRun, "no broker runs"),
+        (PlantedBug::RestoredClaimRecreated, "the restored claim was deleted"),
+        (PlantedBug::EarlierRotationsForgotten, "the revert has changed the password"),
     ];
     futures::future::join_all(searches.map(async |(bug, symptom)| {
         for seed in chosen_seeds().unwrap_or(0..200) {

@@ -21,6 +21,18 @@ pub(super) enum Login {
     Certificate,
 }
 
+/// How a backup program connects a restored claim with its data.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum ClaimSource {
+    VolumeName,
+    Snapshot,
+    Populator,
+    /// As Velero's data mover does.
+    Selector,
+    /// The claim is an ordinary one, and the program copies files into its volume.
+    Files,
+}
+
 /// What differs between new resources. Each kind uses the fields that it has.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Spec {
@@ -86,6 +98,15 @@ pub(super) enum Action {
     },
     /// Deletes the Cluster by mistake, changes its policy in time, and restores it with an old request to give up its volume.
     RestoreCluster(Cascade),
+    /// Replaces the claim with a copy that is larger than the spec and not bound yet, under the same Cluster or a restored one.
+    RestoreClaim {
+        source: ClaimSource,
+        keeps_cluster: bool,
+    },
+    /// Requests two rotations, and returns to the first value.
+    RevertRotation(Slot),
+    /// Requests two restarts, and returns to the first value.
+    RevertRestart,
     DeleteOwned(Kind, &'static str),
     /// Kills the operator at one of its next writes, before or after the API server gets it.
     KillOperator {
@@ -172,7 +193,7 @@ impl Generator {
         let (any, user) = (&[Kind::Topic, Kind::User], &[Kind::User]);
         let (spec, flag, write) = (self.spec(), self.pick(&[false, true]), self.random.between(0, 3));
         let cascade = self.pick(&[Cascade::Background, Cascade::Foreground, Cascade::Orphan]);
-        let action = match self.random.between(0, 100) {
+        let action = match self.random.between(0, 105) {
             0..12 => Action::Create(self.slot(any, false), spec),
             12..22 => Action::Edit(self.slot(any, true), Edit::Repair),
             22..29 => Action::Edit(self.slot(any, true), Edit::Pause),
@@ -209,6 +230,18 @@ impl Generator {
             }
             92..96 => Action::KillOperator { write, is_applied: flag },
             96..98 => Action::FailWrite { write, is_applied: flag },
+            100..102 => Action::RestoreClaim {
+                source: self.pick(&[
+                    ClaimSource::VolumeName,
+                    ClaimSource::Snapshot,
+                    ClaimSource::Populator,
+                    ClaimSource::Selector,
+                    ClaimSource::Files,
+                ]),
+                keeps_cluster: flag,
+            },
+            102..104 => Action::RevertRotation(self.slot(user, true)),
+            104 => Action::RevertRestart,
             _ => Action::DelayWatches { ms: self.random.between(200, 2000) },
         };
         if let Action::Delete(slot, _) | Action::Move { from: slot, .. } = action {

@@ -194,7 +194,7 @@ impl Snapshot {
 pub(super) struct Expectations {
     /// The resources after the last action. Those that were deleted since the last check are still there.
     pub(super) resources: Resources,
-    claim: Option<String>,
+    pub(super) claim: Option<String>,
     topic_ids: BTreeMap<String, String>,
     /// The uids of the resources that managed a topic or user, and have been admitted ever since.
     owners: BTreeSet<String>,

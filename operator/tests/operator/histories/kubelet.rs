@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use odradek_assembly::config::{Config, Coordination};
 use odradek_assembly::{HostResources, RunningBroker};
 use serde_json::{Value, json};
@@ -14,6 +14,10 @@ use tokio::sync::{Mutex, watch};
 use super::resources::{CLAIM, Kind, Namespaces, file, is_deleted, items, text, uid};
 
 pub(super) const POD: &str = "c-0-0";
+/// Annotation of a restored claim with the directory of its original.
+pub(super) const DIRECTORY: &str = "example.com/directory";
+/// Annotation of a restored claim that cannot be bound yet.
+pub(super) const RESTORING: &str = "example.com/restoring";
 const INTERVAL: Duration = Duration::from_millis(300);
 
 pub(super) struct Kubelet {
@@ -78,6 +82,8 @@ impl Kubelet {
     }
 
     async fn start(&self, pod: &Value) -> Result<RunningBroker> {
+        let unbound = self.namespaces.home(Kind::PersistentVolumeClaim).get(CLAIM).await?.context("no claim")?;
+        ensure!(unbound["metadata"]["annotations"][RESTORING].is_null(), "the volume is being restored");
         let bound = json!({"status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}});
         let claim =
             self.namespaces.home(Kind::PersistentVolumeClaim).patch_status(CLAIM, bound).await?.context("no claim")?;
@@ -85,7 +91,7 @@ impl Kubelet {
         let config_map = self.namespaces.home(Kind::ConfigMap).get(name).await?.context("no ConfigMap")?;
         self.mount_certificates(pod).await?;
         let mut config = Config::parse(text(&config_map["data"]["broker.yaml"]))?;
-        config.data_folder = self.folder.path().join(uid(&claim));
+        config.data_folder = self.folder.path().join(directory(&claim));
         config.coordination = Coordination::SingleBroker;
         (config.discovery, config.cluster_secret_file, config.http) = (None, None, None);
         for listener in &mut config.listeners {
@@ -115,6 +121,11 @@ impl Kubelet {
         }
         Ok(())
     }
+}
+
+/// The name of the directory that stands for the volume of a claim.
+pub(super) fn directory(claim: &Value) -> &str {
+    claim["metadata"]["annotations"][DIRECTORY].as_str().unwrap_or(uid(claim))
 }
 
 fn volume<'a>(pod: &'a Value, name: &str) -> &'a Value {

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The Cluster, the operator and the kubelet of one history. Performs its actions.
 
+mod earlier_states;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -140,6 +142,11 @@ impl World {
                 }
             }
             Action::RestoreCluster(cascade) => Box::pin(self.restore_cluster(cascade)).await?,
+            Action::RestoreClaim { source, keeps_cluster } => {
+                Box::pin(self.restore_claim(source, keeps_cluster)).await?
+            }
+            Action::RevertRotation(slot) => Box::pin(self.revert_rotation(slot)).await?,
+            Action::RevertRestart => Box::pin(self.revert_restart()).await?,
             Action::DeleteOwned(kind, name) => {
                 // Nothing replaces the object during a pause, and only the spec could describe the next StatefulSet.
                 if kind != Kind::Pod {
