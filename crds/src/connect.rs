@@ -69,6 +69,7 @@ pub struct ConnectSpec {
     pub cluster_ref: ClusterRef,
 
     /// Name of the Cluster's listener for the workers. Defaults to an internal listener, preferably one with passwords.
+    /// Existing workers keep their current listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 11))]
     pub listener: Option<String>,

@@ -15,7 +15,8 @@ use crate::user::SecretKeyRef;
 #[serde(rename_all = "camelCase")]
 pub struct Console {
     /// Name of the listener whose accounts are used to log in. Defaults to one with oauth if oidc is set, otherwise one
-    /// with passwords, or else one without authentication. Prefers internal listeners.
+    /// with passwords, or else one without authentication. Prefers internal listeners. An existing console keeps its
+    /// current listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 11))]
     pub listener: Option<String>,

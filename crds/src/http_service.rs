@@ -38,7 +38,7 @@ pub struct ReplicatedService {
     pub replicas: Option<i32>,
 
     /// Name of the listener whose accounts are used to log in. Defaults to one with passwords, or else one without
-    /// authentication. Prefers internal listeners.
+    /// authentication. Prefers internal listeners. An existing service keeps its current listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 11))]
     pub listener: Option<String>,
@@ -53,6 +53,11 @@ pub struct ReplicatedService {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = r"^https?://[^/?#@\s]+/?$"))]
     pub public_url: Option<String>,
+
+    /// Allows publicUrl on a listener without authentication, and allows the service to drop its login when its
+    /// listener does. Defaults to false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_anonymous: Option<bool>,
 
     /// The fields that all HTTP services have.
     #[serde(flatten)]

@@ -115,7 +115,7 @@ async fn changes_reach_the_console_unless_they_are_refused_or_paused(test: &Test
 
     // As garbage collection does.
     test.api::<Secret>().delete(NAME, &DeleteParams::default()).await.unwrap();
-    edit(test, json!({"console": {"listener": null}})).await;
+    edit(test, json!({"console": {"listener": "people"}})).await;
     reconcile_user(test, NAME).await;
     edit(test, json!({})).await;
     assert_eq!(kinds(test, NAME).await, "Service ServiceAccount Role RoleBinding User Deployment");

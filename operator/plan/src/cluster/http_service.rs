@@ -10,6 +10,7 @@ pub mod condition;
 mod console;
 mod fields;
 mod kind;
+mod present;
 mod replicated;
 mod rest_proxy;
 mod schema_registry;
@@ -24,6 +25,8 @@ use odradek_crds::template::PodTemplate;
 use odradek_crds::user::{AclRule, AuthenticationType, SecretKeyRef};
 
 pub use self::kind::ServiceKind;
+use self::present::PresentService;
+use super::ObservedCluster;
 use super::client_access::ClientListener;
 use super::operator_settings::OperatorSettings;
 use super::pod_additions::PodAdditions;
@@ -39,6 +42,8 @@ pub struct HttpService {
     pub replicas: i32,
     /// Name of the listener whose accounts the callers have.
     pub listener: String,
+    /// Annotations of the Service, from which later reconciliations read the listener.
+    pub record: BTreeMap<String, String>,
     pub access: Access,
     /// `None` if the service has no credentials of its own.
     pub account: Option<Account>,
@@ -115,14 +120,21 @@ pub struct ServiceListeners {
 }
 
 /// Validates the fields of all services.
-pub(super) fn validate(cluster: &Cluster, operator: &OperatorSettings) -> HttpServices {
+pub(super) fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &OperatorSettings) -> HttpServices {
     let spec = &cluster.spec;
-    let validate = |kind| match kind {
-        ServiceKind::SchemaRegistry => {
-            spec.schema_registry.as_ref().map(|field| schema_registry::validate(field, cluster, operator))
+    let validate = |kind| {
+        let present = &PresentService::read(kind, cluster, observed);
+        match kind {
+            ServiceKind::SchemaRegistry => {
+                spec.schema_registry.as_ref().map(|field| schema_registry::validate(field, present, cluster, operator))
+            }
+            ServiceKind::RestProxy => {
+                spec.rest_proxy.as_ref().map(|field| rest_proxy::validate(field, present, cluster, operator))
+            }
+            ServiceKind::Console => {
+                spec.console.as_ref().map(|field| console::validate(field, present, cluster, operator))
+            }
         }
-        ServiceKind::RestProxy => spec.rest_proxy.as_ref().map(|field| rest_proxy::validate(field, cluster, operator)),
-        ServiceKind::Console => spec.console.as_ref().map(|field| console::validate(field, cluster, operator)),
     };
     ServiceKind::ALL.into_iter().filter_map(|kind| Some((kind, validate(kind)?))).collect()
 }

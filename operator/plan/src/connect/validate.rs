@@ -182,7 +182,8 @@ fn claim(connect: &Connect) -> Claim {
     }
 }
 
-/// A new listener of the Cluster does not move the workers, as long as theirs works.
+/// An edit of the Cluster's listeners does not move existing workers, with one exception: they leave a listener without
+/// a login if the brokers check ACLs, which would lock them out.
 fn choose_listener<'a>(
     connect: &Connect,
     listeners: &'a [Listener],
@@ -202,6 +203,16 @@ fn choose_listener<'a>(
         ]
     };
     let given = connect.spec.listener.as_ref();
+    if given.is_none()
+        && let Some(lost) = present.filter(|name| usable().all(|listener| listener.name != *name))
+    {
+        let message = format!(
+            "spec.listener: required, since the workers' listener {lost} was removed or changed to oauth; name another \
+             listener of Cluster {}",
+            connect.spec.cluster_ref.name
+        );
+        return Err(ValidationError { reason: "UnknownListener", message });
+    }
     let chosen = usable().filter(|listener| given.is_none_or(|name| *name == listener.name)).min_by_key(rank);
     chosen.map(|listener| &listener.name).ok_or_else(|| {
         let known: Vec<&str> = usable().map(|listener| listener.name.as_str()).collect();

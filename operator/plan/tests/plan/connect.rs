@@ -94,10 +94,13 @@ fn a_refused_connect_names_the_field() {
 
 #[test]
 fn workers_keep_their_listener_while_it_works() {
-    let chosen = |present| validate(&connect("{}"), Some(&cluster()), &[], present).unwrap().listener.name;
+    let chosen = |present| {
+        validate(&connect("{}"), Some(&cluster()), &[], present)
+            .map_or_else(|failure| failure.reason.to_owned(), |valid| valid.listener.name)
+    };
     assert_eq!(
         [None, Some("machines"), Some("plain"), Some("gone")].map(chosen),
-        ["people", "machines", "people", "people"]
+        ["people", "machines", "people", "UnknownListener"]
     );
 }
 

@@ -2,14 +2,14 @@
 //! `spec.restProxy`: what differs from the registry, whose tests cover the shared builder.
 
 use odradek_plan::cluster::client_access;
-use odradek_plan::cluster::http_service::ServiceKind::{RestProxy, SchemaRegistry};
+use odradek_plan::cluster::http_service::ServiceKind::{Console, RestProxy, SchemaRegistry};
 use odradek_plan::user::client_files::{self, Login, Proof};
 use odradek_security::sasl::ScramMechanism::{Sha256, Sha512};
 use serde_json::json;
 
 use crate::build_expected::{assert_expected, documents};
 use crate::http_services::{Built, CLEAR, MACHINES, OPEN, OUTSIDE, SCRAM, TOKENS, running, step, with_peers};
-use crate::planned::created;
+use crate::planned::{created, yaml};
 
 #[test]
 fn the_objects_of_a_proxy_are_the_expected_ones() {
@@ -67,4 +67,49 @@ fn a_user_gets_the_options_of_curl_for_a_proxy_that_accepts_it() {
         assert_eq!((url, options), expected.unzip());
         assert_eq!(files.contains_key("rest-proxy-ca.crt"), url == Some(own));
     }
+}
+
+#[test]
+fn an_edit_of_the_listeners_moves_no_service() {
+    let fields = "restProxy: {}, schemaRegistry: {}, console: {allowAnonymous: true}";
+    let (before, stricter) = (running(&[OPEN, CLEAR], fields), MACHINES.replace("machines", "clear"));
+    for kind in [RestProxy, SchemaRegistry, Console] {
+        let mut observed = created(&before);
+        observed.services.insert(kind.name("c"), Built::of(kind, &before).objects.service);
+        for (listeners, expected) in [
+            ([SCRAM, CLEAR], "Write clear"),
+            ([OPEN, stricter.as_str()], "False/NoLogin"),
+            ([OPEN, SCRAM], "False/UnknownListener"),
+        ] {
+            let found = step(kind, &running(&listeners, fields), &observed);
+            assert!(found.starts_with(expected), "{kind:?}: {found}");
+        }
+    }
+}
+
+#[test]
+fn a_proxy_is_opened_to_everyone_only_on_request() {
+    let before = running(&[CLEAR], "restProxy: {}");
+    let mut observed = created(&before);
+    observed.services.insert(RestProxy.name("c"), Built::of(RestProxy, &before).objects.service);
+    for (field, expected) in [
+        ("{}", "False/AnonymousNotAllowed: spec.restProxy.listener"),
+        ("{listener: open, publicUrl: 'https://p.example'}", "False/AnonymousNotAllowed: spec.restProxy.publicUrl"),
+        ("{listener: open}", "Write open"),
+        ("{allowAnonymous: true, publicUrl: 'https://p.example'}", "Write clear"),
+    ] {
+        let after = running(&[OPEN, "{name: clear, port: 9093, type: internal}"], &format!("restProxy: {field}"));
+        let found = step(RestProxy, &after, &observed);
+        assert!(found.starts_with(expected), "{field}: {found}");
+    }
+}
+
+#[test]
+fn a_public_proxy_of_an_older_operator_stays_valid() {
+    let mut cluster = running(&[OPEN], "restProxy: {allowAnonymous: true, publicUrl: 'https://p.example'}");
+    cluster.spec.rest_proxy = yaml("{publicUrl: 'https://p.example'}");
+    let mut observed = created(&cluster);
+    assert!(step(RestProxy, &cluster, &observed).starts_with("False/AnonymousNotAllowed"));
+    observed.services.insert(RestProxy.name("c"), yaml("{metadata: {name: c-rest-proxy}}"));
+    assert_eq!(step(RestProxy, &cluster, &observed), "Write open");
 }

@@ -92,6 +92,7 @@ spec:
     listener: inner
     tls: false
     publicUrl: https://schemas.example.com
+    allowAnonymous: false
     networkPolicyPeers: *peers
     resources: *resources
     pod: *service-pod
@@ -100,6 +101,7 @@ spec:
     listener: inner
     tls: false
     publicUrl: https://records.example.com
+    allowAnonymous: false
     networkPolicyPeers: *peers
     resources: *resources
     pod: *service-pod

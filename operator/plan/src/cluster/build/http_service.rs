@@ -63,7 +63,7 @@ pub fn http_service(valid: &ValidatedCluster, service: &HttpService, listeners: 
         selector: Some(service_selector(valid, kind)),
         ..ServiceSpec::default()
     };
-    let of_services = metadata(valid, kind, services::common_additions(valid));
+    let mut of_services = metadata(valid, kind, services::common_additions(valid));
     let peers_service = kind.peers_service(&valid.name).map(|name| Service {
         metadata: ObjectMeta { name: Some(name), ..of_services.clone() },
         // A pod that stops is not ready, and still holds consumer instances and jobs.
@@ -74,6 +74,7 @@ pub fn http_service(valid: &ValidatedCluster, service: &HttpService, listeners: 
         }),
         status: None,
     });
+    of_services.annotations.get_or_insert_default().extend(service.record.clone());
     ServiceObjects {
         service: Service { metadata: of_services, spec: Some(spec), status: None },
         peers_service,

@@ -5,10 +5,12 @@ use k8s_openapi::api::rbac::v1::PolicyRule;
 use kube_core::ResourceExt;
 use odradek_crds::cluster::Listener;
 use odradek_crds::console::{Console, Oidc};
+use odradek_crds::security::AuthenticationType;
 use odradek_crds::user::{AclOperation, AclResourceType, AclRule};
 use odradek_crds::{Cluster, GROUP};
 
 use super::fields::{self, allow, refusal};
+use super::present::PresentService;
 use super::{Access, HttpService, SecretFile, ServiceKind};
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::failure::ValidationError;
@@ -18,10 +20,17 @@ const KIND: ServiceKind = ServiceKind::Console;
 /// A console has one pod, since its sessions are in the memory of one process.
 pub(super) fn validate(
     spec: &Console,
+    present: &PresentService,
     cluster: &Cluster,
     operator: &OperatorSettings,
 ) -> Result<HttpService, ValidationError> {
-    let listener = fields::listener(KIND, spec.listener.as_deref(), spec.oidc.is_some(), &cluster.spec.listeners)?;
+    let (listeners, has_oidc) = (&cluster.spec.listeners, spec.oidc.is_some());
+    // A user who adds `oidc` asks for a listener with tokens.
+    let lacks_tokens = |name: &str| {
+        listeners.iter().any(|of| of.name == name && fields::authentication(of) != Some(AuthenticationType::OAuth))
+    };
+    let kept = present.listener.as_deref().filter(|name| !(has_oidc && lacks_tokens(name)));
+    let listener = fields::listener(KIND, spec.listener.as_deref(), kept, has_oidc, listeners)?;
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let mut service = HttpService {
         account: fields::account(listener, acls()),

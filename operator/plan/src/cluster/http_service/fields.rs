@@ -8,7 +8,7 @@ use odradek_crds::security::AuthenticationType;
 use odradek_crds::template::PodTemplate;
 use odradek_crds::user::{self, AclOperation, AclResource, AclResourceType, AclRule};
 
-use super::{Access, Account, HttpService, ServiceKind};
+use super::{Access, Account, HttpService, ServiceKind, present};
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::cluster::pod_additions;
 use crate::failure::ValidationError;
@@ -50,6 +50,7 @@ pub(super) fn validate(
         kind,
         replicas: 1,
         listener: listener.name.clone(),
+        record: present::record(listener),
         access: if has_login { Access::Login } else { Access::Anonymous },
         account: None,
         has_tls: false,
@@ -80,10 +81,12 @@ pub(super) fn authentication(listener: &Listener) -> Option<AuthenticationType> 
     listener.authentication.as_ref().map(|authentication| authentication.type_)
 }
 
-/// The named listener, or else the most suitable one, which may still not fit.
+/// The named listener, or else the `kept` one of an existing service, or else the most suitable one. The result may
+/// still not fit.
 pub(super) fn listener<'a>(
     kind: ServiceKind,
     name: Option<&str>,
+    kept: Option<&str>,
     prefers_tokens: bool,
     listeners: &'a [Listener],
 ) -> Result<&'a Listener, ValidationError> {
@@ -97,11 +100,14 @@ pub(super) fn listener<'a>(
         };
         (login, listener.type_ != ListenerType::Internal, listener.tls != Some(true))
     };
-    let is_meant = |listener: &&Listener| name.is_none_or(|name| name == listener.name);
+    let is_meant = |listener: &&Listener| name.or(kept).is_none_or(|name| name == listener.name);
     listeners.iter().filter(is_meant).min_by_key(rank).ok_or_else(|| {
         let known: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
-        let (name, known) = (name.unwrap_or_default(), known.join(", "));
-        refusal(kind, "UnknownListener", &format!("listener: spec.listeners has no {name:?}; use one of {known}"))
+        let problem = match name {
+            Some(name) => format!("spec.listeners has no {name:?}"),
+            None => format!("required, since its current listener {} was removed", kept.unwrap_or_default()),
+        };
+        refusal(kind, "UnknownListener", &format!("listener: {problem}; use one of {}", known.join(", ")))
     })
 }
 

@@ -9,6 +9,7 @@ use odradek_crds::security::AuthenticationType;
 use odradek_crds::user::AclRule;
 
 use super::fields::{self, refusal};
+use super::present::PresentService;
 use super::{Access, Account, HttpService, ServiceKind};
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::failure::ValidationError;
@@ -21,12 +22,25 @@ pub(super) fn validate(
     kind: ServiceKind,
     spec: &ReplicatedService,
     acls: Vec<AclRule>,
+    present: &PresentService,
     cluster: &Cluster,
     operator: &OperatorSettings,
 ) -> Result<HttpService, ValidationError> {
-    let listener = fields::listener(kind, spec.listener.as_deref(), false, &cluster.spec.listeners)?;
+    let kept = present.listener.as_deref();
+    let listener = fields::listener(kind, spec.listener.as_deref(), kept, false, &cluster.spec.listeners)?;
     let mut service = fields::validate(kind, &spec.workload, spec.public_url.as_ref(), listener, cluster, operator)?;
     let has_login = service.access == Access::Login;
+    if !has_login && spec.allow_anonymous != Some(true) {
+        let is_kept = kept == Some(listener.name.as_str());
+        if is_kept && spec.public_url.is_some() && spec.public_url == present.legacy_public_url {
+            // The service was public before `allowAnonymous` existed. It stays valid as long as it has no record.
+            service.record.clear();
+        } else if spec.public_url.is_some() {
+            return Err(refuse_anonymous(kind, "publicUrl", listener));
+        } else if is_kept && present.has_login {
+            return Err(refuse_anonymous(kind, "listener", listener));
+        }
+    }
     service.replicas = spec.replicas.unwrap_or(DEFAULT_REPLICAS);
     service.account = account(kind, acls, listener, &cluster.spec.listeners)?;
     // Unlike SCRAM, HTTP sends the password itself.
@@ -39,6 +53,17 @@ pub(super) fn validate(
     Ok(service)
 }
 
+fn refuse_anonymous(kind: ServiceKind, field: &str, listener: &Listener) -> ValidationError {
+    let problem = format!(
+        "{field}: listener {} has no authentication, so everyone who reaches the {} could use it without a login; use \
+         a listener with authentication, or set {}.allowAnonymous",
+        listener.name,
+        kind.title(),
+        kind.field()
+    );
+    refusal(kind, "AnonymousNotAllowed", &problem)
+}
+
 /// The service's own account; `None` for a listener without authentication.
 fn account(
     kind: ServiceKind,
@@ -49,7 +74,7 @@ fn account(
     if fields::authentication(callers) != Some(AuthenticationType::OAuth) {
         return Ok(fields::account(callers, acls));
     }
-    fields::account(fields::listener(kind, None, false, all)?, acls).map(Some).ok_or_else(|| {
+    fields::account(fields::listener(kind, None, None, false, all)?, acls).map(Some).ok_or_else(|| {
         let problem = format!(
             "listener: listener {} accepts only tokens, which the operator cannot issue; add a listener with \
              authentication by scram-sha-512 for the {}'s own account",

@@ -7,6 +7,7 @@ use odradek_crds::user::AclOperation::{Create, DescribeConfigs, Read, Write};
 use odradek_crds::user::AclResourceType;
 
 use super::fields::allow;
+use super::present::PresentService;
 use super::{HttpService, ServiceKind, replicated};
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::failure::ValidationError;
@@ -21,6 +22,7 @@ const MIN_FEATURE_LEVEL: i32 = 5;
 
 pub(super) fn validate(
     spec: &ReplicatedService,
+    present: &PresentService,
     cluster: &Cluster,
     operator: &OperatorSettings,
 ) -> Result<HttpService, ValidationError> {
@@ -29,7 +31,7 @@ pub(super) fn validate(
         allow(AclResourceType::Group, Some(GROUP), &[Read]),
         allow(AclResourceType::TransactionalId, Some(GROUP), &[Write]),
     ];
-    let service = replicated::validate(KIND, spec, acls, cluster, operator)?;
+    let service = replicated::validate(KIND, spec, acls, present, cluster, operator)?;
     check_feature_level(cluster)?;
     Ok(service)
 }
