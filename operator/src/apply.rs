@@ -211,7 +211,9 @@ fn field_ownership_patch(live: &ObjectMeta, is_restored: bool) -> Option<Value> 
     let entries = live.managed_fields.as_ref()?;
     let is_update =
         |entry: &ManagedFieldsEntry| entry.operation.as_deref() == Some("Update") && entry.subresource.is_none();
-    let has_own = entries.iter().any(|entry| entry.manager.as_deref() == Some(OPERATOR));
+    // The operator also applies the status of a User. That entry lists no field of the spec.
+    let is_own = |entry: &ManagedFieldsEntry| entry.manager.as_deref() == Some(OPERATOR) && entry.subresource.is_none();
+    let has_own = entries.iter().any(is_own);
     let creator = match entries.iter().find(|entry| is_update(entry)) {
         Some(first) if is_restored && !has_own => first.manager.as_deref(),
         _ => Some(OPERATOR),
@@ -220,9 +222,7 @@ fn field_ownership_patch(live: &ObjectMeta, is_restored: bool) -> Option<Value> 
     if !entries.iter().any(is_from_create) {
         return None;
     }
-    let applied = |entry: &ManagedFieldsEntry| {
-        entry.manager.as_deref() == Some(OPERATOR) && entry.operation.as_deref() == Some("Apply")
-    };
+    let applied = |entry: &ManagedFieldsEntry| is_own(entry) && entry.operation.as_deref() == Some("Apply");
     // If there is an entry of an apply, it already has the relevant fields.
     let has_applied_entry = entries.iter().any(applied);
     let entries: Vec<ManagedFieldsEntry> = entries
@@ -308,6 +308,13 @@ mod tests {
         assert_eq!(patch["metadata"]["managedFields"][1]["manager"], "kubectl");
         assert_eq!(patch["metadata"]["resourceVersion"], "7");
         assert!(field_ownership_patch(&meta(vec![entry(OPERATOR, "Apply")]), false).is_none());
+
+        let of_status = ManagedFieldsEntry { subresource: Some("status".into()), ..entry(OPERATOR, "Apply") };
+        for (creator, is_restored) in [(OPERATOR, false), ("velero", true)] {
+            let live = meta(vec![entry(creator, "Update"), of_status.clone()]);
+            let patch = field_ownership_patch(&live, is_restored).unwrap();
+            assert_eq!(patch["metadata"]["managedFields"], json!([entry(OPERATOR, "Apply"), of_status]));
+        }
 
         let restored = meta(vec![entry("velero", "Update")]);
         assert!(field_ownership_patch(&restored, false).is_none());

@@ -240,8 +240,9 @@ async fn manage(
     if written.is_err() || awaits_authorizer || awaits_trust || pending.is_some() {
         record_name(user, context).await?;
     }
-    let obstacles =
-        [written?, plan::no_authorization(desired, cluster.has_authorization), validate::exceeded_quota(user, cluster)];
+    let unchecked =
+        plan::no_authorization(desired, cluster.has_authorization).filter(|_| !validate::is_generated(user));
+    let obstacles = [written?, unchecked, validate::exceeded_quota(user, cluster)];
     if awaits_authorizer {
         let message =
             "brokers of this version store access control lists only once the rollout has restarted one of them";

@@ -23,7 +23,7 @@ use crate::ownership::is_controlled_by;
 use crate::user::client_files::{BOOTSTRAP_SERVERS, CA};
 
 /// The User for this listener; `None` if the listener has no accounts of the operator.
-pub(super) fn user(connect: &Connect, listener: &ClientListener, has_authorization: bool) -> Option<User> {
+pub(super) fn user(connect: &Connect, listener: &ClientListener) -> Option<User> {
     let type_ = match listener.authentication {
         ListenerAuthentication::None | ListenerAuthentication::Token => return None,
         ListenerAuthentication::Certificate => AuthenticationType::Tls,
@@ -35,9 +35,9 @@ pub(super) fn user(connect: &Connect, listener: &ClientListener, has_authorizati
     let spec = UserSpec {
         cluster_ref: connect.spec.cluster_ref.clone(),
         authentication: Authentication { type_, password: None, validity_days: None, renewal_days: None },
-        // A User with access control lists that no broker checks does not become ready.
-        authorization: has_authorization
-            .then(|| Authorization { type_: AuthorizationType::Simple, acls: acls(connect) }),
+        // Even if the Cluster has no authorization: the brokers follow that field only when they restart, and a paused
+        // Connect does not follow it at all.
+        authorization: Some(Authorization { type_: AuthorizationType::Simple, acls: acls(connect) }),
         quotas: None,
         paused: None,
         template: None,

@@ -65,7 +65,14 @@ pub fn validate(
         let cause = format!("not all brokers of Cluster {} serve listener {name} yet; see its conditions", key.name);
         return Err(wait((CLUSTER_NOT_AVAILABLE, cause)));
     };
-    let user = account::user(connect, listener, referenced.has_authorization);
+    let mut user = account::user(connect, listener);
+    if !referenced.has_authorization
+        && let Some(user) = &mut user
+        && crate::user::validate::validate(user, &[], &state).is_err()
+    {
+        // ACLs that no broker checks are no reason to refuse the Connect.
+        user.spec.authorization = None;
+    }
     if let Some(Err(errors)) = user.as_ref().map(|user| crate::user::validate::validate(user, &[], &state)) {
         let failure = refusal(&errors);
         let cause = failure.message.replace("spec.authorization.acls", "spec.acls");

@@ -121,6 +121,12 @@ pub fn claim(user: &User) -> Claim {
     }
 }
 
+/// Whether the operator has generated the User for a Connect or an HTTP service. Anyone can set this label, so it must
+/// not decide about access.
+pub fn is_generated(user: &User) -> bool {
+    user.labels().get("app.kubernetes.io/managed-by").is_some_and(|manager| manager == crate::OPERATOR)
+}
+
 /// Whether the brokers may have access for this User.
 pub fn is_managed(user: &User) -> bool {
     managed_name(user).is_some()

@@ -15,6 +15,7 @@ use odradek_plan::connect::revision::{MountedSecrets, Revision};
 use odradek_plan::connect::rollout::{self, Workers};
 use odradek_plan::connect::status::{self, Outcome};
 use odradek_plan::connect::validate::validate;
+use odradek_plan::user::validate::is_generated;
 use serde_json::{Map, Value, json};
 
 use crate::planned::{self, settings, yaml};
@@ -102,6 +103,19 @@ fn workers_keep_their_listener_while_it_works() {
         [None, Some("machines"), Some("plain"), Some("gone")].map(chosen),
         ["people", "machines", "people", "UnknownListener"]
     );
+}
+
+#[test]
+fn the_user_of_the_workers_does_not_depend_on_authorization() {
+    let mut unchecked = cluster();
+    unchecked.spec.authorization = None;
+    let user = |of: &Connect, cluster: &Cluster| validate(of, Some(cluster), &[], None).unwrap().user.unwrap();
+    assert_eq!(user(&connect("{}"), &unchecked), user(&connect("{}"), &cluster()));
+    assert!(is_generated(&user(&connect("{}"), &unchecked)));
+
+    let mut beyond_prefixes = connect("{acls: [{resource: {type: topic, name: orders}, operations: [Read]}]}");
+    beyond_prefixes.metadata.namespace = Some("team".into());
+    assert_eq!(user(&beyond_prefixes, &unchecked).spec.authorization, None);
 }
 
 #[test]

@@ -109,7 +109,9 @@ fn a_console_with_passwords_has_a_user_that_may_only_describe() {
     assert_eq!(client_files::candidates(&User::new("other", user.spec), &listeners), listeners);
 
     let unauthorized = Built::of(Console, &running(&[SCRAM], "console: {}"));
-    assert_eq!(unauthorized.objects.user.unwrap().spec.authorization, None);
+    let user = unauthorized.objects.user.unwrap();
+    assert_eq!(json(&user.spec)["authorization"]["acls"], yaml::<Value>(acls));
+    assert!(validate_user::is_generated(&user));
 }
 
 #[test]

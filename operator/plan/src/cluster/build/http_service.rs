@@ -172,8 +172,8 @@ fn user(valid: &ValidatedCluster, account: &Account, mut metadata: ObjectMeta) -
     let spec = UserSpec {
         cluster_ref: ClusterRef { name: valid.name.clone(), namespace: None },
         authentication: Authentication { type_, password: None, validity_days: None, renewal_days: None },
-        // A User with access control lists that no broker checks does not become ready.
-        authorization: valid.authorization.is_some().then_some(authorization),
+        // Even without `spec.authorization`: after its removal, brokers check ACLs until they have restarted.
+        authorization: Some(authorization),
         quotas: None,
         paused: None,
         template: None,
