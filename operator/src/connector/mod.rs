@@ -94,7 +94,7 @@ impl Reconciliation<'_> {
         let withholding = Redactor::default();
         let is_quoting = observed.is_some_and(|observed| status::quotes_workers(&self.resource, observed));
         let redactor = if is_quoting { &poll.secrets(connect, client).await?.redactor } else { &withholding };
-        let settings = settings::build(&self.resource, connect, &poll.plugins);
+        let settings = settings::build(&self.resource, connect, &poll.plugins, observed);
         let planned = match pause {
             Some(_) => Vec::new(),
             None => requests::plan(&self.resource, observed, settings.as_ref().ok(), Timestamp::now()),

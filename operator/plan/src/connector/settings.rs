@@ -8,7 +8,7 @@ use odradek_crds::connector::{INVALID_CONFIG, UNKNOWN_CLASS};
 use odradek_crds::{Connect, Connector, names};
 
 use super::owner::{MARKER, marker};
-use super::workers::Settings;
+use super::workers::{ObservedConnector, Settings};
 use crate::cluster::settings::normalized;
 use crate::failure::PhaseFailure;
 
@@ -16,6 +16,7 @@ const NAME: &str = "name";
 const CLASS: &str = "connector.class";
 const MAX_TASKS: &str = "tasks.max";
 const VERSION: &str = "connector.plugin.version";
+const SINK_GROUP: &str = "consumer.override.group.id";
 
 /// What determines a setting that `spec.config` must not have.
 pub fn controlled_by(setting: &str) -> Option<&'static str> {
@@ -29,12 +30,17 @@ pub fn controlled_by(setting: &str) -> Option<&'static str> {
     }
 }
 
-/// The settings of the connector. `spec.config` overrides those for clients.
+/// The settings of the connector. `spec.config` overrides those for clients. `observed` is the existing connector.
 ///
 /// # Errors
 /// Fails if `spec.config` is invalid or contains a setting that the operator controls, the workers lack the class or
 /// version, or the Connect has not reported the needed client settings yet.
-pub fn build(resource: &Connector, connect: &Connect, plugins: &[PluginStatus]) -> Result<Settings, PhaseFailure> {
+pub fn build(
+    resource: &Connector,
+    connect: &Connect,
+    plugins: &[PluginStatus],
+    observed: Option<&ObservedConnector>,
+) -> Result<Settings, PhaseFailure> {
     let (spec, name) = (&resource.spec, resource.connector_name());
     let given = normalized(&spec.config, |setting, value| match controlled_by(setting) {
         Some(source) => Err(format!("set by {source}; remove it")),
@@ -49,8 +55,13 @@ pub fn build(resource: &Connector, connect: &Connect, plugins: &[PluginStatus]) 
     ]);
     settings.extend(spec.version.clone().map(|version| (VERSION.into(), version)));
     if find_plugin(resource, plugins)?.type_ == "sink" {
-        // Kafka's default, `connect-<name>`, would be the same group in all Connects of a cluster.
-        settings.insert("consumer.override.group.id".into(), format!("{}.{name}", connect.group_id()));
+        let group = match observed.filter(|existing| !existing.is_source()) {
+            // Another group has no offsets, so the sink would deliver all records again.
+            Some(existing) => existing.setting(SINK_GROUP).map(str::to_owned),
+            // Kafka's default, `connect-<name>`, would be the same group in all Connects of a cluster.
+            None => Some(format!("{}.{name}", connect.group_id())),
+        };
+        settings.extend(group.map(|group| (SINK_GROUP.to_owned(), group)));
     }
     let of_clients = connect.status.as_ref().map(|status| &status.client_settings).filter(|all| !all.is_empty());
     for prefix in &spec.client_prefixes {

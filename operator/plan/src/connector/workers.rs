@@ -105,6 +105,10 @@ impl ObservedConnector {
         self.info.as_ref()?.config.get(name)?.as_deref()
     }
 
+    pub(super) fn is_source(&self) -> bool {
+        self.info.as_ref().is_some_and(|info| info.type_.as_deref() == Some("source"))
+    }
+
     pub(super) fn has_settings(&self, wanted: &Settings) -> bool {
         self.info.as_ref().is_some_and(|info| info.config.len() == wanted.len())
             && wanted.iter().all(|(name, value)| self.setting(name) == Some(value.as_str()))

@@ -40,7 +40,7 @@ fn secret(name: &str, entries: &[(&str, &str)]) -> Secret {
 fn build(resource: &Connector, connect: &Connect) -> Result<Settings, PhaseFailure> {
     settings::check_references(resource, connect, &[secret("db", &[("password", "x")])])?;
     let plugin = PluginStatus { class: "io.JdbcConnector".into(), type_: "sink".into(), version: Some("v1".into()) };
-    settings::build(resource, connect, &[plugin])
+    settings::build(resource, connect, &[plugin], None)
 }
 
 /// A connector with the settings of `resource("")`. The first state is its own, the others are those of its tasks.
@@ -74,6 +74,23 @@ fn the_spec_overrides_the_settings_for_clients() {
     });
     assert_eq!(json!(build(&resource, &connect()).unwrap()), expected);
     assert!(!build(&resource, &Connect { status: None, ..connect() }).unwrap_err().stalled);
+}
+
+#[test]
+fn an_existing_sink_keeps_its_group_unless_the_spec_names_another() {
+    const GROUP: &str = "consumer.override.group.id";
+    let plugins = [PluginStatus { class: "Jdbc".into(), type_: "sink".into(), version: None }];
+    for (type_, config, fields, expected) in [
+        ("sink", json!({}), "", None),
+        ("sink", json!({GROUP: "old"}), "", Some("old")),
+        ("sink", json!({GROUP: "old"}), "config: {consumer.override.group.id: new}", Some("new")),
+        ("source", json!({}), "", Some("shop.etl.copy")),
+    ] {
+        let info = json!({"config": config, "tasks": [], "type": type_});
+        let existing: ObservedConnector = serde_json::from_value(json!({"info": info})).unwrap();
+        let built = settings::build(&resource(fields), &connect(), &plugins, Some(&existing)).unwrap();
+        assert_eq!(built.get(GROUP).map(String::as_str), expected, "{info}");
+    }
 }
 
 #[test]
