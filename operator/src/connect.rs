@@ -18,7 +18,7 @@ use odradek_plan::connect::revision::{MountedSecrets, Revision, given_secrets};
 use odradek_plan::connect::rollout::{self, Workers};
 use odradek_plan::connect::status::{self, Outcome};
 use odradek_plan::connect::validate::{self, cluster_key};
-use odradek_plan::connect::{account, build, certificates};
+use odradek_plan::connect::{account, build, certificates, listener_change};
 use odradek_plan::failure::{PhaseFailure, WRITE_CONFLICT};
 use odradek_plan::ownership::{OwnershipError, check_owner};
 use odradek_plan::{OPERATOR, summary};
@@ -109,7 +109,7 @@ impl Reconciler<'_> {
         if !settings.omitted.disruption_budgets {
             self.write(&build::budget(connect)).await?;
         }
-        let wanted = Box::pin(self.prepare_revision(cluster, &rest, workers.revision().as_ref())).await;
+        let wanted = Box::pin(self.prepare_revision(cluster, &rest, workers)).await;
         Box::pin(self.roll_out(wanted.as_deref(), workers)).await?;
         let wanted = wanted?;
         if workers.revision().is_some_and(|present| present.inputs == wanted.inputs) {
@@ -140,14 +140,21 @@ impl Reconciler<'_> {
         &self,
         cluster: Option<&Cluster>,
         rest: &Secret,
-        present: Option<&Revision>,
+        workers: &Workers,
     ) -> Result<Box<Revision>, PhaseFailure> {
         let (connect, key) = (self.connect, cluster_key(self.connect));
         let siblings = self.context.connects.select(|other| cluster_key(other) == key);
-        let valid = validate::validate(connect, cluster, &siblings, present.map(|present| present.listener.as_str()))?;
+        let present = workers.revision();
+        let present = present.as_ref();
+        let mut valid =
+            validate::validate(connect, cluster, &siblings, present.map(|present| present.listener.as_str()))?;
+        let live: Option<User> = self.get(&names::connect(&connect.name_any())).await.map_err(failed)?;
+        if let Some((cluster, live)) = cluster.zip(live.as_ref()) {
+            listener_change::keep_former_listener(&mut valid, connect, cluster, live, workers)?;
+        }
         // Before `spec.secrets`, so that a missing Secret does not delay the removal of a permission.
         let user = match &valid.user {
-            Some(desired) => Some(self.write(desired).await?),
+            Some(desired) => Some(self.write_over(desired, live.as_ref()).await?),
             None => None,
         };
         let mut listed = Vec::new();
@@ -162,7 +169,7 @@ impl Reconciler<'_> {
         let mut of_user = None;
         if let Some(user) = &user {
             of_user = self.get(&user.name_any()).await.map_err(failed)?;
-            account::check(user, of_user.as_ref(), &valid.listener)?;
+            account::check(user, of_user.as_ref(), valid.former_listener.as_ref().unwrap_or(&valid.listener))?;
         }
         let secrets = MountedSecrets { rest, user: of_user.as_ref(), listed: &listed };
         Ok(Box::new(Revision::wanted(connect, &valid, secrets, present, &self.context.settings)))

@@ -17,7 +17,7 @@ use odradek_operator::metrics::Metrics;
 use odradek_plan::fingerprint;
 use serde_json::{Value, json};
 
-use crate::http_services::{self, assert_no_write, kinds, reconcile_user};
+use crate::http_services::{self, assert_no_write, file, kinds, reconcile_user};
 use crate::scenario::scenario;
 use crate::support::{TestEnvironment, condition};
 
@@ -41,6 +41,7 @@ async fn connects() {
     scenario!(a_newer_operator_writes_nothing(&mut test));
     scenario!(a_wrong_change_reaches_no_worker(&test));
     scenario!(a_changed_secret_restarts_the_workers(&test));
+    scenario!(another_listener_reaches_only_the_canary(&test));
     scenario!(a_restored_connect_keeps_its_workers(&test));
     scenario!(a_listener_without_logins_needs_no_user(&test));
     scenario!(a_deleted_stateful_set_returns_with_its_image(&test));
@@ -186,6 +187,15 @@ async fn a_changed_secret_restarts_the_workers(test: &TestEnvironment) {
     assert!(!has_pod(test, CANARY).await);
     assert_eq!(edit(test, json!({"paused": null})).await, "RollingUpdate");
     finish_rollout(test).await;
+}
+
+async fn another_listener_reaches_only_the_canary(test: &TestEnvironment) {
+    assert_eq!(edit(test, json!({"listener": "first"})).await, "RollingUpdate");
+    assert!(has_pod(test, CANARY).await);
+    reconcile_user(test, NAME).await;
+    assert_eq!(file(test, NAME, "bootstrap-servers").await.unwrap(), "c-bootstrap.shop.svc:9094");
+    edit(test, json!({"listener": null})).await;
+    assert_eq!(reconcile(test).await, "Reconciled");
 }
 
 async fn a_restored_connect_keeps_its_workers(test: &TestEnvironment) {

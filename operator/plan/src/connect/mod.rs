@@ -6,6 +6,7 @@ pub mod build;
 pub mod certificates;
 pub mod config;
 mod diagnosis;
+pub mod listener_change;
 mod pod;
 pub mod revision;
 pub mod rollout;

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::core::v1::{
-    Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar, ExecAction, PodSpec,
-    PodTemplateSpec, Probe, ResourceRequirements, SecretVolumeSource, Volume, VolumeMount,
+    Container, DownwardAPIProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar,
+    ExecAction, PodSpec, PodTemplateSpec, Probe, ProjectedVolumeSource, ResourceRequirements, SecretProjection,
+    SecretVolumeSource, Volume, VolumeMount, VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -119,7 +120,8 @@ struct Files {
 }
 
 impl Files {
-    fn add_texts(&mut self, volume: &str, folder: &str, texts: Vec<(&str, String)>) {
+    /// Stores the texts in annotations, and returns the items that mount them.
+    fn annotate(&mut self, texts: Vec<(&str, String)>) -> Vec<DownwardAPIVolumeFile> {
         let mut items = Vec::new();
         for (file, text) in texts {
             let annotation = format!("odradek.dev/{file}");
@@ -127,9 +129,27 @@ impl Files {
             items.push(DownwardAPIVolumeFile { path: file.into(), field_ref, ..DownwardAPIVolumeFile::default() });
             self.annotations.insert(annotation, text);
         }
+        items
+    }
+
+    fn add_texts(&mut self, volume: &str, folder: &str, texts: Vec<(&str, String)>) {
+        let items = self.annotate(texts);
         let downward_api = Some(DownwardAPIVolumeSource { items: Some(items), default_mode: None });
         self.volumes.push(Volume { name: volume.into(), downward_api, ..Volume::default() });
         self.mounts.push(read_only(volume, folder));
+    }
+
+    /// Mounts a Secret in which the texts replace the files of the same names: the kubelet lets the last source win.
+    fn add_secret_with_texts(&mut self, volume: &str, name: &str, texts: Vec<(&str, String)>) {
+        let secret = Some(SecretProjection { name: name.into(), ..SecretProjection::default() });
+        let downward_api = Some(DownwardAPIProjection { items: Some(self.annotate(texts)) });
+        let sources = Some(vec![
+            VolumeProjection { secret, ..VolumeProjection::default() },
+            VolumeProjection { downward_api, ..VolumeProjection::default() },
+        ]);
+        let projected = Some(ProjectedVolumeSource { sources, ..ProjectedVolumeSource::default() });
+        self.volumes.push(Volume { name: volume.into(), projected, ..Volume::default() });
+        self.mounts.push(read_only(volume, &format!("{SECRETS_FOLDER}/{name}")));
     }
 
     fn add_secret(&mut self, volume: &str, name: &str, source: SecretVolumeSource) {
@@ -155,12 +175,14 @@ fn files(connect: &Connect, valid: &ValidatedConnect) -> Files {
         &names::connect_rest_secret(&name),
         SecretVolumeSource { items, ..SecretVolumeSource::default() },
     );
-    if valid.user.is_some() {
+    let mut texts = vec![(BOOTSTRAP_SERVERS, listener.bootstrap_servers.clone())];
+    texts.extend(listener.ca.clone().map(|ca| (CA, ca)));
+    if valid.former_listener.is_some() {
+        files.add_secret_with_texts("user-and-listener", &names::connect(&name), texts);
+    } else if valid.user.is_some() {
         files.add_secret("user", &names::connect(&name), SecretVolumeSource::default());
     } else {
         // The references of Connectors work with every listener.
-        let mut texts = vec![(BOOTSTRAP_SERVERS, listener.bootstrap_servers.clone())];
-        texts.extend(listener.ca.clone().map(|ca| (CA, ca)));
         files.add_texts("listener", &format!("{SECRETS_FOLDER}/{}", names::connect(&name)), texts);
     }
     for (index, secret) in connect.spec.secrets.iter().enumerate() {

@@ -178,7 +178,11 @@ fn hash_inputs(
     }
     let listener = &valid.listener;
     // The other files of a User depend on the release.
-    let of_user = secrets.user.map(|secret| [PASSWORD, CERTIFICATE, CA].map(|file| text_of(secret, file)));
+    let of_user = secrets.user.map(|secret| {
+        // The hash must not change again when the Secret follows the workers to their new listener.
+        let ca = if valid.former_listener.is_some() { listener.ca.clone() } else { text_of(secret, CA) };
+        [text_of(secret, PASSWORD), text_of(secret, CERTIFICATE), ca]
+    });
     let ca = listener.ca.as_ref().filter(|_| of_user.is_none());
     let connection = json!([listener.bootstrap_servers, listener.security_protocol(), listener.mechanism(), ca]);
     let store = secrets.rest.data.as_ref().and_then(|data| data.get(KEY_STORE));

@@ -54,6 +54,18 @@ impl Workers {
             && self.pods.iter().all(|pod| is_ready(pod) && self.is_updated(pod) == Some(true))
     }
 
+    /// Whether a change must not reach the workers before a canary has tried it.
+    pub(super) fn are_protected(&self, connect: &Connect) -> bool {
+        connect.spec.replicas > 0
+            && self.have_run()
+            && connect.annotations().get(names::SKIP_DRY_RUN_ANNOTATION).is_none_or(|value| value != "true")
+    }
+
+    fn have_run(&self) -> bool {
+        self.pods.iter().any(is_running)
+            || self.stateful_set.as_ref().is_some_and(|live| live.annotations().contains_key(HAS_RUN_ANNOTATION))
+    }
+
     pub(super) fn is_updated(&self, pod: &Pod) -> Option<bool> {
         is_updated(self.stateful_set.as_ref()?, Some(pod))
     }
@@ -76,11 +88,8 @@ pub fn step<'a>(connect: &Connect, wanted: Result<&Revision, &PhaseFailure>, wor
     let Some(target) = wanted.ok().or(present.as_ref()) else { return Step::default() };
     let former = present.as_ref().filter(|present| present.inputs != target.inputs);
     let is_trying = |canary: &Pod| target.is_tried_by(canary) && !has_ended(canary);
-    let has_run = workers.pods.iter().any(is_running)
-        || workers.stateful_set.as_ref().is_some_and(|live| live.annotations().contains_key(HAS_RUN_ANNOTATION));
-    let needs_canary = replicas > 0
-        && has_run
-        && connect.annotations().get(names::SKIP_DRY_RUN_ANNOTATION).is_none_or(|value| value != "true")
+    let has_run = workers.have_run();
+    let needs_canary = workers.are_protected(connect)
         && !workers.canary.as_ref().is_some_and(|canary| is_trying(canary) && is_ready(canary));
     let kept = former.filter(|_| needs_canary);
     let is_needed = |canary: &Pod| match wanted {

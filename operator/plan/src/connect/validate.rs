@@ -28,6 +28,8 @@ pub struct ValidatedConnect {
     pub listener: ClientListener,
     /// Their account; `None` if the listener has no authentication.
     pub user: Option<User>,
+    /// The listener that the User's Secret still describes while the workers move to `listener`.
+    pub former_listener: Option<ClientListener>,
     pub(super) additions: PodAdditions,
 }
 
@@ -80,7 +82,12 @@ pub fn validate(
             if cause.starts_with("spec.") { "" } else { "metadata.name and spec.acls define the workers' User: " };
         return Err(PhaseFailure { message: format!("{context}{cause}"), ..failure });
     }
-    Ok(ValidatedConnect { listener: listener.clone(), user, additions: additions(connect).map_err(refuse)? })
+    Ok(ValidatedConnect {
+        listener: listener.clone(),
+        user,
+        former_listener: None,
+        additions: additions(connect).map_err(refuse)?,
+    })
 }
 
 /// The errors that depend on no other object.

@@ -11,10 +11,11 @@ use odradek_crds::{Cluster, Connect};
 use odradek_plan::certificates::Certificate;
 use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::connect::certificates;
+use odradek_plan::connect::listener_change::keep_former_listener;
 use odradek_plan::connect::revision::{MountedSecrets, Revision};
 use odradek_plan::connect::rollout::{self, Workers};
 use odradek_plan::connect::status::{self, Outcome};
-use odradek_plan::connect::validate::validate;
+use odradek_plan::connect::validate::{ValidatedConnect, validate};
 use odradek_plan::user::validate::is_generated;
 use serde_json::{Map, Value, json};
 
@@ -116,6 +117,37 @@ fn the_user_of_the_workers_does_not_depend_on_authorization() {
     let mut beyond_prefixes = connect("{acls: [{resource: {type: topic, name: orders}, operations: [Read]}]}");
     beyond_prefixes.metadata.namespace = Some("team".into());
     assert_eq!(user(&beyond_prefixes, &unchecked).spec.authorization, None);
+}
+
+#[test]
+fn the_user_stays_on_the_former_listener_until_the_workers_have_left_it() {
+    let mut cluster = cluster();
+    cluster.spec.listeners[0].authentication = yaml("{type: scram-sha-512}");
+    let live = validate(&connect("{}"), Some(&cluster), &[], None).unwrap().user.unwrap();
+    let planned = |spec: &str, workers: &Workers| {
+        let mut valid = validate(&connect(spec), Some(&cluster), &[], None).unwrap();
+        keep_former_listener(&mut valid, &connect(spec), &cluster, &live, workers).map(|()| valid)
+    };
+    let built = |valid: &ValidatedConnect, of_user: &str| {
+        let user: Secret = yaml(of_user);
+        let secrets = MountedSecrets { rest: &Secret::default(), user: Some(&user), listed: &[] };
+        Revision::wanted(&connect("{}"), valid, secrets, None, &settings())
+    };
+    let old = workers(&revision(&connect("{}"), "", None), READY);
+    assert_eq!(planned("{listener: machines}", &old).unwrap_err().reason, "AuthenticationDiffers");
+    assert_eq!(planned("{listener: machines, replicas: 0}", &old).unwrap().former_listener, None);
+
+    let moving = planned("{listener: plain}", &old).unwrap();
+    assert_eq!(moving.user.as_ref(), Some(&live));
+    let new = built(&moving, "{data: {ca.crt: YQ==}}");
+    assert_eq!(json!(new.template)["metadata"]["annotations"]["odradek.dev/bootstrap-servers"], "plain:1");
+    let mut rolling = workers(&new, READY);
+    rolling.pods[0].metadata.labels = yaml("{controller-revision-hash: old}");
+    assert_eq!(planned("{listener: plain}", &rolling).unwrap().user.as_ref(), Some(&live));
+
+    let moved = planned("{listener: plain}", &workers(&new, READY)).unwrap();
+    assert_eq!(json!(moved.user)["metadata"]["annotations"]["odradek.dev/listener"], "plain");
+    assert_eq!(built(&moved, "{data: {}}").inputs, new.inputs, "the workers would restart twice");
 }
 
 #[test]
