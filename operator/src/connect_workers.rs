@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Connects the operator to the workers of each Connect.
 //!
-//! All Connectors of a Connect share the result of each poll. Nothing that is held during a request to a worker is
-//! shared between Connects, so an unresponsive Connect does not delay the others.
+//! All Connectors of a Connect share the result of each poll. No request to a worker waits for a request of another
+//! Connect, so an unresponsive Connect does not delay the others.
 
+mod budget;
 mod rest;
 
 use std::collections::{BTreeMap, HashMap};
@@ -31,6 +32,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::budget::{Budget, Charge};
 use self::rest::{Connection, RestError, WORKERS_UNAVAILABLE, Worker};
 use crate::calls::{CallError, with_timeout};
 
@@ -54,6 +56,7 @@ const SILENCE_TOLERANCE: Duration = Duration::from_secs(30);
 pub struct ConnectWorkers {
     /// By the uid of the Connect, until [`Self::retain`].
     groups: Mutex<HashMap<Option<String>, Arc<WorkerGroup>>>,
+    budget: Budget,
 }
 
 type Polled = Result<Arc<Poll>, PhaseFailure>;
@@ -63,7 +66,7 @@ struct WorkerGroup {
     /// The last poll and its start. Locked during a poll.
     last: tokio::sync::Mutex<Option<(Instant, Polled)>>,
     changes: Arc<Semaphore>,
-    summary: Mutex<Option<Summary>>,
+    summary: Mutex<Option<(Summary, Charge)>>,
     last_response: Mutex<Option<Instant>>,
 }
 
@@ -71,6 +74,8 @@ struct WorkerGroup {
 pub(crate) struct Poll {
     pub(crate) connectors: BTreeMap<String, ObservedConnector>,
     pub(crate) plugins: Vec<PluginStatus>,
+    /// The memory of `connectors` and `plugins`.
+    charge: Charge,
     worker: Worker,
     pods: Vec<Pod>,
     changes: Arc<Semaphore>,
@@ -86,12 +91,18 @@ pub(crate) struct MountedSecrets {
 impl ConnectWorkers {
     /// What the workers have reported last; `None` if this process has not reached them yet.
     pub fn summary(&self, connect: &Connect) -> Option<Summary> {
-        self.groups.lock().get(&connect.metadata.uid)?.summary.lock().clone()
+        self.groups.lock().get(&connect.metadata.uid)?.summary.lock().as_ref().map(|(summary, _)| summary.clone())
     }
 
-    /// Stores the summary; true if it has changed.
+    /// Stores the summary, unless it exceeds the budget; true if it has changed.
     pub(crate) fn set_summary(&self, connect: &Connect, summary: &Summary) -> bool {
-        self.group(connect).summary.lock().replace(summary.clone()).as_ref() != Some(summary)
+        let (group, mut charge) = (self.group(connect), self.budget.charge(connect.namespace().unwrap_or_default()));
+        let mut stored = group.summary.lock();
+        if stored.as_ref().is_some_and(|(known, _)| known == summary) || !charge.try_grow(summary.size()) {
+            return false;
+        }
+        *stored = Some((summary.clone(), charge));
+        true
     }
 
     /// Whether a failed poll may be only a pause of the workers, as for a garbage collection.
@@ -112,13 +123,17 @@ impl ConnectWorkers {
         if let Some((_, polled)) = last.as_ref().filter(|(begun, _)| *begun >= asked) {
             return Ok(polled.clone());
         }
+        // Frees the memory of the former poll for this one.
+        *last = None;
         sleep(POLL_DELAY).await;
         let (begun, name) = (Instant::now(), connect.name_any());
         let api: Api<Pod> = Api::namespaced(client.clone(), &connect.namespace().unwrap_or_default());
         let labelled = ListParams::default().labels(&format!("{}={name}", names::CONNECT_LABEL)).match_any();
         let pods = with_timeout(format!("list the pods of Connect {name}"), api.list(&labelled));
         let (pods, secret) = try_join(pods, read_secret(names::connect_rest_secret(&name), connect, client)).await?;
-        let polled = ask_workers(connect, pods.items, secret.as_ref().and_then(tls), Arc::clone(&group.changes)).await;
+        let changes = Arc::clone(&group.changes);
+        let polled =
+            Box::pin(ask_workers(connect, pods.items, secret.as_ref().and_then(tls), changes, &self.budget)).await;
         if polled.is_ok() {
             *group.last_response.lock() = Some(Instant::now());
         }
@@ -143,6 +158,7 @@ async fn ask_workers(
     pods: Vec<Pod>,
     tls: Option<Arc<TlsClient>>,
     changes: Arc<Semaphore>,
+    budget: &Budget,
 ) -> Polled {
     let port = u16::try_from(names::CONNECT_PORT).unwrap_or_default();
     let worker = |pod: &Pod| {
@@ -156,15 +172,18 @@ async fn ask_workers(
         return Err(PhaseFailure { reason: WORKERS_UNAVAILABLE, message, stalled: false });
     }
     let attempts = (0..MAX_ASKED_WORKERS).zip(workers).map(|(position, worker)| {
-        let connection = Connection::new(worker);
+        let mut connection = Connection::new(worker, budget.charge(connect.namespace().unwrap_or_default()));
         let attempt = async move {
             sleep(NEXT_WORKER_DELAY * position).await;
-            Ok::<_, RestError>((connection.connectors().await?, connection.plugins().await?, connection))
+            Ok::<_, RestError>((connection.names().await?, connection.plugins().await?, connection))
         };
         attempt.boxed()
     });
     let first = select_ok(attempts).await.map(|(first, _)| first);
-    let (mut connectors, plugins, connection) = first.map_err(|error| error.explain(false, &Redactor::default()))?;
+    let explain = |error: RestError| error.explain(false, &Redactor::default());
+    let (listed, plugins, mut connection) = first.map_err(explain)?;
+    // Only the first worker that has responded is asked for the large lists.
+    let mut connectors = connection.connectors(listed).await.map_err(explain)?;
     let topics = async {
         let mut bytes = 0;
         for (name, connector) in &mut connectors {
@@ -177,7 +196,8 @@ async fn ask_workers(
     };
     // After the timeout, the remaining connectors keep the topics in their status.
     let _ = timeout(TOPICS_TIMEOUT, topics).await;
-    Ok(Arc::new(Poll { connectors, plugins, worker: connection.worker, pods, changes, secrets: OnceCell::new() }))
+    let Connection { worker, charge, .. } = connection;
+    Ok(Arc::new(Poll { connectors, plugins, charge, worker, pods, changes, secrets: OnceCell::new() }))
 }
 
 /// Names do not matter: the CA signs only for the workers of this Connect, and for the operator as their client.
@@ -200,7 +220,8 @@ impl Poll {
             let message = format!("the workers are busy applying changes to {MAX_CHANGES} other connectors");
             return Err(PhaseFailure { reason: WORKERS_UNAVAILABLE, message, stalled: false });
         };
-        let Err(error) = Connection::new(self.worker.clone()).change(connector, request).await else { return Ok(()) };
+        let connection = Connection::new(self.worker.clone(), self.charge.sibling());
+        let Err(error) = connection.change(connector, request).await else { return Ok(()) };
         // Read again, since the kubelet may have updated a file during the request.
         let redactor = self.read_secrets(connect, client).await.map(|mounted| mounted.redactor).unwrap_or_default();
         Err(error.explain(request.has_settings(), &redactor))

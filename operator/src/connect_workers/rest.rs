@@ -9,15 +9,17 @@ use std::time::Duration;
 use hyper::body::Bytes;
 use odradek_crds::connect::PluginStatus;
 use odradek_crds::connector::{INVALID_CONFIG, TargetState};
-use odradek_http::{HttpClient, Method, StatusCode, header};
+use odradek_http::{HttpClient, Method, PendingResponse, StatusCode, header};
 use odradek_plan::connector::redaction::Redactor;
 use odradek_plan::connector::requests::Request;
-use odradek_plan::connector::workers::{ErrorMessage, ObservedConnector, parse};
+use odradek_plan::connector::workers::{ErrorMessage, ObservedConnector, parse, parsed_size};
 use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::wire::TlsClient;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
+
+use super::budget::Charge;
 
 /// Reason if no worker responds.
 pub(super) const WORKERS_UNAVAILABLE: &str = "WorkersUnavailable";
@@ -28,13 +30,32 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Maximum size of a list: 1,000 stack traces of 8 kB.
 const MAX_LIST_BYTES: usize = 8 << 20;
-/// Maximum size of the response to a change. It repeats the settings, which fit into a record of 1 MiB.
-const MAX_CHANGE_BYTES: usize = 2 << 20;
+/// Maximum size of the list of connector classes: 2,000 entries of 128 bytes.
+const MAX_PLUGINS_BYTES: usize = 256 << 10;
+/// Maximum size of one connector's settings as JSON. They fit into a record of 1 MiB.
+const MAX_INFO_BYTES: usize = 2 << 20;
+/// Size that one connector's status may always have: 512 running tasks of 256 bytes.
+const MIN_STATUS_BYTES: usize = 128 << 10;
+/// Maximum size that is read of an error or of the response to a change: four times the longest message that is shown.
+const MAX_MESSAGE_BYTES: usize = 32 << 10;
+/// Time to read the entries of a list separately: 1,000 requests of 10 ms. The remaining entries stay unknown.
+const ENTRIES_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Connectors by name.
+type Connectors = BTreeMap<String, ObservedConnector>;
+
+/// The body of a response.
+struct Body {
+    bytes: Vec<u8>,
+    charge: Charge,
+}
 
 /// Why a request has failed. Without `Debug` and `Display`, since a worker's message can quote a Secret.
 pub(super) enum RestError {
     /// There is no usable response. The text quotes nothing from the worker.
     NoResponse(String),
+    /// The response exceeds its maximum size, or the memory that is left for the namespace.
+    TooLarge,
     /// The worker has returned an error; without a message if that is not JSON.
     Refused(StatusCode, Option<String>),
 }
@@ -48,6 +69,12 @@ impl RestError {
                 format!("{cause}; check the workers, and whether they reach the addresses in spec.config"),
             ),
             Self::NoResponse(cause) => (WORKERS_UNAVAILABLE, format!("{cause}; see the conditions of the Connect")),
+            Self::TooLarge => (
+                WORKERS_UNAVAILABLE,
+                "the responses of the workers in this namespace need more memory than the operator can spare; reduce \
+                 the number or the size of the connectors"
+                    .to_owned(),
+            ),
             Self::Refused(StatusCode::BAD_REQUEST, Some(text)) if has_settings => {
                 // Kafka's last line refers to an endpoint that users do not reach.
                 let text = redactor.message(text.split("\nYou can also find").next().unwrap_or_default());
@@ -84,38 +111,92 @@ pub(super) struct Worker {
 /// A connection for requests in a row. The first one opens it.
 pub(super) struct Connection {
     pub(super) worker: Worker,
+    /// Covers all values that the connection has returned. Keep it as long as these values.
+    pub(super) charge: Charge,
     client: HttpClient,
 }
 
 impl Connection {
-    pub(super) fn new(worker: Worker) -> Self {
+    pub(super) fn new(worker: Worker, charge: Charge) -> Self {
         // `send` enforces the timeouts, which depend on the method.
         let client = HttpClient::direct(Some(worker.tls.client_config()), 2 * CHANGE_TIMEOUT);
-        Self { worker, client }
+        Self { worker, charge, client }
     }
 
-    /// All connectors by name, without their topics.
-    pub(super) async fn connectors(&self) -> Result<BTreeMap<String, ObservedConnector>, RestError> {
+    /// The names of all connectors.
+    pub(super) async fn names(&mut self) -> Result<Vec<String>, RestError> {
+        self.get("/connectors", MAX_LIST_BYTES).await
+    }
+
+    /// All connectors, without their topics. If a list is too large, its entries are read separately, so that one
+    /// connector cannot hide the others.
+    pub(super) async fn connectors(&mut self, names: Vec<String>) -> Result<Connectors, RestError> {
         // Two lists, since one with states omits a connector whose first start has not ended.
-        let mut connectors: BTreeMap<String, ObservedConnector> = self.get("/connectors?expand=info").await?;
-        let mut states: BTreeMap<String, ObservedConnector> = self.get("/connectors?expand=status").await?;
-        connectors.retain(|_, connector| connector.info.is_some());
-        for (name, connector) in &mut connectors {
-            connector.status = states.remove(name).and_then(|found| found.status);
+        let mut connectors = match self.get::<Connectors>("/connectors?expand=info", MAX_LIST_BYTES).await {
+            Ok(mut listed) => {
+                // The others were deleted during the request.
+                listed.retain(|_, connector| connector.info.is_some());
+                listed
+            }
+            Err(RestError::TooLarge) => self.read_each_info(names).await?,
+            Err(error) => return Err(error),
+        };
+        match self.get::<Connectors>("/connectors?expand=status", MAX_LIST_BYTES).await {
+            Ok(mut states) => {
+                for (name, connector) in &mut connectors {
+                    connector.status = states.remove(name).and_then(|found| found.status);
+                }
+            }
+            Err(RestError::TooLarge) => self.read_each_status(&mut connectors).await,
+            Err(error) => return Err(error),
         }
         Ok(connectors)
     }
 
+    async fn read_each_info(&mut self, names: Vec<String>) -> Result<Connectors, RestError> {
+        // The nodes of a B-tree can be half empty.
+        if !self.charge.try_grow(2 * names.len() * size_of::<ObservedConnector>()) {
+            return Err(RestError::TooLarge);
+        }
+        let (mut connectors, deadline) = (Connectors::new(), Instant::now() + ENTRIES_TIMEOUT);
+        for name in names {
+            let mut connector = ObservedConnector::default();
+            if Instant::now() < deadline {
+                connector.info = self.get(&path(&name, ""), MAX_INFO_BYTES).await.ok();
+            }
+            connectors.insert(name, connector);
+        }
+        Ok(connectors)
+    }
+
+    async fn read_each_status(&mut self, connectors: &mut Connectors) {
+        // Equal shares, so that the first connectors leave memory for the last ones.
+        let max_bytes = (MAX_LIST_BYTES / connectors.len().max(1)).max(MIN_STATUS_BYTES);
+        let deadline = Instant::now() + ENTRIES_TIMEOUT;
+        for (name, connector) in connectors {
+            if Instant::now() >= deadline {
+                connector.is_status_unreadable = true;
+                continue;
+            }
+            match self.get(&path(name, "/status"), max_bytes).await {
+                Ok(status) => connector.status = Some(status),
+                // No worker has started the connector yet.
+                Err(RestError::Refused(StatusCode::NOT_FOUND, _)) => {}
+                Err(_) => connector.is_status_unreadable = true,
+            }
+        }
+    }
+
     /// The connector classes, sorted.
-    pub(super) async fn plugins(&self) -> Result<Vec<PluginStatus>, RestError> {
-        let mut plugins: Vec<PluginStatus> = self.get("/connector-plugins").await?;
+    pub(super) async fn plugins(&mut self) -> Result<Vec<PluginStatus>, RestError> {
+        let mut plugins: Vec<PluginStatus> = self.get("/connector-plugins", MAX_PLUGINS_BYTES).await?;
         plugins.sort_by(|one, other| (&one.class, &one.version).cmp(&(&other.class, &other.version)));
         Ok(plugins)
     }
 
     /// The topics of a connector, sorted; `None` after an error, as with `topic.tracking.enable=false`.
-    pub(super) async fn topics(&self, name: &str) -> Option<Vec<String>> {
-        let mut found: BTreeMap<String, ObservedConnector> = self.get(&path(name, "/topics")).await.ok()?;
+    pub(super) async fn topics(&mut self, name: &str) -> Option<Vec<String>> {
+        let mut found: Connectors = self.get(&path(name, "/topics"), MAX_LIST_BYTES).await.ok()?;
         let mut topics = found.remove(name)?.topics?;
         topics.sort();
         Some(topics)
@@ -137,22 +218,30 @@ impl Connection {
             Request::RestartFailed => (Method::POST, path(name, "/restart?includeTasks=true&onlyFailed=true"), None),
             Request::Delete => (Method::DELETE, path(name, ""), None),
         };
-        self.send(method, &path, body).await.map(drop)
+        self.send(method, &path, body, MAX_MESSAGE_BYTES).await.map(drop)
     }
 
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RestError> {
-        let body = self.send(Method::GET, path, None).await?;
-        parse(&body).ok_or_else(|| {
-            RestError::NoResponse(format!(
-                "worker {} returned an unknown format or too many values for {path}",
-                self.worker.pod
-            ))
+    async fn get<T: DeserializeOwned>(&mut self, path: &str, max_bytes: usize) -> Result<T, RestError> {
+        let body = self.send(Method::GET, path, None, max_bytes).await?.ok_or(RestError::TooLarge)?;
+        let size = parsed_size(&body.bytes).ok_or(RestError::TooLarge)?;
+        if !self.charge.try_grow(size) {
+            return Err(RestError::TooLarge);
+        }
+        parse(&body.bytes).ok_or_else(|| {
+            RestError::NoResponse(format!("worker {} returned an unknown format for {path}", self.worker.pod))
         })
     }
 
-    async fn send(&self, method: Method, path: &str, body: Option<Value>) -> Result<Bytes, RestError> {
+    /// Returns `None` if the request has succeeded, but its response is too large. A change thus needs no free memory.
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+        max_bytes: usize,
+    ) -> Result<Option<Body>, RestError> {
         let limit = if method == Method::GET { READ_TIMEOUT } else { CHANGE_TIMEOUT };
-        let response = timeout(limit, Box::pin(self.exchange(method, path, body))).await;
+        let response = timeout(limit, Box::pin(self.exchange(method, path, body, max_bytes))).await;
         let failed = |problem: String| RestError::NoResponse(format!("worker {} {problem}", self.worker.pod));
         let (code, body) = response
             .map_err(|_| failed(format!("has not responded within {limit:?}")))?
@@ -160,11 +249,21 @@ impl Connection {
         if code.is_success() {
             return Ok(body);
         }
-        Err(RestError::Refused(code, parse::<ErrorMessage>(&body).map(|error| error.message)))
+        let message = match body {
+            Some(body) => parse::<ErrorMessage>(&body.bytes).map(|error| error.message),
+            None => Some("(the message is too long; see the log of the worker)".to_owned()),
+        };
+        Err(RestError::Refused(code, message))
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: Option<Value>) -> Result<(StatusCode, Bytes), String> {
-        let max_bytes = if method == Method::GET { MAX_LIST_BYTES } else { MAX_CHANGE_BYTES };
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+        max_bytes: usize,
+    ) -> Result<(StatusCode, Option<Body>), String> {
+        let is_repeatable = method.is_safe();
         let request = odradek_http::Request::builder()
             .method(method)
             .uri(format!("https://{}{path}", self.worker.address))
@@ -172,8 +271,25 @@ impl Connection {
             .header(header::CONTENT_TYPE, "application/json")
             .body(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default())
             .map_err(|error| error.to_string())?;
-        let response = self.client.send(request, max_bytes).await.map_err(|error| error.reason().to_owned())?;
-        Ok((response.status(), response.into_body()))
+        let response = self.client.start(request, is_repeatable).await.map_err(|error| error.reason().to_owned())?;
+        let code = response.status();
+        let max_bytes = if code.is_success() { max_bytes } else { MAX_MESSAGE_BYTES };
+        Ok((code, self.read_body(response, max_bytes).await?))
+    }
+
+    /// Charges the buffer before it grows. Returns `None` if the body exceeds `max_bytes` or the budget.
+    async fn read_body(&self, mut response: PendingResponse<'_>, max_bytes: usize) -> Result<Option<Body>, String> {
+        let mut body = Body { bytes: Vec::new(), charge: self.charge.sibling() };
+        while let Some(chunk) = response.next_chunk().await.map_err(|error| error.reason().to_owned())? {
+            let length = body.bytes.len() + chunk.len();
+            let capacity = length.next_power_of_two().min(max_bytes);
+            if length > max_bytes || !body.charge.try_grow(capacity.saturating_sub(body.bytes.capacity())) {
+                return Ok(None);
+            }
+            body.bytes.reserve_exact(capacity - body.bytes.len());
+            body.bytes.extend_from_slice(&chunk);
+        }
+        Ok(Some(body))
     }
 }
 

@@ -72,8 +72,16 @@ pub(super) fn is_established(resource: &Connector) -> bool {
 ///
 /// # Errors
 /// Returns a stalled failure if the operator has not created the connector and the resource does not ask to adopt it.
+/// Also fails, without stalling, if the settings that contain the marker could not be read.
 pub fn check_existing(resource: &Connector, observed: &ObservedConnector) -> Result<(), PhaseFailure> {
     let name = resource.connector_name();
+    if observed.info.is_none() {
+        let message = format!(
+            "the settings of all connectors together are too large, and the operator could not read the settings of \
+             connector {name} separately; shorten spec.config of the largest Connectors, or delete them"
+        );
+        return Err(PhaseFailure { reason: "SettingsUnreadable", message, stalled: false });
+    }
     let is_marked = observed.setting(MARKER).and_then(|marker| marker.rsplit('/').next()) == Some(name);
     let adopts = resource.annotations().get(ADOPT_ANNOTATION).is_some_and(|value| value == "true");
     if is_marked || adopts || is_established(resource) {

@@ -8,9 +8,11 @@ use odradek_crds::{Connector, ConnectorStatus, names};
 
 use super::owner::is_established;
 use super::workers::{ObservedConnector, Settings, State};
-use crate::fingerprint;
 use crate::request_history::RequestHistory;
+use crate::{conditions, fingerprint};
 
+/// Reason if the workers have accepted the spec, but the connector's status cannot be read.
+pub(super) const STATUS_UNREADABLE: &str = "StatusUnreadable";
 /// Seconds from a failure to the first restart. Each further delay is twice as long.
 const FIRST_RESTART_SECONDS: i64 = 10;
 /// Maximum seconds between two restarts. After this time without a restart, a healthy connector begins with the first delay.
@@ -69,7 +71,8 @@ pub fn plan<'a>(
     let Some(observed) = observed else {
         return Vec::from_iter(settings.map(|settings| Request::Create(settings, target)));
     };
-    let (state, status) = (observed.connector().state, resource.status.as_ref());
+    let state = if observed.is_status_unreadable { assume_state(resource, target) } else { observed.connector().state };
+    let status = resource.status.as_ref();
     let is_requested = is_established(resource)
         && status.is_some_and(|status| completed_restarts(status).is_new(restart_request(resource).as_deref()));
     let is_due = observed.has_failure()
@@ -90,6 +93,19 @@ pub fn plan<'a>(
         requests.push(Request::SetState(target));
     }
     requests
+}
+
+/// Stands in for a state that cannot be read, so that the target state is requested once for each generation.
+fn assume_state(resource: &Connector, target: TargetState) -> State {
+    let reported = resource.status.as_ref().and_then(|status| conditions::find(&status.conditions, "Reconciling"));
+    let is_sent = reported.is_some_and(|found| {
+        found.reason == STATUS_UNREADABLE && found.observed_generation == resource.metadata.generation
+    });
+    match target {
+        _ if is_sent => state_of(target),
+        TargetState::Running => State::Paused,
+        TargetState::Paused | TargetState::Stopped => State::Running,
+    }
 }
 
 /// Seconds until the next restart of a failed connector or task; negative if it is overdue.

@@ -8,7 +8,7 @@ use odradek_crds::{Connect, Connector, ConnectorStatus};
 
 use super::owner::{CONFLICT, is_established};
 use super::redaction::Redactor;
-use super::requests::{MAX_RESTART_SECONDS, Request, completed_restarts, restart_request, state_of};
+use super::requests::{MAX_RESTART_SECONDS, Request, STATUS_UNREADABLE, completed_restarts, restart_request, state_of};
 use super::workers::{Instance, ObservedConnector, State};
 use crate::conditions::{self, NewCondition};
 use crate::failure::PhaseFailure;
@@ -71,7 +71,7 @@ pub fn derive(resource: &Connector, report: &Report<'_>, redactor: &Redactor, no
         earlier_restarts: completed.earlier,
         ..ConnectorStatus::default()
     };
-    if let Some(observed) = report.observed {
+    if let Some(observed) = report.observed.filter(|observed| !observed.is_status_unreadable) {
         describe(observed, redactor, &mut status);
     }
     let is_applying = report.done.iter().any(|request| *request != Request::RestartFailed);
@@ -79,6 +79,11 @@ pub fn derive(resource: &Connector, report: &Report<'_>, redactor: &Redactor, no
         (Some(pause), ..) => summary::paused(&previous.conditions, pause),
         (_, Some(failure), _) if failure.stalled => summary::stalled(failure.reason, &failure.message),
         (_, Some(failure), _) => summary::reconciling(failure.reason, &failure.message),
+        (_, _, Some(observed)) if observed.is_status_unreadable => summary::reconciling(
+            STATUS_UNREADABLE,
+            "the operator cannot read the connector's status, probably because failed tasks have long stack traces; \
+             see the log of the workers, and then correct spec.config or run `odradek connector restart`",
+        ),
         (_, _, Some(observed)) if !is_applying => {
             of_failure(resource, &previous, &status, now).unwrap_or_else(|| of_states(resource, observed, &previous))
         }

@@ -7,12 +7,20 @@ use odradek_crds::connect::PluginStatus;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-/// Maximum number of values in a response: 1,000 connectors with 100 settings. In memory a value takes up to 200 bytes.
+/// Maximum number of values in a response: 1,000 connectors with 100 settings.
 const MAX_VALUES: usize = 100_000;
+/// Memory of a parsed value, without its text.
+const VALUE_BYTES: usize = 200;
 
 /// Parses a response; `None` if it has another format or too many values. The author of a Connect chooses the program that
 /// responds. There is no error, since that of the parser would quote the body.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
+    parsed_size(body)?;
+    serde_json::from_slice(body).ok()
+}
+
+/// Estimates the memory that the result of [`parse`] occupies; `None` if the response has too many values.
+pub fn parsed_size(body: &[u8]) -> Option<usize> {
     let (mut values, mut is_in_string, mut bytes) = (0, false, body.iter());
     while let Some(byte) = bytes.next() {
         match byte {
@@ -22,7 +30,7 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
             _ => {}
         }
     }
-    if values <= MAX_VALUES { serde_json::from_slice(body).ok() } else { None }
+    (values <= MAX_VALUES).then_some(body.len() + values * VALUE_BYTES)
 }
 
 /// Kafka's `ErrorMessage`.
@@ -44,13 +52,24 @@ pub struct Summary {
     pub unmanaged_connectors: Vec<String>,
 }
 
+impl Summary {
+    /// Estimates the memory that the summary occupies.
+    pub fn size(&self) -> usize {
+        let of_plugins = self.plugins.iter().flat_map(|of| [&of.class, &of.type_].into_iter().chain(&of.version));
+        of_plugins.chain(&self.unmanaged_connectors).map(|text| VALUE_BYTES + text.len()).sum()
+    }
+}
+
 /// An entry of `GET /connectors?expand=info&expand=status`.
 #[derive(Clone, Default, Deserialize)]
 pub struct ObservedConnector {
-    /// `None` if the connector was deleted during the request.
+    /// `None` if the connector exists, but its settings could not be read.
     pub info: Option<Info>,
     /// `None` until a worker has started the connector.
     pub status: Option<States>,
+    /// Whether `status` is missing because it could not be read, usually because of long stack traces.
+    #[serde(skip)]
+    pub is_status_unreadable: bool,
     /// The topics that it has used, sorted; `None` if the workers have not reported them.
     #[serde(default)]
     pub topics: Option<Vec<String>>,

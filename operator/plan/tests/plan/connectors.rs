@@ -45,6 +45,9 @@ fn build(resource: &Connector, connect: &Connect) -> Result<Settings, PhaseFailu
 
 /// A connector with the settings of `resource("")`. The first state is its own, the others are those of its tasks.
 fn observed(states: &str) -> ObservedConnector {
+    if states == "unreadable" {
+        return ObservedConnector { status: None, is_status_unreadable: true, ..observed("RUNNING FAILED") };
+    }
     let mut all = states.split(' ');
     let connector = json!({"state": all.next()});
     let tasks: Vec<_> = all.enumerate().map(|(id, state)| json!({"id": id, "state": state})).collect();
@@ -132,6 +135,23 @@ fn requests_and_conditions_follow_from_the_states() {
     let settings = Settings::new();
     let planned = requests::plan(&resource("state: Stopped"), None, Some(&settings), Timestamp::UNIX_EPOCH);
     assert_eq!(planned, [Request::Create(&settings, TargetState::Stopped)]);
+}
+
+#[test]
+fn a_connector_with_an_unreadable_status_is_still_changed_and_deleted() {
+    for (fields, first) in [("state: Stopped", "Stopped"), ("state: Paused", "Paused"), ("", "Resumed")] {
+        let mut resource = resource(fields);
+        for requests in [first, ""] {
+            let found = reconcile(&mut resource, "unreadable", 0);
+            assert_eq!(found, (requests.into(), "Reconciling/StatusUnreadable".into()), "{fields}");
+        }
+    }
+    assert_eq!(reconcile(&mut resource("tasksMax: 2"), "unreadable", 0).0, "Configured Resumed");
+    assert!(owner::is_deletable("copy", &observed("unreadable"), &connect()));
+
+    let without_settings = ObservedConnector::default();
+    assert_eq!(owner::check_existing(&resource(""), &without_settings).unwrap_err().reason, "SettingsUnreadable");
+    assert!(!owner::is_deletable("copy", &without_settings, &connect()));
 }
 
 #[test]
