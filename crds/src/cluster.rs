@@ -50,6 +50,7 @@ pub const MAX_CLUSTER_NAME_LENGTH: usize = 32;
         label_selector_path = ".status.selector"
     ),
     doc = "A Kafka cluster managed by Odradek.",
+    validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.listeners) || oldSelf.status.listeners.all(s, s.bootstrapServers == '' || s.bootstrapServers.contains('.svc:') || oldSelf.spec.listeners.all(o, o.name != s.name || self.spec.listeners.all(l, l.name != s.name || (l.type == o.type && (!has(l.configuration) || !has(l.configuration.class) || (has(o.configuration) && has(o.configuration.class) && l.configuration.class == o.configuration.class))))))").message("type and class of a listener cannot change once it has an address outside of Kubernetes, since its clients would be locked out; add a listener with another name, move the clients, and remove the old one"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && self.metadata.name.size() <= 32").message("metadata.name must begin with a letter, contain only a-z, 0-9 and -, and have at most 32 characters"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Available", type_ = "string", json_path = ".status.conditions[?(@.type==\"Available\")].status"),

@@ -45,8 +45,8 @@ pub struct ListenerConfiguration {
     #[schemars(length(max = 64), inner(length(max = 64), regex(pattern = r"^[0-9a-fA-F.:]+/[0-9]{1,3}$")), extend("x-kubernetes-list-type" = "set"))]
     pub load_balancer_source_ranges: Vec<String>,
 
-    /// Class of the load balancers (loadBalancerClass of the Services). Changing it creates new load balancers with
-    /// different addresses.
+    /// Class of the load balancers (loadBalancerClass of the Services). It cannot change once the listener has an
+    /// address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 317),

@@ -68,6 +68,12 @@ pub(crate) async fn patch_listeners(test: &TestEnvironment, listeners: Value) {
     test.reconcile("c").await;
 }
 
+/// Allows a change of type or class, as for a listener that has no bootstrap address yet.
+async fn forget_addresses(test: &TestEnvironment) {
+    let patch = Patch::Merge(json!({"status": {"listeners": null}}));
+    test.api::<Cluster>().patch_status("c", &PatchParams::default(), &patch).await.unwrap();
+}
+
 async fn move_pod(test: &TestEnvironment, node: &str) {
     let status = Patch::Merge(json!({"status": {"hostIP": node, "hostIPs": [{"ip": node}]}}));
     test.api::<Pod>().patch_status("c-0-0", &PatchParams::default(), &status).await.unwrap();
@@ -115,6 +121,7 @@ async fn assign_address(test: &TestEnvironment, service: &str, host: &str) {
 
 async fn a_load_balancer_is_advertised_once_it_has_an_address(test: &TestEnvironment) {
     let before = configuration_file(test).await;
+    forget_addresses(test).await;
     change_listener(
         test,
         json!({"type": "loadbalancer", "configuration": {"loadBalancerSourceRanges": ["192.0.2.0/24"]}}),
@@ -153,6 +160,14 @@ async fn a_load_balancer_is_advertised_once_it_has_an_address(test: &TestEnviron
 async fn another_class_replaces_the_services_which_go_with_the_listener(test: &TestEnvironment) {
     let services = test.api::<Service>();
     let before = services.get(BROKER).await.unwrap().uid();
+    for (field, value) in [("type", json!("internal")), ("configuration", json!({"class": "example.com/a"}))] {
+        let mut listener = json!({"name": "web", "port": 9094, "type": "loadbalancer"});
+        listener[field] = value;
+        let patch = Patch::Merge(json!({"spec": {"listeners": [listener]}}));
+        let error = test.api::<Cluster>().patch("c", &PatchParams::default(), &patch).await.unwrap_err().to_string();
+        assert!(error.contains("type and class of a listener cannot change"), "{field}: {error}");
+    }
+    forget_addresses(test).await;
     for class in ["example.com/a", "example.com/b"] {
         change_listener(test, json!({"configuration": {"class": class}})).await;
         test.reconcile("c").await;
@@ -167,6 +182,7 @@ async fn another_class_replaces_the_services_which_go_with_the_listener(test: &T
     change_listener(test, json!({"type": "nodeport"})).await;
     let live = services.get(BROKER).await.unwrap().spec.unwrap();
     assert_eq!((live.type_.as_deref(), live.load_balancer_class), (Some("NodePort"), None));
+    forget_addresses(test).await;
     change_listener(test, json!({"type": "internal"})).await;
     assert!(services.get_opt(BROKER).await.unwrap().is_none() && services.get_opt(BOOTSTRAP).await.unwrap().is_none());
     assert!(configuration_file(test).await.contains("advertised: c-0.outside.svc:9094"));
