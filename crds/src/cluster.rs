@@ -135,7 +135,8 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients_ca: Option<CertificateAuthority>,
 
-    /// Compute resources of each broker's container.
+    /// Compute resources of each broker's container. Defaults to requests of 100m CPU and 256Mi memory, without limits.
+    /// An empty object sets no requests, so that the defaults of a LimitRange apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 

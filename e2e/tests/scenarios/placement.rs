@@ -63,7 +63,7 @@ async fn zones_come_from_the_nodes_that_the_affinity_admits(cluster: &Cluster) -
     ensure!([0, 1, 2].map(|id| &brokers[id]["zone"]) == ["a", "b", "a"], "the brokers are {brokers}");
     let (.., shared) = product::condition(&ready, "NodeShared").context("the condition NodeShared is missing")?;
     ensure!(shared.starts_with("brokers 0, 2 run on node node-1;"), "NodeShared says: {shared}");
-    ensure!(product::condition(&ready, "EvictionRisk").is_some(), "the condition EvictionRisk is missing");
+    ensure!(product::condition(&ready, "EvictionRisk").is_none(), "the brokers lack the default requests");
     Ok(())
 }
 
@@ -84,9 +84,8 @@ async fn additions_reach_the_processes(cluster: &Cluster) -> Result<()> {
         "volumeMounts": [{"name": "notes", "mountPath": "/mnt/notes"}],
         "sidecars": [{"name": "agent", "image": PAUSE_IMAGE, "imagePullPolicy": "Never", "volumeMounts": [data]}],
     });
-    let ready =
-        roll_out(cluster, json!({"template": {"pod": pod}, "resources": {"requests": {"memory": "32Mi"}}})).await?;
-    ensure!(product::condition(&ready, "EvictionRisk").is_none(), "the condition EvictionRisk stays");
+    let ready = roll_out(cluster, json!({"template": {"pod": pod}, "resources": {"requests": {"cpu": "10m"}}})).await?;
+    ensure!(product::condition(&ready, "EvictionRisk").is_some(), "the condition EvictionRisk is missing");
 
     let name = format!("{NAME}-1-0");
     let broker = product::broker_process(cluster, NAMESPACE, &name).await?.as_raw_nonzero();

@@ -43,6 +43,8 @@ pub struct Broker {
     /// Broker id.
     pub id: i32,
     pub zone: Option<String>,
+    /// Hash of the pod template in its existing StatefulSet.
+    pub present_spec_hash: Option<String>,
     /// Version of the image that it has now, or gets first.
     pub version: Option<String>,
     /// The image; `None` if the version was refused and no broker has one yet.

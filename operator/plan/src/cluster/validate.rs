@@ -208,6 +208,7 @@ fn resolve_brokers(
             Broker {
                 id: *id,
                 zone: zone.clone(),
+                present_spec_hash: observed.stateful_sets.get(id).and_then(build::spec_hash).map(str::to_owned),
                 version: images.version_of(*id),
                 image: images.of(*id),
                 config: settings

@@ -12,6 +12,7 @@ use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, validate, volume};
+use odradek_plan::fingerprint;
 use serde::Serialize;
 
 fn settings() -> OperatorSettings {
@@ -350,4 +351,28 @@ fn dynamic_settings_and_log_levels_restart_no_broker() {
     let after = workload(&cluster, &existing);
     assert_eq!(after.stateful_set, existing.stateful_sets[&0]);
     assert_eq!(after.config_map.data.unwrap()["log-level"], "debug");
+}
+
+#[test]
+fn default_requests_reach_an_existing_broker_only_with_its_next_rollout() {
+    let resources =
+        |built: &Workload| json(&built.stateful_set)["spec"]["template"]["spec"]["containers"][0]["resources"].clone();
+    let mut cluster = fixture("small.yaml");
+    let mut existing = observed(built(&cluster, &ObservedCluster::default()));
+    // The StatefulSet as an operator without default requests wrote it.
+    let old = existing.stateful_sets.get_mut(&0).unwrap();
+    let template = &mut old.spec.as_mut().unwrap().template;
+    let defaults = template.spec.as_mut().unwrap().containers[0].resources.take().unwrap();
+    let hash = fingerprint::of(&json(&*template));
+    old.metadata.annotations.as_mut().unwrap().insert("odradek.dev/spec".into(), hash);
+    assert_eq!(workload(&cluster, &existing).stateful_set, existing.stateful_sets[&0], "the broker would restart");
+
+    cluster.spec.config.insert("num.partitions".into(), serde_json::json!(3));
+    let changed = workload(&cluster, &existing);
+    assert_eq!(resources(&changed), json(&defaults));
+    let existing = observed(built(&cluster, &existing));
+    assert_eq!(workload(&cluster, &existing), changed, "the broker would restart twice");
+
+    cluster.spec.resources = serde_json::from_str("{}").unwrap();
+    assert_eq!(resources(&workload(&cluster, &existing)), serde_json::json!({}));
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds a broker's StatefulSet. Its pod template depends only on the spec, the version of the broker and its zone, so
-//! that neither other brokers nor an update of the operator restart the pod.
+//! that neither other brokers nor an update of the operator restart the pod. The default requests are the exception: an
+//! existing broker gets them with the next change of its template.
 
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdateStrategy};
@@ -8,8 +9,9 @@ use k8s_openapi::api::core::v1::{
     Capabilities, ConfigMap, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerPort,
     DownwardAPIProjection, DownwardAPIVolumeFile, EmptyDirVolumeSource, EnvVar, EnvVarSource, HTTPGetAction, KeyToPath,
     LocalObjectReference, ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec,
-    PodTemplateSpec, Probe, ProjectedVolumeSource, SeccompProfile, SecretProjection, SecretVolumeSource,
-    SecurityContext, ServiceAccountTokenProjection, Toleration, Volume, VolumeMount, VolumeProjection,
+    PodTemplateSpec, Probe, ProjectedVolumeSource, ResourceRequirements, SeccompProfile, SecretProjection,
+    SecretVolumeSource, SecurityContext, ServiceAccountTokenProjection, Toleration, Volume, VolumeMount,
+    VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -63,7 +65,11 @@ pub(super) fn stateful_set(
     let selector = broker_selector(valid, broker.id);
     let mut template = pod_template(valid, broker, image, config_map);
     add_to_pod(template.spec.get_or_insert_default(), valid, broker, additions);
-    let spec_hash = fingerprint::of(&serde_json::to_value(&template).expect("Kubernetes objects are plain JSON"));
+    // An earlier operator set no default requests. They must not be the only reason for a restart.
+    if valid.resources.is_none() && broker.present_spec_hash != Some(template_hash(&template)) {
+        template.spec.get_or_insert_default().containers[0].resources = Some(default_resources());
+    }
+    let spec_hash = template_hash(&template);
     let mut metadata = owned_metadata(valid, names::broker(&valid.name, broker.id), None);
     metadata.labels.get_or_insert_default().extend(selector.clone());
     let annotations = metadata.annotations.get_or_insert_default();
@@ -103,6 +109,18 @@ pub(super) fn stateful_set(
         }),
         status: None,
     }
+}
+
+/// An idle broker needs about 30 MB. There is no default limit, since a broker derives its memory budgets and its maximum
+/// number of replicas from the limit. Changing these values would restart all brokers that use them.
+pub(super) fn default_resources() -> ResourceRequirements {
+    let requests =
+        [("cpu", "100m"), ("memory", "256Mi")].map(|(name, value)| (name.to_owned(), Quantity(value.into())));
+    ResourceRequirements { requests: Some(requests.into()), ..ResourceRequirements::default() }
+}
+
+fn template_hash(template: &PodTemplateSpec) -> String {
+    fingerprint::of(&serde_json::to_value(template).expect("Kubernetes objects are plain JSON"))
 }
 
 /// The hash of the pod template as the operator built it. The live template has defaults of the API server.

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{
 use odradek_crds::names;
 
 use super::owned_metadata;
-use super::stateful_set::{restricted_container, restricted_pod};
+use super::stateful_set::{default_resources, restricted_container, restricted_pod};
 use crate::cluster::pod::CONTAINER;
 use crate::cluster::pod_layout::DATA_FOLDER;
 use crate::cluster::resolved::Image;
@@ -39,6 +39,8 @@ pub fn volume_reader(valid: &ValidatedCluster, claim: &str, image: &Image) -> Po
                 image: Some(image.name.clone()),
                 image_pull_policy: Some(image.pull_policy.clone()),
                 args: Some(["identity", DATA_FOLDER, "--output", TERMINATION_LOG].map(str::to_owned).into()),
+                // A quota that admits a broker then admits this pod too.
+                resources: Some(valid.resources.clone().unwrap_or_else(default_resources)),
                 security_context: Some(restricted_container()),
                 volume_mounts: Some(vec![VolumeMount {
                     name: "data".into(),
