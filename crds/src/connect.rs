@@ -216,17 +216,13 @@ pub struct ConnectTemplate {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkerPod {
-    /// Metadata and scheduling options.
+    /// Metadata, scheduling options and security context.
     #[serde(flatten)]
-    pub scheduling: ServicePod,
+    pub common: ServicePod,
     /// Secrets for pulling the images.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub image_pull_secrets: Vec<ImagePullSecret>,
-    /// Security context, as in a pod. Each field that you set overrides the operator's value.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::pod_field")]
-    pub security_context: Option<Value>,
     /// Additional environment variables for the worker's container, as in a container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::named_pod_list")]

@@ -23,7 +23,7 @@ pub struct ServiceWorkload {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 
-    /// Labels, annotations and scheduling options of the pods.
+    /// Labels, annotations, scheduling options and security context of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<ServicePod>,
 }

@@ -135,6 +135,10 @@ pub struct ServicePod {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::pod_list")]
     pub topology_spread_constraints: Vec<Value>,
+    /// Security context, as in a pod. Each field that you set overrides the operator's value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::pod_field")]
+    pub security_context: Option<Value>,
 }
 
 /// Additional labels and annotations. Those set by the operator take precedence.

@@ -123,6 +123,7 @@ pub(super) fn of_service(path: &str, given: &ServicePod) -> Result<PodAdditions,
     let additions = PodAdditions {
         affinity: faults.optional("affinity", given.affinity.as_ref()),
         topology_spread_constraints: faults.list("topologySpreadConstraints", &given.topology_spread_constraints),
+        security_context: faults.optional("securityContext", given.security_context.as_ref()),
         ..PodAdditions::default()
     };
     if faults.0.is_empty() { Ok(additions) } else { Err(refusal(faults.within(&format!("{path}.pod")))) }
@@ -131,11 +132,7 @@ pub(super) fn of_service(path: &str, given: &ServicePod) -> Result<PodAdditions,
 /// The additions to the pods of a Connect.
 pub(crate) fn of_workers(given: &WorkerPod) -> Result<PodAdditions, ValidationError> {
     let mut faults = Faults::default();
-    let additions = PodAdditions {
-        security_context: faults.optional("securityContext", given.security_context.as_ref()),
-        env: faults.list("env", &given.env),
-        ..of_service("spec.template", &given.scheduling)?
-    };
+    let additions = PodAdditions { env: faults.list("env", &given.env), ..of_service("spec.template", &given.common)? };
     for (index, variable) in additions.env.iter().enumerate() {
         faults.refuse_reserved(&format!("env[{index}].name"), &variable.name, &["POD_NAME"]);
     }

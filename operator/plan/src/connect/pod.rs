@@ -53,8 +53,7 @@ pub(super) fn template(
     operator: &OperatorSettings,
 ) -> PodTemplateSpec {
     let (given, additions) = (given_pod(connect), &valid.additions);
-    let TemplateMetadata { mut labels, mut annotations } =
-        given.scheduling.options.metadata.clone().unwrap_or_default();
+    let TemplateMetadata { mut labels, mut annotations } = given.common.options.metadata.clone().unwrap_or_default();
     // The Services and NetworkPolicies of a Cluster select its pods by such labels.
     labels.retain(|label, _| !label.starts_with("odradek.dev/"));
     labels.extend(build::labels(connect).into_iter().chain(build::worker_pods(connect)));
@@ -93,7 +92,7 @@ pub(super) fn template(
     let mut affinity = additions.affinity.clone();
     scheduling::prefer_other_nodes(&mut affinity, build::worker_pods(connect));
     let options = PodTemplate {
-        options: given.scheduling.options,
+        options: given.common.options,
         image_pull_secrets: given.image_pull_secrets,
         ..PodTemplate::default()
     };

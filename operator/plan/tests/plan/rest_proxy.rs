@@ -30,6 +30,15 @@ fn the_objects_of_a_proxy_are_the_expected_ones() {
 }
 
 #[test]
+fn the_security_context_of_a_service_overrides_single_fields() {
+    for (kind, field) in [(Console, "console"), (SchemaRegistry, "schemaRegistry"), (RestProxy, "restProxy")] {
+        let fields = format!("{field}: {{pod: {{securityContext: {{runAsUser: 1000}}}}}}");
+        let context = Built::of(kind, &running(&[SCRAM], &fields)).pod().security_context.clone().unwrap();
+        assert_eq!((context.run_as_user, context.run_as_non_root), (Some(1000), Some(true)), "{field}");
+    }
+}
+
+#[test]
 fn a_proxy_for_tokens_reaches_a_new_registry_after_a_restart() {
     let listeners = [SCRAM, &with_peers(TOKENS)];
     let before = Built::of(RestProxy, &running(&listeners, "restProxy: {listener: tokens}"));

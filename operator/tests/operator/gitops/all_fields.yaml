@@ -86,6 +86,7 @@ spec:
       priorityClassName: important
       tolerations: [{key: dedicated, operator: Equal, value: web, effect: NoExecute, tolerationSeconds: 0}]
       affinity: {}
+      securityContext: {fsGroup: 2000}
       topologySpreadConstraints: [{maxSkew: 1, topologyKey: example.com/zone, whenUnsatisfiable: ScheduleAnyway}]
   schemaRegistry:
     replicas: 3

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds the pod of an HTTP service, with its command line and its files.
 
+use k8s_openapi::DeepMerge;
 use k8s_openapi::api::core::v1::{
     Affinity, ConfigMapVolumeSource, Container, Lifecycle, LifecycleHandler, PodSpec, ResourceRequirements,
     SecretVolumeSource, SleepAction, Volume, VolumeMount,
@@ -55,6 +56,8 @@ pub(super) fn pod(valid: &ValidatedCluster, service: &HttpService) -> PodSpec {
         scheduling::prefer_other_nodes(&mut affinity, service_selector(valid, kind));
     }
     let termination = if is_replicated { REPLICA_TERMINATION_SECONDS } else { TERMINATION_SECONDS };
+    let mut restricted = restricted_pod(valid.assigns_users, &service.pod);
+    restricted.security_context.merge_from(Some(service.additions.security_context.clone()));
     PodSpec {
         service_account_name: Some(kind.name(&valid.name)),
         termination_grace_period_seconds: Some(termination),
@@ -62,7 +65,7 @@ pub(super) fn pod(valid: &ValidatedCluster, service: &HttpService) -> PodSpec {
         volumes: Some(volumes),
         affinity: (affinity != Affinity::default()).then_some(affinity),
         topology_spread_constraints: scheduling::spread_constraints(&service_selector(valid, kind), &service.additions),
-        ..restricted_pod(valid.assigns_users, &service.pod)
+        ..restricted
     }
 }
 
