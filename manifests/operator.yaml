@@ -201,6 +201,8 @@ spec:
           value: localhost/odradek-broker
         - name: ODRADEK_CONSOLE_IMAGE
           value: localhost/odradek
+        - name: ODRADEK_CONNECT_IMAGE
+          value: apache/kafka
         - name: ODRADEK_BROKER_IMAGE_PULL_POLICY
           value: IfNotPresent
         - name: ODRADEK_LOG_FORMAT

@@ -6,17 +6,29 @@ image:
   repository: odradek-operator
   # Tag of the operator's image. Defaults to the chart's appVersion. The brokers' tag is spec.version of their Cluster.
   tag: ""
-  # Pull policy for all images: Always, IfNotPresent or Never.
+  # Digest of the operator's image, as sha256:HEX. A digest overrides the tag, so renew all digests with each upgrade.
+  digest: ""
+  # Pull policy for Odradek's images: Always, IfNotPresent or Never.
   pullPolicy: IfNotPresent
 
 brokerImage:
   # Repository of the brokers' image in the same registry. Brokers take imagePullSecrets from the Cluster's spec.template.
   repository: odradek-broker
+  # Digest of the image with the operator's version. Clusters with another version use their tag.
+  digest: ""
 
 consoleImage:
   # Repository of the image with the command odradek in the same registry, for consoles, registries and proxies. Its tag is the version
   # of the operator.
   repository: odradek
+  digest: ""
+
+connectImage:
+  # Registry of the image of Connect workers. Defaults to image.registry, or to Docker Hub if that is localhost.
+  registry: ""
+  # Repository of that image. Its tag is the version of Kafka in docs/guides/install.md. An existing Connect keeps its image.
+  repository: apache/kafka
+  digest: ""
 
 # Secrets with the credentials of a private registry: [{name: NAME}].
 imagePullSecrets: []

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 
 use clap::{ArgAction, Parser, Subcommand, ValueEnum};
+use odradek_plan::cluster::operator_settings::KAFKA_REPOSITORY;
 
 /// The command line.
 #[derive(Parser, Debug)]
@@ -50,15 +51,21 @@ pub struct Options {
     pub watch_namespaces: Vec<String>,
 
     /// Repository of the broker image. The tag is the version of the Cluster.
+    /// Append @DIGEST to pin the image of the operator's own version.
     #[arg(long, env = "ODRADEK_BROKER_IMAGE", default_value = "localhost/odradek-broker")]
     pub broker_image: String,
 
     /// Repository of the image with the command odradek, which runs consoles and schema registries.
-    /// The tag is the version of the operator.
+    /// The tag is the version of the operator. Append @DIGEST to pin the image.
     #[arg(long, env = "ODRADEK_CONSOLE_IMAGE", default_value = "localhost/odradek")]
     pub console_image: String,
 
-    /// Pull policy of both images: Always, IfNotPresent or Never; the default of Kubernetes if empty.
+    /// Repository of the image of Connect workers. Append @DIGEST to pin the image. Defaults to apache/kafka beside the
+    /// broker image, or on Docker Hub if the broker image is local.
+    #[arg(long, env = "ODRADEK_CONNECT_IMAGE")]
+    pub connect_image: Option<String>,
+
+    /// Pull policy of Odradek's images: Always, IfNotPresent or Never; the default of Kubernetes if empty.
     #[arg(long, env = "ODRADEK_BROKER_IMAGE_PULL_POLICY", value_parser = ["", "Always", "IfNotPresent", "Never"], default_value = "")]
     pub broker_image_pull_policy: String,
 
@@ -96,6 +103,14 @@ pub struct Options {
 }
 
 impl Options {
+    /// The repository of the workers' image.
+    pub fn connect_image(&self) -> String {
+        self.connect_image.clone().unwrap_or_else(|| match self.broker_image.rsplit_once('/') {
+            None | Some(("localhost", _)) => KAFKA_REPOSITORY.to_owned(),
+            Some((registry, _)) => format!("{registry}/{KAFKA_REPOSITORY}"),
+        })
+    }
+
     /// The namespaces to watch; `None` for all.
     pub fn namespaces(&self) -> Option<Vec<String>> {
         let mut namespaces: Vec<String> =
@@ -103,5 +118,21 @@ impl Options {
         namespaces.sort();
         namespaces.dedup();
         (!namespaces.is_empty()).then_some(namespaces)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workers_use_the_registry_of_the_brokers_by_default() {
+        for (option, expected) in [
+            ("--broker-image=localhost/odradek-broker", "apache/kafka"),
+            ("--broker-image=example.com/team/odradek-broker@sha256:a", "example.com/team/apache/kafka"),
+            ("--connect-image=example.com/kafka", "example.com/kafka"),
+        ] {
+            assert_eq!(Options::parse_from(["run", option]).connect_image(), expected);
+        }
     }
 }

@@ -63,6 +63,7 @@ pub async fn run(options: Options, version: &str) -> anyhow::Result<()> {
         version: version.to_owned(),
         repository: options.broker_image.clone(),
         console_repository: options.console_image.clone(),
+        connect_repository: options.connect_image(),
         pull_policy: (!options.broker_image_pull_policy.is_empty()).then(|| options.broker_image_pull_policy.clone()),
         namespace: options.namespace.clone(),
         assigns_users,

@@ -13,9 +13,9 @@ app.kubernetes.io/name: odradek-operator
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
-{{/* An image with its registry. */}}
+{{/* An image with its registry, tag and digest, each of which is optional. */}}
 {{- define "odradek-operator.image" -}}
-{{- if .registry }}{{ .registry }}/{{ end }}{{ .repository }}
+{{- if .registry }}{{ .registry }}/{{ end }}{{ .repository }}{{ with .tag }}:{{ . }}{{ end }}{{ with .digest }}@{{ . }}{{ end }}
 {{- end }}
 
 {{/* What the operator may do where its resources are: the same in a ClusterRole and a Role. */}}

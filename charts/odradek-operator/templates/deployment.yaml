@@ -52,7 +52,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: {{ include "odradek-operator.image" .Values.image }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+        image: {{ include "odradek-operator.image" (merge dict .Values.image (dict "tag" .Chart.AppVersion)) }}
         imagePullPolicy: {{ .Values.image.pullPolicy }}
         args: [run]
         env:
@@ -73,9 +73,13 @@ spec:
           value: {{ join "," . | quote }}
           {{- end }}
         - name: ODRADEK_BROKER_IMAGE
-          value: {{ include "odradek-operator.image" (dict "registry" .Values.image.registry "repository" .Values.brokerImage.repository) }}
+          value: {{ include "odradek-operator.image" (merge (pick .Values.image "registry") .Values.brokerImage) }}
         - name: ODRADEK_CONSOLE_IMAGE
-          value: {{ include "odradek-operator.image" (dict "registry" .Values.image.registry "repository" .Values.consoleImage.repository) }}
+          value: {{ include "odradek-operator.image" (merge (pick .Values.image "registry") .Values.consoleImage) }}
+        {{- /* localhost is no registry: it names the images that were built from this repository and loaded into the nodes. */}}
+        {{- $registry := ternary "" .Values.image.registry (eq .Values.image.registry "localhost") }}
+        - name: ODRADEK_CONNECT_IMAGE
+          value: {{ include "odradek-operator.image" (merge dict .Values.connectImage (dict "registry" $registry)) }}
         - name: ODRADEK_BROKER_IMAGE_PULL_POLICY
           value: {{ .Values.image.pullPolicy }}
         - name: ODRADEK_LOG_FORMAT

@@ -92,6 +92,7 @@ pub fn operator_settings() -> OperatorSettings {
         version: env!("CARGO_PKG_VERSION").into(),
         repository: String::new(),
         console_repository: String::new(),
+        connect_repository: String::new(),
         pull_policy: None,
         namespace: String::new(),
         assigns_users: false,

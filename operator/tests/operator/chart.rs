@@ -153,6 +153,7 @@ fn all_values_are_used() {
     };
     assert_eq!(env("ODRADEK_BROKER_IMAGE"), "registry.example/team/my-broker");
     assert_eq!(env("ODRADEK_CONSOLE_IMAGE"), "registry.example/team/my-console");
+    assert_eq!(env("ODRADEK_CONNECT_IMAGE"), "registry.example/team/apache/kafka");
     assert_eq!(env("RUST_LOG"), "debug");
     let pod = &deployment["spec"]["template"];
     assert_eq!(pod["metadata"]["annotations"]["scrape"], "yes");
@@ -222,5 +223,25 @@ fn invalid_values_are_refused() {
     ] {
         let error = rendered(&[setting]).unwrap_err();
         assert!(error.contains(word), "{setting}: {error}");
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make test-all"]
+fn each_image_can_have_a_digest() {
+    let objects = rendered(&[
+        "image.registry=r,image.tag=x,image.digest=sha256:a",
+        "brokerImage.digest=sha256:b",
+        "consoleImage.digest=sha256:c",
+        "connectImage.registry=docker.io,connectImage.digest=sha256:d",
+    ]);
+    let text = Value::from(objects.unwrap()).to_string();
+    for image in [
+        "r/odradek-operator:x@sha256:a",
+        "r/odradek-broker@sha256:b",
+        "r/odradek@sha256:c",
+        "docker.io/apache/kafka@sha256:d",
+    ] {
+        assert!(text.contains(&format!("{image:?}")), "{image}");
     }
 }

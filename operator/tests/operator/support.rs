@@ -392,6 +392,7 @@ pub(crate) fn operator_settings() -> OperatorSettings {
         version: env!("CARGO_PKG_VERSION").into(),
         repository: "localhost/odradek-broker".into(),
         console_repository: "localhost/odradek".into(),
+        connect_repository: "apache/kafka".into(),
         pull_policy: None,
         namespace: "odradek-system".into(),
         assigns_users: false,

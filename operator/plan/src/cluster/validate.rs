@@ -314,7 +314,7 @@ impl Images<'_> {
             None if self.target.refusal.is_some() => return present,
             None => {
                 let version = &self.target.version;
-                (format!("{}:{version}", self.operator.repository), format!("{VERSION_SOURCE}{version}"))
+                (self.operator.broker_image(version), format!("{VERSION_SOURCE}{version}"))
             }
         };
         // A corrected registry has to reach a broker that could not start.

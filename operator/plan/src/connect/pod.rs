@@ -69,7 +69,7 @@ pub(super) fn template(
     let is_for_downloads = |mount: &&VolumeMount| mount.read_only.is_none() || mount.name.starts_with(LISTED_SECRET);
     let downloader = Container {
         name: DOWNLOADER.into(),
-        image: Some(format!("{}:{}", operator.console_repository, operator.version)),
+        image: Some(operator.console_image()),
         image_pull_policy: operator.pull_policy.clone(),
         args: Some(download_arguments(connect)),
         env: (!additions.env.is_empty()).then(|| additions.env.clone()),

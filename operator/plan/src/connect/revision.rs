@@ -26,9 +26,6 @@ use crate::fingerprint;
 use crate::request_history::RequestHistory;
 use crate::user::client_files::{CA, CERTIFICATE, PASSWORD};
 
-/// The image of a new Connect without `spec.image`: the version that the tests run.
-pub const DEFAULT_IMAGE: &str = "apache/kafka:4.3.1";
-
 /// Annotation of the StatefulSet with its [`Revision`] as JSON.
 const REVISION_ANNOTATION: &str = "odradek.dev/revision";
 /// Annotation of the pod template with the hash of the inputs, so that a changed Secret changes the template.
@@ -104,17 +101,17 @@ impl Revision {
             Some(present) => present.default_image.as_deref(),
             // The status outlasts a deleted StatefulSet. Another repository is that of a former `spec.image`.
             None => (connect.status.as_ref().and_then(|status| status.image.as_deref()))
-                .filter(|image| image.split(':').next() == DEFAULT_IMAGE.split(':').next()),
+                .filter(|image| operator.is_connect_image(image)),
         };
-        let default_image = default_image.unwrap_or(DEFAULT_IMAGE);
+        let default_image = default_image.map_or_else(|| operator.connect_image(), str::to_owned);
         let mut template =
-            pod::template(connect, valid, connect.spec.image.as_deref().unwrap_or(default_image), operator);
+            pod::template(connect, valid, connect.spec.image.as_deref().unwrap_or(&default_image), operator);
         let annotations = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
         annotations.insert(INPUTS_ANNOTATION.into(), inputs.clone());
         annotations.insert(SECRETS_ANNOTATION.into(), hash_listed(secrets.rest, secrets.listed));
         Self {
             inputs,
-            default_image: connect.spec.image.is_none().then(|| default_image.to_owned()),
+            default_image: connect.spec.image.is_none().then_some(default_image),
             restart,
             earlier_restarts,
             listener: valid.listener.name.clone(),

@@ -43,6 +43,7 @@ impl LocalBroker {
             version: env!("CARGO_PKG_VERSION").into(),
             repository: "r".into(),
             console_repository: "localhost/odradek".into(),
+            connect_repository: "apache/kafka".into(),
             pull_policy: None,
             namespace: "o".into(),
             assigns_users: false,

@@ -36,6 +36,7 @@ pub(crate) fn settings() -> OperatorSettings {
         version: env!("CARGO_PKG_VERSION").into(),
         repository: "r".into(),
         console_repository: "registry.example/odradek".into(),
+        connect_repository: "apache/kafka".into(),
         pull_policy: None,
         namespace: "odradek-system".into(),
         assigns_users: false,

@@ -166,6 +166,7 @@ fn a_broker_accepts_the_configuration_file_of_the_operator() {
         version: env!("CARGO_PKG_VERSION").into(),
         repository: "odradek-broker".into(),
         console_repository: "localhost/odradek".into(),
+        connect_repository: "apache/kafka".into(),
         pull_policy: None,
         namespace: "odradek-system".into(),
         assigns_users: false,

@@ -59,7 +59,7 @@ pub(super) fn validate(
         arguments: Vec::new(),
         secret_files: Vec::new(),
         rules: Vec::new(),
-        image: format!("{}:{}", operator.console_repository, operator.version),
+        image: operator.console_image(),
         pull_policy: operator.pull_policy.clone(),
         resources: workload.resources.as_ref().map(requirements),
         pod: PodTemplate {

@@ -25,6 +25,7 @@ fn valid(storage: &str, observed: &ObservedCluster) -> ValidatedCluster {
         version: env!("CARGO_PKG_VERSION").into(),
         repository: "r".into(),
         console_repository: "localhost/odradek".into(),
+        connect_repository: "apache/kafka".into(),
         pull_policy: None,
         namespace: "o".into(),
         assigns_users: false,

@@ -57,6 +57,7 @@ impl Scene {
             version: env!("CARGO_PKG_VERSION").into(),
             repository: "r".into(),
             console_repository: "localhost/odradek".into(),
+            connect_repository: "apache/kafka".into(),
             pull_policy: None,
             namespace: "o".into(),
             assigns_users: false,
