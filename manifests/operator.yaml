@@ -234,3 +234,21 @@ spec:
           readOnlyRootFilesystem: true
           capabilities:
             drop: [ALL]
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: odradek-operator
+  namespace: odradek-system
+  labels:
+    app.kubernetes.io/name: odradek-operator
+    app.kubernetes.io/instance: odradek-operator
+    app.kubernetes.io/part-of: odradek
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: odradek-operator
+      app.kubernetes.io/instance: odradek-operator
+  policyTypes: [Ingress]
+  ingress:
+  - ports: [{port: 8080, protocol: TCP}]

@@ -45,6 +45,15 @@ networkPolicies:
 podDisruptionBudgets:
   enabled: true
 
+# The NetworkPolicy of the operator's own pods. It is also left out if networkPolicies.enabled is false.
+operatorNetworkPolicy:
+  enabled: true
+  # The sources that may read the metrics, as in the field "from" of a NetworkPolicy. If empty, all sources may.
+  metricsPeers: []
+  # The addresses of the API server, such as [{ipBlock: {cidr: 10.0.0.1/32}}]. If set, the operator may connect only to these,
+  # to DNS, and to brokers and workers. If empty, the policy does not apply to outgoing connections.
+  apiServerPeers: []
+
 # Log format: text or json.
 logFormat: json
 
@@ -61,6 +70,13 @@ extraEnv: []
 serviceAccount:
   annotations: {}
 
+# Security contexts of the operator's pod and container. Each field that you set overrides the chart's value, which meets the
+# restricted Pod Security Standard. Other pods take their labels and security contexts from their Cluster or Connect.
+podSecurityContext: {}
+securityContext: {}
+
+# More labels of the operator's pod. The chart's own labels take precedence.
+podLabels: {}
 podAnnotations: {}
 priorityClassName: ""
 nodeSelector: {}

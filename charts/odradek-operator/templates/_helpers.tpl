@@ -18,6 +18,25 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- if .registry }}{{ .registry }}/{{ end }}{{ .repository }}{{ with .tag }}:{{ . }}{{ end }}{{ with .digest }}@{{ . }}{{ end }}
 {{- end }}
 
+{{/* The default security context of the pod. */}}
+{{- define "odradek-operator.podSecurityContext" -}}
+runAsNonRoot: true
+{{- if not (.Capabilities.APIVersions.Has "security.openshift.io/v1") }}
+runAsUser: 65532
+runAsGroup: 65532
+{{- end }}
+seccompProfile:
+  type: RuntimeDefault
+{{- end }}
+
+{{/* The default security context of the container. */}}
+{{- define "odradek-operator.securityContext" -}}
+allowPrivilegeEscalation: false
+readOnlyRootFilesystem: true
+capabilities:
+  drop: [ALL]
+{{- end }}
+
 {{/* What the operator may do where its resources are: the same in a ClusterRole and a Role. */}}
 {{- define "odradek-operator.rules" -}}
 - apiGroups: [odradek.dev]

@@ -14,7 +14,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "odradek-operator.labels" . | nindent 8 }}
+        {{- merge (include "odradek-operator.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -43,13 +43,7 @@ spec:
       enableServiceLinks: false
       terminationGracePeriodSeconds: 15
       securityContext:
-        runAsNonRoot: true
-        {{- if not (.Capabilities.APIVersions.Has "security.openshift.io/v1") }}
-        runAsUser: 65532
-        runAsGroup: 65532
-        {{- end }}
-        seccompProfile:
-          type: RuntimeDefault
+        {{- mergeOverwrite (include "odradek-operator.podSecurityContext" . | fromYaml) (.Values.podSecurityContext | default dict) | toYaml | nindent 8 }}
       containers:
       - name: operator
         image: {{ include "odradek-operator.image" (merge dict .Values.image (dict "tag" .Chart.AppVersion)) }}
@@ -114,7 +108,4 @@ spec:
         resources:
           {{- toYaml .Values.resources | nindent 10 }}
         securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities:
-            drop: [ALL]
+          {{- mergeOverwrite (include "odradek-operator.securityContext" . | fromYaml) (.Values.securityContext | default dict) | toYaml | nindent 10 }}

@@ -3,10 +3,11 @@
 
 use std::process::Command;
 
+use odradek_crds::names;
 use odradek_e2e::command::output_blocking;
 use odradek_e2e::tools;
 use odradek_harness::{TIMEOUT, checkout};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The latest tested Kubernetes version. Helm needs it, since a build from source has no default.
 const KUBERNETES: &str = "1.34.0";
@@ -135,6 +136,9 @@ fn all_values_are_used() {
         "extraEnv[0].value=debug",
         "serviceAccount.annotations.role=arn",
         "podAnnotations.scrape=yes",
+        r"podLabels.team=a,podLabels.app\.kubernetes\.io/name=other",
+        "podSecurityContext.runAsUser=1000",
+        "securityContext.readOnlyRootFilesystem=false",
         "priorityClassName=system-cluster-critical",
         "nodeSelector.pool=system",
         "tolerations[0].key=system",
@@ -157,6 +161,12 @@ fn all_values_are_used() {
     assert_eq!(env("RUST_LOG"), "debug");
     let pod = &deployment["spec"]["template"];
     assert_eq!(pod["metadata"]["annotations"]["scrape"], "yes");
+    assert_eq!(pod["metadata"]["labels"]["team"], "a");
+    assert_eq!(pod["metadata"]["labels"]["app.kubernetes.io/name"], "odradek-operator");
+    assert_eq!(pod["spec"]["securityContext"]["runAsUser"], 1000);
+    assert_eq!(pod["spec"]["securityContext"]["runAsNonRoot"], true);
+    assert_eq!(container["securityContext"]["readOnlyRootFilesystem"], false);
+    assert_eq!(container["securityContext"]["allowPrivilegeEscalation"], false);
     assert_eq!(pod["spec"]["imagePullSecrets"][0]["name"], "registry");
     assert_eq!(pod["spec"]["priorityClassName"], "system-cluster-critical");
     assert_eq!(pod["spec"]["nodeSelector"]["pool"], "system");
@@ -181,11 +191,7 @@ fn the_permissions_for_secrets_are_the_documented_ones_and_there_are_no_wildcard
         let text = rule.to_string();
         assert!(!text.contains('*') && !text.contains("deletecollection"), "{text}");
         if text.contains("secrets") {
-            assert_eq!(
-                rule["verbs"],
-                serde_json::json!(["get", "list", "watch", "create", "update", "patch", "delete"]),
-                "{text}"
-            );
+            assert_eq!(rule["verbs"], json!(["get", "list", "watch", "create", "update", "patch", "delete"]), "{text}");
         }
     }
 }
@@ -203,7 +209,7 @@ fn a_kind_that_is_switched_off_has_no_rights() {
             for (other, resource, variable) in kinds {
                 let is_off = other == setting;
                 assert_eq!(text.contains(resource), !is_off, "{resource} with {setting}, {mode}");
-                let entry = serde_json::json!({"name": variable, "value": "false"}).to_string();
+                let entry = json!({"name": variable, "value": "false"}).to_string();
                 assert_eq!(text.contains(&entry), is_off, "{variable} with {setting}, {mode}");
             }
         }
@@ -244,4 +250,25 @@ fn each_image_can_have_a_digest() {
     ] {
         assert!(text.contains(&format!("{image:?}")), "{image}");
     }
+}
+
+#[test]
+#[ignore = "needs Helm: make test-all"]
+fn the_network_policy_lets_the_operator_reach_brokers_and_workers() {
+    let policy =
+        |settings: &[&str]| rendered(settings).unwrap().into_iter().find(|object| object["kind"] == "NetworkPolicy");
+    assert_eq!(policy(&["networkPolicies.enabled=false"]), None);
+    assert_eq!(policy(&["operatorNetworkPolicy.enabled=false"]), None);
+    let restricted = policy(&[
+        "operatorNetworkPolicy.metricsPeers[0].ipBlock.cidr=10.1.0.0/16",
+        "operatorNetworkPolicy.apiServerPeers[0].ipBlock.cidr=10.0.0.1/32",
+    ])
+    .unwrap();
+    let spec = &restricted["spec"];
+    assert_eq!(spec["policyTypes"], json!(["Ingress", "Egress"]));
+    assert_eq!(spec["ingress"][0]["from"][0]["ipBlock"]["cidr"], "10.1.0.0/16");
+    assert_eq!(spec["egress"][0]["to"][0]["ipBlock"]["cidr"], "10.0.0.1/32");
+    let ports = [names::PRIVATE_PORT, names::HTTP_PORT, names::CONNECT_PORT]
+        .map(|port| json!({"port": port, "protocol": "TCP"}));
+    assert_eq!(spec["egress"][2]["ports"], json!(ports));
 }
