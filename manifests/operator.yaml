@@ -252,3 +252,40 @@ spec:
   policyTypes: [Ingress]
   ingress:
   - ports: [{port: 8080, protocol: TCP}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: odradek-system-odradek-operator-tenant
+  labels:
+    app.kubernetes.io/name: odradek-operator
+    app.kubernetes.io/instance: odradek-operator
+    app.kubernetes.io/part-of: odradek
+    app.kubernetes.io/component: user-role
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+rules:
+- apiGroups: [odradek.dev]
+  resources: [clusters, topics, groups, users, connects, connectors]
+  verbs: [get, list, watch]
+- apiGroups: [odradek.dev]
+  resources: [topics, groups, users, connects, connectors]
+  verbs: [create, update, patch, delete]
+- apiGroups: [odradek.dev]
+  resources: [connects/scale]
+  verbs: [get, update, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: odradek-system-odradek-operator-viewer
+  labels:
+    app.kubernetes.io/name: odradek-operator
+    app.kubernetes.io/instance: odradek-operator
+    app.kubernetes.io/part-of: odradek
+    app.kubernetes.io/component: user-role
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+- apiGroups: [odradek.dev]
+  resources: [clusters, topics, groups, users, connects, connectors]
+  verbs: [get, list, watch]

@@ -39,6 +39,12 @@ replicaCount: 1
 # Namespaces to watch, with a Role in each. If empty, the operator watches all namespaces with a ClusterRole.
 watchNamespaces: []
 
+# Roles for tenants and viewers (docs/reference/rights.md): ClusterRoles, or Roles in each of watchNamespaces.
+userRoles:
+  enabled: true
+  # Whether the ClusterRoles extend the roles admin, edit and view of Kubernetes.
+  aggregate: true
+
 # If false, the operator writes no objects of this kind, and has no rights for them. Delete those that it wrote before.
 networkPolicies:
   enabled: true

@@ -277,7 +277,7 @@ impl Scenario {
 
 /// Checks that the scenarios together need all rights of the operator.
 async fn check_rights(cluster: &Cluster) -> Result<()> {
-    let selector = "app.kubernetes.io/name=odradek-operator";
+    let selector = "app.kubernetes.io/name=odradek-operator,app.kubernetes.io/component!=user-role";
     let roles = cluster.kubectl(["get", "clusterroles,roles", "-A", "-l", selector, "-o", "json"]).await?;
     let roles: serde_json::Value = serde_json::from_str(&roles)?;
     for role in roles["items"].as_array().context("a list")? {

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use odradek_crds::names;
+use odradek_crds::{Kind, names};
 use odradek_e2e::command::output_blocking;
 use odradek_e2e::tools;
 use odradek_harness::{TIMEOUT, checkout};
@@ -271,4 +271,31 @@ fn the_network_policy_lets_the_operator_reach_brokers_and_workers() {
     let ports = [names::PRIVATE_PORT, names::HTTP_PORT, names::CONNECT_PORT]
         .map(|port| json!({"port": port, "protocol": "TCP"}));
     assert_eq!(spec["egress"][2]["ports"], json!(ports));
+}
+
+#[test]
+#[ignore = "needs Helm: make test-all"]
+fn tenants_write_neither_a_cluster_nor_a_status_and_viewers_write_nothing() {
+    for (mode, is_aggregated) in
+        [("logFormat=json", true), ("userRoles.aggregate=false", false), ("watchNamespaces={a}", false)]
+    {
+        let objects = rendered(&[mode]).unwrap();
+        for (name, extended) in [("tenant", "edit"), ("viewer", "view")] {
+            let role =
+                objects.iter().find(|object| object["metadata"]["name"].as_str().unwrap().ends_with(name)).unwrap();
+            let label = format!("rbac.authorization.k8s.io/aggregate-to-{extended}");
+            assert_eq!(role["metadata"]["labels"][label] == "true", is_aggregated, "{name} with {mode}");
+            assert!(!role["rules"].to_string().contains("status"), "{role}");
+            let lists = |list: &Value, word: &str| list.as_array().unwrap().contains(&json!(word));
+            let rules = role["rules"].as_array().unwrap();
+            for kind in Kind::ALL {
+                let allows = |verb: &str| {
+                    rules.iter().any(|rule| lists(&rule["verbs"], verb) && lists(&rule["resources"], kind.plural()))
+                };
+                assert!(allows("list"), "{name}: {kind}");
+                let may_write = name == "tenant" && kind != Kind::Cluster;
+                assert_eq!(["create", "update", "patch", "delete"].map(allows), [may_write; 4], "{name}: {kind}");
+            }
+        }
+    }
 }
