@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use odradek_harness::documented::{KUBERNETES_COMMANDS, Step, read_steps};
 use odradek_harness::programs::{self, write_script};
-use odradek_harness::{apache_kafka_classpath, program};
+use odradek_harness::{apache_kafka_classpath, checkout, program};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -63,6 +63,19 @@ impl DocumentedCommands {
         let java = programs::command(&apache_kafka_classpath()?, odradek_harness::tools::TOPICS, &[])?;
         let mut topics = cluster.client_command(java.get_program())?;
         write_script(&folder.join("kafka-topics.sh"), topics.args(java.get_args()).as_std())
+    }
+
+    /// Provides `helm`, and the charts at the same path as in a checkout.
+    pub fn install_helm(&self) -> Result<()> {
+        let folder = self.folder.path();
+        std::os::unix::fs::symlink(checkout().join("charts"), folder.join("charts"))?;
+        let helm = tools::helm(&folder.join("kubeconfig"))?;
+        // The script must also remove the variables that would select another cluster.
+        let mut wrapped = Command::new("env");
+        for (name, _) in helm.get_envs().filter(|(_, value)| value.is_none()) {
+            wrapped.arg("-u").arg(name);
+        }
+        write_script(&folder.join("helm"), wrapped.arg(helm.get_program()).as_std())
     }
 
     /// Runs other commands in the same way.
