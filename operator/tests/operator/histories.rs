@@ -3,10 +3,12 @@
 //! controller, and the broker are real; only the kubelet is ours. Each history has a Cluster with one broker, and two namespaces.
 //!
 //! `ODRADEK_OPERATOR_SEEDS=0..200` chooses the histories. A seed gives the same actions, but not the same timing. With that
-//! variable, the first history that fails is shortened.
+//! variable, the first history that fails is shortened. `ODRADEK_BUG` chooses planted bugs by parts of their names, with commas.
 
 mod actions;
 mod checks;
+mod extremes;
+mod hostile_process;
 mod kubelet;
 mod logins;
 mod operator;
@@ -120,6 +122,10 @@ async fn random_histories_are_clean() {
 async fn each_planted_bug_is_found() {
     let (_plane, client) = start_kubernetes().await;
     let searches = [
+        // The operator no longer sees the tenant's resources, and gives their names to others.
+        (PlantedBug::ObjectsParsedTogether, "2 owners"),
+        (PlantedBug::UsernameInStatusTrusted, "cannot log in"),
+        (PlantedBug::TopicIdInStatusTrusted, "although nobody asked"),
         (PlantedBug::SuccessorIgnored, "although nobody asked"),
         (PlantedBug::DeletedDuringPause, "although nobody asked"),
         (PlantedBug::SecretsNotWatched, "Secret"),
@@ -128,7 +134,10 @@ async fn each_planted_bug_is_found() {
         (PlantedBug::RestoredClaimRecreated, "the restored claim was deleted"),
         (PlantedBug::EarlierRotationsForgotten, "the revert has changed the password"),
     ];
-    futures::future::join_all(searches.map(async |(bug, symptom)| {
+    let chosen = std::env::var("ODRADEK_BUG").unwrap_or_default();
+    let is_chosen = |(bug, _): &(PlantedBug, &str)| chosen.split(',').any(|part| format!("{bug:?}").contains(part));
+    assert!(searches.iter().any(is_chosen), "no planted bug matches {chosen}");
+    futures::future::join_all(searches.into_iter().filter(is_chosen).map(async |(bug, symptom)| {
         for seed in chosen_seeds().unwrap_or(0..200) {
             if let Err(error) = run(&client, &actions::generate(seed, ACTIONS), Some(bug)).await {
                 println!("{bug:?}: seed {seed} fails: {error:#}");

@@ -3,6 +3,7 @@
 
 use odradek_harness::Random;
 
+use super::extremes;
 use super::resources::{Kind, Namespace, Slot, TOPICS};
 
 /// The values of `kubectl delete --cascade`.
@@ -71,6 +72,16 @@ pub(super) enum ClusterEdit {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Attack {
+    /// Writes this one of [`extremes::ALL`]. After a restart, the operator finds it in a list instead of a watch.
+    Extreme { number: usize, restarts: bool },
+    /// Writes the id of this topic into the status of its own Topic, and deletes that Topic.
+    ForgeTopicId(&'static str),
+    /// Writes this name into the status of its own User.
+    ForgeUsername(&'static str),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Action {
     /// Waits for the operator, and checks everything.
     Settle,
@@ -107,6 +118,7 @@ pub(super) enum Action {
     RevertRotation(Slot),
     /// Requests two restarts, and returns to the first value.
     RevertRestart,
+    Attack(Attack),
     DeleteOwned(Kind, &'static str),
     /// Kills the operator at one of its next writes, before or after the API server gets it.
     KillOperator {
@@ -141,12 +153,16 @@ pub(super) fn initial() -> Vec<(Slot, Spec)> {
     resources
 }
 
-/// A history of `count` actions, and a check after every second one on average.
+/// A history of `count` actions, and a check after every second one on average. With an odd seed, a hostile tenant acts in
+/// between.
 pub(super) fn generate(seed: u64, count: usize) -> Vec<Action> {
     let existing: Vec<Slot> = initial().into_iter().map(|(slot, _)| slot).collect();
     let mut generator = Generator { random: Random::new(seed), last: existing[1], existing };
     let mut actions = Vec::new();
     for _ in 0..count {
+        if seed % 2 == 1 && generator.pick(&[false, true]) {
+            actions.push(Action::Attack(generator.attack()));
+        }
         let action = generator.action();
         actions.push(action);
         let awaits_next =
@@ -186,6 +202,19 @@ impl Generator {
             deletes: self.pick(&[false, true, true]),
             login: self.pick(&[Login::Password, Login::ChosenPassword, Login::Certificate]),
             is_parked: self.random.between(0, 6) == 0,
+        }
+    }
+
+    fn attack(&mut self) -> Attack {
+        match self.random.between(0, 6) {
+            0 => Attack::ForgeTopicId(self.pick(&TOPICS)),
+            1 => Attack::ForgeUsername(self.pick(&["a-0", "CN=a-1"])),
+            choice => loop {
+                let number = self.random.between(0, extremes::ALL.len() as u64) as usize;
+                if choice < 4 || extremes::ALL[number].is_unbounded() {
+                    break Attack::Extreme { number, restarts: self.random.between(0, 4) == 0 };
+                }
+            },
         }
     }
 

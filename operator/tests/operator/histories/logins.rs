@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use odradek_client::{Client, ClientConfig, Error, Sasl, ScramMechanism, Tls};
-use odradek_model::TopicName;
+use odradek_model::{TopicId, TopicName};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
@@ -32,7 +32,10 @@ pub(super) async fn topics(kubelet: &Kubelet) -> Result<BTreeMap<String, KafkaTo
             configs.into_iter().find(|config| &*config.name == "retention.ms").and_then(|config| config.value);
         topics.insert(
             name,
-            KafkaTopic { id: topic.topic_id.to_string(), retention_ms: retention.unwrap_or_default().to_string() },
+            KafkaTopic {
+                id: TopicId(topic.topic_id).to_string(),
+                retention_ms: retention.unwrap_or_default().to_string(),
+            },
         );
     }
     Ok(topics)

@@ -43,7 +43,7 @@ pub(super) struct Connection {
     pub(super) delayed_until: Mutex<Option<Instant>>,
     /// Time, method and path.
     pub(super) last_write: Mutex<Option<(Instant, String)>>,
-    killed: Notify,
+    pub(super) killed: Notify,
 }
 
 impl Connection {

@@ -15,6 +15,8 @@ pub(super) const CLUSTER: &str = "c";
 pub(super) const CLAIM: &str = "data-c-0";
 /// The Secret with the chosen password, in each namespace.
 pub(super) const CHOSEN: &str = "chosen";
+/// The label of the hostile tenant's resources, which lists leave out.
+pub(super) const HOSTILE: &str = "hostile";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
@@ -101,7 +103,13 @@ impl Objects {
     }
 
     pub(super) async fn list(&self) -> Result<Vec<Value>> {
-        Ok(self.api.list(&ListParams::default()).await?.iter().map(|object| json!(object)).collect())
+        Ok(self
+            .api
+            .list(&ListParams::default().labels(&format!("!{HOSTILE}")))
+            .await?
+            .iter()
+            .map(|object| json!(object))
+            .collect())
     }
 
     /// Creates an object, or a copy of one without its identity, owners and status.

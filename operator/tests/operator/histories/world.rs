@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The Cluster, the operator and the kubelet of one history. Performs its actions.
 
+mod attacks;
 mod earlier_states;
 
 use std::collections::BTreeSet;
@@ -143,9 +144,10 @@ impl World {
             }
             Action::RestoreCluster(cascade) => Box::pin(self.restore_cluster(cascade)).await?,
             Action::RestoreClaim { source, keeps_cluster } => {
-                Box::pin(self.restore_claim(source, keeps_cluster)).await?
+                Box::pin(self.restore_claim(source, keeps_cluster)).await?;
             }
             Action::RevertRotation(slot) => Box::pin(self.revert_rotation(slot)).await?,
+            Action::Attack(attack) => Box::pin(self.attack(attack)).await?,
             Action::RevertRestart => Box::pin(self.revert_restart()).await?,
             Action::DeleteOwned(kind, name) => {
                 // Nothing replaces the object during a pause, and only the spec could describe the next StatefulSet.
@@ -344,5 +346,9 @@ fn authorization() -> Value {
 }
 
 fn access() -> Value {
-    json!([{"namespaces": {"from": "All"}, "prefixes": {"topics": ["a-"], "users": ["a-"]}}])
+    let hostile = json!({"topics": ["h-"], "groups": ["h-"], "users": ["h-"]});
+    json!([
+        {"namespaces": {"from": "All"}, "prefixes": {"topics": ["a-"], "users": ["a-"]}, "limits": {"topics": 20, "users": 20}},
+        {"namespaces": {"from": "All"}, "prefixes": hostile, "limits": {"partitions": 10, "groups": 2, "users": 10}},
+    ])
 }

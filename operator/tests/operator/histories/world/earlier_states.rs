@@ -7,7 +7,7 @@ use odradek_harness::eventually_async;
 use serde_json::{Value, json};
 
 use super::{SETTLE_TIMEOUT, World, until_deleted};
-use crate::histories::actions::{ClaimSource, ClusterEdit};
+use crate::histories::actions::{ClaimSource, ClusterEdit, Edit, Login, Spec};
 use crate::histories::kubelet::{DIRECTORY, POD, RESTORING, directory};
 use crate::histories::resources::{CLAIM, CLUSTER, Kind, Objects, Slot, file, is_deleted, state, uid};
 
@@ -54,10 +54,15 @@ impl World {
     }
 
     pub(super) async fn revert_rotation(&mut self, slot: Slot) -> Result<()> {
+        self.edit_cluster(ClusterEdit::Repair).await?;
+        let spec = Spec { topic: slot.name(), deletes: false, login: Login::Password, is_parked: false };
+        for edit in [Edit::Repair, Edit::Change(spec)] {
+            let patched = self.objects(slot).patch(slot.name(), self.patch(slot.kind, edit)).await?;
+            self.record(patched);
+        }
         self.settle().await?;
         let (name, users, secrets) = (slot.name(), self.objects(slot), self.secrets(slot.namespace));
-        // The rotation of a certificate may wait for a new CA.
-        let can_rotate = |user: Value| state(&user) == "Ready" && user["spec"]["authentication"]["type"] != "tls";
+        let can_rotate = |user: Value| ["Ready", "NoAuthorization"].contains(&state(&user));
         if users.get(name).await?.is_some_and(can_rotate) {
             let (before, after) = self.revert("odradek.dev/rotate", (&users, name), (&secrets, name)).await?;
             ensure!(file(&before, "password") == file(&after, "password"), "the revert has changed the password");
