@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Wraps the client of the API server, so that no object that somebody else writes can harm the operator.
+//! Wraps the client of the API server, so that no object that a tenant writes can harm the operator.
 //!
 //! The Kubernetes library parses a whole response at once. Without this layer, one deeply nested object would make a list of
 //! all namespaces unreadable, and one object of 1 MB could take hundreds of megabytes as a tree. The layer looks at each object
@@ -8,6 +8,7 @@
 mod json;
 mod object;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures::TryStreamExt as _;
@@ -18,6 +19,7 @@ use hyper::{Request, Response, StatusCode, Uri};
 use kube::Client;
 use kube::client::Body;
 use kube::core::Status;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tower::BoxError;
 
@@ -28,7 +30,8 @@ pub(crate) use self::object::TOO_LARGE;
 use crate::planted::{Planted, PlantedBug};
 
 /// The `limit` of a list whose caller reads all pages, as a watch does. Such a page has no managed fields, and has fewer objects
-/// if they are large. A list with any other limit is complete up to that limit, or fails.
+/// if they are large. A list with any other limit is complete up to that limit, or fails. The number is odd so that no other
+/// caller chooses it by accident.
 pub(crate) const PAGE_SIZE: u32 = 101;
 
 /// Maximum memory of a parsed page with more than one object. All 15 watches list at the same time when the operator starts.
@@ -43,20 +46,29 @@ const LARGE_OBJECT_BYTES: usize = 128 << 10;
 /// Number of responses with large objects that are read at the same time. The API server accepts up to 3 MiB for one object.
 const LARGE_RESPONSES: usize = 2;
 
+/// What the calls of one client share.
+struct Shared {
+    large_responses: Semaphore,
+    /// The `limit` of the next page, for the paths whose last page had large objects. Without it, the API server would prepare a
+    /// full page for each of these objects. There is at most one entry for each watch.
+    page_sizes: Mutex<HashMap<String, usize>>,
+}
+
 /// Returns a client that sends its requests through `inner`, and checks their names and their responses.
 pub fn guard(inner: Client, planted: Planted) -> Client {
     if planted.has(PlantedBug::ObjectsParsedTogether) {
         return inner;
     }
-    let (namespace, large) = (inner.default_namespace().to_owned(), Arc::new(Semaphore::new(LARGE_RESPONSES)));
+    let namespace = inner.default_namespace().to_owned();
+    let shared = Arc::new(Shared { large_responses: Semaphore::new(LARGE_RESPONSES), page_sizes: Mutex::default() });
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (inner, large) = (inner.clone(), Arc::clone(&large));
+        let (inner, shared) = (inner.clone(), Arc::clone(&shared));
         async move {
-            if !has_valid_names(request.uri()) {
+            if !has_valid_names(&request) {
                 return Ok(not_found()?.map(Either::Left));
             }
             if !has_parameter(request.uri(), "watch=true") {
-                return Ok(call(request, &inner, &large).await?.map(Either::Left));
+                return Ok(call(request, &inner, &shared).await?.map(Either::Left));
             }
             let response = inner.send(request).await?;
             if !has_objects(&response) {
@@ -72,15 +84,17 @@ pub fn guard(inner: Client, planted: Planted) -> Client {
     Client::new(service, namespace)
 }
 
-/// The library inserts names into the URL without escaping them, and then appends `?` and its own parameters. A name such as
-/// `?watch=1` or `../other` would change the meaning of the request. The schemas reject such names, but older resources may
-/// still contain them.
-fn has_valid_names(uri: &Uri) -> bool {
+/// The library inserts names into the URL without escaping them, so a name such as `?watch=1` or `../other` would change the
+/// meaning of the request. The schemas reject such names, but older resources may still contain them.
+fn has_valid_names(request: &Request<Body>) -> bool {
     let is_name = |segment: &str| {
         segment.starts_with(|first: char| first.is_ascii_alphanumeric())
             && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte))
     };
-    uri.path().split('/').skip(1).all(is_name) && !uri.query().is_some_and(|query| query.contains('?'))
+    // The library labels each request with its method. A read of one object has no parameters, and all others append their own `?`.
+    let (uri, is_get) =
+        (request.uri(), request.extensions().get::<&str>().is_some_and(|method| method.starts_with("get")));
+    uri.path().split('/').skip(1).all(is_name) && !uri.query().is_some_and(|query| is_get || query.contains('?'))
 }
 
 fn not_found() -> Result<Response<Body>, BoxError> {
@@ -116,33 +130,38 @@ fn filter_events(chunk: &[u8], line: &mut Vec<u8>) -> Vec<u8> {
 }
 
 /// Sends any request other than a watch. Asks for fewer objects as long as a page is too large.
-async fn call(mut request: Request<Body>, inner: &Client, large: &Semaphore) -> Result<Response<Body>, BoxError> {
+async fn call(request: Request<Body>, inner: &Client, shared: &Shared) -> Result<Response<Body>, BoxError> {
     let full_page = format!("limit={PAGE_SIZE}");
-    let page = has_parameter(request.uri(), &full_page).then(|| (request.uri().to_string(), request.headers().clone()));
-    loop {
-        let response = inner.send(request).await?;
-        if !has_objects(&response) {
-            return Ok(response);
-        }
-        let (head, body) = response.into_parts();
-        match (read(body, page.is_some(), large).await?, &page) {
-            (Read::Complete(json), _) => return Ok(Response::from_parts(head, json.into())),
-            // Each round asks for fewer objects than the last one has received, and a single object always fits.
-            (Read::TooLarge { fitting }, Some((uri, headers))) => {
-                request = Request::get(uri.replace(&full_page, &format!("limit={fitting}"))).body(Body::empty())?;
-                request.headers_mut().clone_from(headers);
+    if !has_parameter(request.uri(), &full_page) {
+        return match read(inner.send(request).await?, false, &shared.large_responses).await? {
+            Read::Complete(response) => Ok(response),
+            Read::TooLarge { .. } => {
+                Err(format!("these objects would need more than {} MiB of memory", MAX_LIST_MEMORY >> 20).into())
             }
-            (Read::TooLarge { .. }, None) => {
-                return Err(
-                    format!("these objects would need more than {} MiB of memory", MAX_LIST_MEMORY >> 20).into()
-                );
+        };
+    }
+    let (head, _) = request.into_parts();
+    let mut limit = shared.page_sizes.lock().remove(head.uri.path()).unwrap_or(PAGE_SIZE as usize);
+    loop {
+        let mut request = Request::from_parts(head.clone(), Body::empty());
+        *request.uri_mut() = head.uri.to_string().replace(&full_page, &format!("limit={limit}")).parse()?;
+        match read(inner.send(request).await?, true, &shared.large_responses).await? {
+            Read::Complete(response) => {
+                if 2 * limit < PAGE_SIZE as usize {
+                    shared.page_sizes.lock().insert(head.uri.path().to_owned(), 2 * limit);
+                }
+                return Ok(response);
+            }
+            Read::TooLarge { fitting } if fitting < limit => limit = fitting,
+            Read::TooLarge { .. } => {
+                return Err("the API server has ignored the limit of a list with large objects".into());
             }
         }
     }
 }
 
 enum Read {
-    Complete(Vec<u8>),
+    Complete(Response<Body>),
     /// Only this number of objects at the beginning of the list, at least one, fits into memory.
     TooLarge {
         fitting: usize,
@@ -150,7 +169,11 @@ enum Read {
 }
 
 /// Reads a single object or a list. Holds the original text of only one object at a time.
-async fn read(mut body: Body, is_page: bool, large: &Semaphore) -> Result<Read, BoxError> {
+async fn read(response: Response<Body>, is_page: bool, large: &Semaphore) -> Result<Read, BoxError> {
+    if !has_objects(&response) {
+        return Ok(Read::Complete(response));
+    }
+    let (head, mut body) = response.into_parts();
     let (max_memory, fields) =
         if is_page { (MAX_PAGE_MEMORY, ManagedFields::Unused) } else { (MAX_LIST_MEMORY, ManagedFields::Wanted) };
     let (mut splitter, mut output, mut permit) = (ListSplitter::default(), Vec::new(), None);
@@ -177,25 +200,27 @@ async fn read(mut body: Body, is_page: bool, large: &Semaphore) -> Result<Read, 
         }
     }
     if count == 0 {
-        return Ok(Read::Complete(object::limit(splitter.pending, fields).0));
+        (output, _) = object::limit(splitter.pending, fields);
+    } else {
+        output.append(&mut splitter.pending);
     }
-    output.append(&mut splitter.pending);
-    Ok(Read::Complete(output))
+    Ok(Read::Complete(Response::from_parts(head, output.into())))
 }
 
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::api::core::v1::Secret;
+
     use super::*;
 
-    #[test]
-    fn a_name_cannot_change_the_meaning_of_a_request() {
-        let is_valid = |name| {
-            let secrets = kube::core::Request::new("/api/v1/namespaces/shop/secrets");
-            has_valid_names(secrets.get(name, &kube::api::GetParams::default()).unwrap().uri())
-        };
-        assert!(is_valid("orders.v1-password"));
+    #[tokio::test]
+    async fn a_name_cannot_change_the_meaning_of_a_request() {
+        let finds_all = tower::service_fn(async |_| Ok::<_, BoxError>(Response::new(Body::from(b"{}".to_vec()))));
+        let secrets =
+            kube::Api::<Secret>::default_namespaced(guard(Client::new(finds_all, "shop"), Planted::default()));
+        assert!(secrets.get_opt("orders.v1-password").await.unwrap().is_some());
         for name in ["?limit=9", "a?watch=1", "../../kafka/secrets/a", "a/..", "#", "%2e%2e", "."] {
-            assert!(!is_valid(name), "{name}");
+            assert_eq!(secrets.get_opt(name).await.unwrap(), None, "{name}");
         }
     }
 

@@ -62,10 +62,13 @@ fn status(before: &Value, generation: Option<i64>, error: &str, now: &Time) -> V
         let advice = "install the CustomResourceDefinitions of its version";
         ("Unreadable", format!("the operator cannot deserialize this resource: {error}; {advice}"))
     };
+    // These reasons record that the resource has lost its object. Without them, it would be the owner again once it is readable.
+    let stalled = conditions::find(&previous, "Stalled").map(|stalled| stalled.reason.as_str());
+    let loss = stalled.filter(|reason| reason.ends_with("Conflict") || cluster::reference::is_access_error(reason));
     let new_conditions = vec![
         conditions::new_condition("Ready", false, reason, message.clone()),
         conditions::new_condition("Reconciling", false, "Stalled", cluster::status::WAITING_FOR_USER),
-        conditions::new_condition("Stalled", true, reason, message),
+        conditions::new_condition("Stalled", true, loss.unwrap_or(reason), message),
     ];
     let ours = conditions::merge(&previous, new_conditions, generation, now);
     let others = listed
@@ -118,6 +121,13 @@ mod tests {
 
         // A repeated report changes nothing.
         assert_eq!(status(&after, Some(2), "missing field `replicas`", &at(99)), after);
+    }
+
+    #[test]
+    fn a_lost_conflict_is_not_forgotten() {
+        let conflict = conditions::merge(&[], odradek_plan::summary::stalled("TopicConflict", ""), None, &at(1));
+        let after = status(&json!({"conditions": conflict}), Some(2), TOO_LARGE, &at(10));
+        assert_eq!([0, 2].map(|at| &after["conditions"][at]["reason"]), ["TooLarge", "TopicConflict"]);
     }
 
     #[test]

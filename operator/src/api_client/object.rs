@@ -36,7 +36,7 @@ pub(super) enum ManagedFields {
 
 /// Returns an object that is safe to parse, and the memory that it will need.
 ///
-/// Whoever may write an object chooses its managed fields freely, so they are dropped unless they are small and valid. One of
+/// The author of an object chooses its managed fields freely, so they are dropped unless they are small and valid. One of
 /// Odradek's resources that is still too large keeps only its identity and its status. It then counts as unreadable, never as
 /// deleted.
 pub(super) fn limit(mut object: Vec<u8>, fields: ManagedFields) -> (Vec<u8>, usize) {
@@ -52,7 +52,11 @@ pub(super) fn limit(mut object: Vec<u8>, fields: ManagedFields) -> (Vec<u8>, usi
     }
     let size = measure(&object);
     let max_memory = if kind == Some(Kind::Cluster) { MAX_CLUSTER_MEMORY } else { MAX_MEMORY };
-    let is_too_large = size.memory > max_memory && size.memory > max_memory + measure(value(&object, "status")).memory;
+    // A watch and a later read must agree, although only one of them has the managed fields.
+    let exempt = || {
+        measure(value(&object, "status")).memory + measure(value(value(&object, "metadata"), "managedFields")).memory
+    };
+    let is_too_large = size.memory > max_memory && size.memory > max_memory + exempt();
     if kind.is_none() || size.depth <= MAX_DEPTH && !is_too_large {
         return (object, size.memory);
     }
@@ -66,7 +70,7 @@ pub(super) fn limit(mut object: Vec<u8>, fields: ManagedFields) -> (Vec<u8>, usi
 
 fn are_readable(managed_fields: &[u8], max_memory: usize) -> bool {
     let size = measure(managed_fields);
-    size.depth <= MAX_DEPTH
+    size.depth <= MAX_DEPTH / 2
         && size.memory <= max_memory
         && serde_json::from_slice::<Vec<ManagedFieldsEntry>>(managed_fields).is_ok()
 }
@@ -112,6 +116,9 @@ mod tests {
         let kept = |entry: &str| read(entry, "1").0.unwrap().managed_fields().len();
         assert_eq!(kept(r#"{"manager":"m"}"#), 1);
         assert_eq!(kept(&format!(r#"{{"fieldsV1":{}}}"#, deep())), 0);
+        assert_eq!(kept(&format!(r#"{{"fieldsV1":{}{}}}"#, "[".repeat(MAX_DEPTH - 2), "]".repeat(MAX_DEPTH - 2))), 0);
+        let text = |bytes| format!("\"{}\"", "a".repeat(bytes));
+        assert!(read(&format!(r#"{{"manager":{}}}"#, text(20_000)), &text(MAX_MEMORY - 10_000)).0.is_ok());
         assert_eq!(kept(r#"{"time":"9999-12-31T23:59:59Z"}"#), 0);
     }
 

@@ -2,11 +2,12 @@
 //! The operator lists in a Secret which users the brokers of a cluster may know, and revokes the access of a user whose `User`
 //! resource was deleted. `odradek_plan` decides which users are in the list.
 
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, PostParams};
+use kube::api::{Api, ApiResource, DynamicObject, PostParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
@@ -19,7 +20,7 @@ use odradek_plan::ownership::{Ownership, check_owner};
 use odradek_plan::user::known_users::{self, has_access, is_admitted, is_needed};
 use odradek_plan::user::reconcile::{enforce_quota_limits, remove_refused_acls, revoke};
 use odradek_plan::user::status::UserOutcome;
-use odradek_plan::user::validate::{cluster_key, is_managed};
+use odradek_plan::user::validate::cluster_key;
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
@@ -28,11 +29,15 @@ use crate::apply::{ApplyError, phase_failure};
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::context::known_users::ClusterUsers;
-use crate::live_cluster;
 use crate::planted::PlantedBug;
+use crate::{live_cluster, triggers};
 
 /// Time in which further deletions are handled together, as after the deletion of a namespace.
 const DELETIONS_PAUSE: Duration = Duration::from_millis(200);
+
+/// Maximum number of revocations for one namespace in one pass, and of unreadable Users that it checks. The next pass begins
+/// within a second, so the deletion of many Users does not delay the revocations of other namespaces.
+const BATCH: usize = 32;
 
 /// The Users of a Cluster with this name, as the API server has them now, and without the names in their statuses that cannot be
 /// trusted. `own` is one of them that the caller has just read; it is the first of the result. The caller holds the lock of the
@@ -61,13 +66,48 @@ pub(super) async fn live_users(
             Ok(Some(_)) | Err(_) => live.push(Arc::unwrap_or_clone(cached)),
         }
     }
-    let mut has_claims = matches!(state, ClusterState::Exists(_)) && live.iter().any(is_managed);
-    has_claims &= !context.planted.has(PlantedBug::UsernameInStatusTrusted);
-    if has_claims {
-        let users = load(cluster, context).await?;
-        known_users::verify_names(&mut live, |username| users.namespace_of(username), state);
+    if let ClusterState::Exists(_) = state {
+        let users = Box::pin(load(cluster, context)).await?;
+        for username in [format!("CN={name}"), name.to_owned()] {
+            if let Some(namespace) = users.namespace_of(&username)
+                && live.iter().all(|user| user.metadata.namespace.as_ref() != Some(&namespace))
+            {
+                live.extend(unreadable_owner(cluster, &username, &namespace, context).await?);
+            }
+        }
+        if !context.planted.has(PlantedBug::UsernameInStatusTrusted) {
+            known_users::verify_names(&mut live, |username| users.namespace_of(username), state);
+        }
     }
     Ok(live.into_iter().map(Arc::new).collect())
+}
+
+/// The User of a listed name, if the cache cannot read it, as after a change of the operator's version. Such a User keeps its
+/// name. One that has never had the name does not inherit the password of a deleted User.
+async fn unreadable_owner(
+    cluster: &ClusterKey,
+    username: &str,
+    namespace: &str,
+    context: &Context,
+) -> Result<Option<User>, CallError> {
+    let name = known_users::resource_name(username);
+    if context.users.get(&ClusterKey { namespace: namespace.to_owned(), name: name.to_owned() }).is_none() {
+        return Ok(None);
+    }
+    let users =
+        Api::<DynamicObject>::namespaced_with(context.client.clone(), namespace, &ApiResource::erase::<User>(&()));
+    let live = match with_timeout(format!("get User {name}"), users.get_opt(name)).await {
+        Err(error) if error.code() == Some(403) => {
+            return Ok(Some(known_users::stand_in(username, namespace, cluster)));
+        }
+        found => found?,
+    };
+    let Some(live) = live else { return Ok(None) };
+    let has_name = live.metadata.deletion_timestamp.is_none() && live.data["status"]["username"] == username;
+    Ok(match serde_json::from_value::<User>(json!(live)) {
+        Ok(user) => Some(user).filter(|user| cluster_key(user) == *cluster),
+        Err(_) => has_name.then(|| known_users::stand_in(username, namespace, cluster)),
+    })
 }
 
 /// The known users of a Cluster. Reads its list, unless that has been done before.
@@ -94,12 +134,13 @@ pub(super) async fn record(
 ) -> Result<(), UserOutcome> {
     let (key, namespace) = (cluster_key(user), user.namespace().unwrap_or_default());
     let failed = |error: ApplyError| outcome_of(&phase_failure(&error));
-    let users = load(&key, context).await.map_err(|error| failed(error.into()))?;
+    let users = Box::pin(load(&key, context)).await.map_err(|error| failed(error.into()))?;
     let is_listed = || users.namespace_of(username).as_ref() == Some(&namespace);
     if is_listed() {
         return Ok(());
     }
-    let mut waiting = users.add_waiting(username, &namespace, |entries| known_users::check_room(user, entries, state));
+    let mut waiting = users
+        .add_waiting(username, &namespace, |lists| known_users::check_room(user, lists.into_iter().flatten(), state));
     // Limits reject only growth. A user that a restored Cluster already has must be listed, or it could never be revoked.
     if waiting.is_err() && context.kafka.user(&key, username).await?.exists() {
         waiting = users.add_waiting(username, &namespace, |_| Ok(()));
@@ -116,7 +157,10 @@ pub(super) async fn record(
         return Err(UserOutcome::WaitingForCluster { reason: CLUSTER_NOT_AVAILABLE, message });
     };
     let live = read_or_create(&cluster, &key, context).await.map_err(failed)?;
-    let new = users.waiting();
+    // If the Secret was deleted or replaced with an older copy, the names that it lacks must not be forgotten.
+    let (stored, mut new) = (known_users::listed(&live), users.listed().unwrap_or_default());
+    new.retain(|username, namespace| stored.get(username) != Some(namespace));
+    new.extend(users.waiting());
     let written = patch(&live, known_users::addition(&new), context).await.map_err(|error| failed(error.into()))?;
     users.set_listed(known_users::listed(&written));
     Ok(())
@@ -160,7 +204,7 @@ pub async fn revoke_deleted(cluster: &Cluster, context: &Context) {
 }
 
 async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Context) -> anyhow::Result<()> {
-    let users = load(key, context).await?;
+    let users = Box::pin(load(key, context)).await?;
     let mut listed = users.listed().unwrap_or_default();
     if listed.is_empty() {
         return Ok(());
@@ -174,24 +218,34 @@ async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Conte
         let metadata = user.map_or_else(|metadata| metadata, |user| &user.metadata);
         let (Some(name), Some(namespace)) = (&metadata.name, &metadata.namespace) else { return };
         for username in [format!("CN={name}"), name.clone()] {
-            if listed.get(&username) != Some(namespace) || metadata.deletion_timestamp.is_some() {
+            if listed.get(&username) != Some(namespace)
+                || metadata.deletion_timestamp.is_some()
+                || !is_admitted(&username, namespace, key, &state)
+            {
                 continue;
             }
             match user {
-                Ok(user) if !has_access(user, &username, key) || !is_admitted(&username, namespace, key, &state) => {
-                    continue;
-                }
+                Ok(user) if !has_access(user, &username, key) => continue,
                 Ok(_) => {}
                 Err(_) => unreadable.push((username.clone(), namespace.clone())),
             }
             listed.remove(&username);
         }
     });
-    let unreadable = unreadable.into_iter().map(|entry| (entry, true));
+    // Each pass checks a different sample.
+    let (now, mut revoked) = (Instant::now(), HashMap::<String, usize>::new());
+    unreadable.sort_by_cached_key(|entry| triggers::hash(&(now, entry)));
+    let unreadable = unreadable.into_iter().take(BATCH).map(|entry| (entry, true));
     for ((username, namespace), is_unreadable) in listed.into_iter().map(|entry| (entry, false)).chain(unreadable) {
+        let count = revoked.entry(namespace.clone()).or_default();
+        if *count == BATCH {
+            context.known_users.deletion.notify_one();
+            continue;
+        }
         let _name = users.lock_name(known_users::resource_name(&username)).await;
         if users.namespace_of(&username).as_ref() == Some(&namespace) {
             Box::pin(revoke_unless_needed(key, &username, &namespace, is_unreadable, context)).await?;
+            *count += usize::from(users.namespace_of(&username).is_none());
         }
     }
     Ok(())
@@ -208,22 +262,19 @@ async fn revoke_unless_needed(
 ) -> anyhow::Result<()> {
     let Some(cluster) = live_cluster::find(key, context).await? else { return Ok(()) };
     let (state, kafka) = (ClusterState::of(&cluster), &*context.kafka);
-    let is_admitted = is_admitted(username, namespace, key, &state);
-    // A User may be unreadable after a change of the operator's version. It keeps as much access as the Cluster admits.
-    if is_unreadable && is_admitted {
-        let (user, ClusterState::Exists(referenced)) = (known_users::stand_in(username, namespace, key), &state) else {
-            return Ok(());
-        };
-        remove_refused_acls(&user, username, referenced, kafka).await?;
-        return Ok(enforce_quota_limits(&user, &[], &state, kafka).await?);
-    }
     let (name, users) = (known_users::resource_name(username), context.known_users.of(key));
     let live = live_users(key, name, None, &state, context).await?;
     if is_needed(&live, username, key, &state) {
+        // An unreadable User is not reconciled, but must not keep more than the Cluster admits.
+        if is_unreadable && let ClusterState::Exists(referenced) = &state {
+            let user = known_users::stand_in(username, namespace, key);
+            remove_refused_acls(&user, username, referenced, kafka).await?;
+            enforce_quota_limits(&user, &[], &state, kafka).await?;
+        }
         return Ok(());
     }
     revoke(key, username, kafka).await?;
-    let cause = if is_admitted { "deleted" } else { "excluded" };
+    let cause = if is_admitted(username, namespace, key, &state) { "deleted" } else { "excluded" };
     let note = format!("revoked the access of the {cause} User {username}");
     info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of {cause} User");
     context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "Revoked", "Revoke", note).await;

@@ -8,9 +8,10 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube_core::{DeserializeGuard, Resource, ResourceExt};
 use odradek_crds::DeletionPolicy;
 
-use super::outcome::Outcome;
+use super::outcome::{Outcome, POSSIBLE_SUCCESSOR};
 use super::resource::{ManagedResource, check_access, check_owner, claim, cluster_key, is_same_object};
 use crate::cluster::reference::{self, Claim, ClusterState, DELETION_PAUSED};
+use crate::conditions;
 
 /// How long a deletion waits for a resource that may be a successor with a mistake. Anybody can create such a resource, so the
 /// wait has to end.
@@ -114,25 +115,28 @@ impl<K: ManagedResource> Namesakes<K> {
     /// The status while a deletion that is otherwise due has to wait; `wait` is [`SUCCESSOR_WAIT`].
     pub fn delay<State>(&self, deleted: &K, wait: Duration, now: Timestamp) -> Option<Outcome<State>> {
         let (noun, how_to_keep) = (K::OBJECT.description(), how_to_keep::<K>());
-        let end = deleted.meta().deletion_timestamp.as_ref()?.0.checked_add(wait).ok()?;
-        let message = match (&self.unreadable, &self.mistaken) {
-            (Some(other), _) => {
-                format!(
-                    "the operator cannot read {other}, which may name this {noun} too; correct or delete it; {how_to_keep}"
-                )
-            }
-            (None, Some(other)) if now < end => format!(
-                "the {noun} will be deleted after {end}; if {other} is meant to take it over, correct its spec.clusterRef \
-                 or the Cluster's spec.access; {how_to_keep}"
-            ),
-            (None, _) => return None,
-        };
-        Some(Outcome::Rejected { reason: "PossibleSuccessor", message })
+        if let Some(other) = &self.unreadable {
+            let message = format!(
+                "the operator cannot read {other}, which may name this {noun} too; correct or delete it; {how_to_keep}"
+            );
+            return Some(Outcome::Rejected { reason: "SuccessorUnreadable", message });
+        }
+        // The announced time holds even if the other resource is gone, since that is the first step of moving it again.
+        let announced =
+            conditions::find(deleted.fields().conditions, POSSIBLE_SUCCESSOR).map(|since| since.last_transition_time.0);
+        let end = announced.or(self.mistaken.as_ref().map(|_| now))?.checked_add(wait).ok()?;
+        let other = self.mistaken.as_deref().unwrap_or("another resource");
+        let message = format!(
+            "the {noun} will be deleted after {end}; if {other} is meant to take it over, correct its spec.clusterRef or the \
+             Cluster's spec.access; {how_to_keep}"
+        );
+        (now < end).then_some(Outcome::Rejected { reason: POSSIBLE_SUCCESSOR, message })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use odradek_crds::{Topic, names};
     use serde_json::{Value, json};
 
@@ -170,18 +174,24 @@ mod tests {
     fn a_recent_topic_with_a_mistake_delays_the_deletion_for_a_while() {
         let (owner, cluster) =
             (deleted(topic("kafka", "owner", json!({}))), ClusterState::Exists(ReferencedCluster::default()));
-        let is_delayed = |mut other: Topic, created: &str, now: &str| {
+        let found = |mut other: Topic, created: &str| {
             other.metadata.creation_timestamp = serde_json::from_value(json!(created)).unwrap();
             let mut namesakes = Namesakes::default();
             namesakes.add(DeserializeGuard(Ok(other)), &owner, &cluster);
-            namesakes.delay::<()>(&owner, SUCCESSOR_WAIT, now.parse().unwrap()).is_some()
+            namesakes
         };
         let mut for_other_cluster = topic("kafka", "new", json!({}));
         for_other_cluster.spec.cluster_ref.name = "missing".into();
+        // An outage has already delayed the deletion by an hour.
+        let now: Timestamp = "2026-01-01T01:00:00Z".parse().unwrap();
         for other in [topic("elsewhere", "new", json!({})), for_other_cluster] {
-            assert!(is_delayed(other.clone(), "2025-12-31T23:59:00Z", "2026-01-01T00:04:00Z"));
-            assert!(!is_delayed(other.clone(), "2026-01-01T00:04:00Z", "2026-01-01T00:05:00Z"));
-            assert!(!is_delayed(other, "2025-01-01T00:00:00Z", "2026-01-01T00:00:00Z"));
+            assert!(found(other.clone(), "2025-01-01T00:00:00Z").delay::<()>(&owner, SUCCESSOR_WAIT, now).is_none());
+            let recent = found(other, "2025-12-31T23:59:00Z");
+            let outcome = recent.delay(&owner, SUCCESSOR_WAIT, now).unwrap();
+            let warned =
+                Topic { status: Some(crate::topic::status::status(&owner, &outcome, &Time(now))), ..owner.clone() };
+            assert!(Namesakes::default().delay::<()>(&warned, SUCCESSOR_WAIT, now + SUCCESSOR_WAIT / 2).is_some());
+            assert!(recent.delay::<()>(&warned, SUCCESSOR_WAIT, now + SUCCESSOR_WAIT).is_none());
         }
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kube_core::ResourceExt;
+use odradek_crds::Kind;
 use odradek_crds::access::AccessLimits;
 
 use super::outcome::Outcome;
@@ -36,10 +37,11 @@ pub fn counted<K: ManagedResource>(
 ) -> BTreeMap<String, i32> {
     for owner in others.iter().map(Arc::as_ref).filter(|other| claim(*other) == Claim::Owner) {
         let name = owner.fields().name;
-        if owner.meta().namespace == resource.meta().namespace {
+        let is_own = owner.meta().namespace == resource.meta().namespace;
+        if is_own && K::KIND == Kind::Group {
             // A Group without settings leaves no trace in Kafka.
             objects.entry(name.to_owned()).or_insert(0);
-        } else if limits_for(owner, name, cluster).is_some() {
+        } else if !is_own && limits_for(owner, name, cluster).is_some() {
             objects.remove(name);
         }
     }
@@ -95,7 +97,8 @@ mod tests {
         let access =
             serde_yaml::from_str("[{namespaces: {from: Names, names: [a, b]}, prefixes: {topics: [t-]}}]").unwrap();
         let cluster = ReferencedCluster { access, ..ReferencedCluster::default() };
-        let topics = [("a", "t-self"), ("a", "t-own"), ("b", "t-other"), ("stranger", "t-forged")].map(topic);
+        let topics =
+            [("a", "t-self"), ("a", "t-own"), ("a", "t-lost"), ("b", "t-other"), ("stranger", "t-forged")].map(topic);
         let in_kafka =
             ["t-self", "t-own", "t-other", "t-forged", "t-retained", "unrelated"].map(|name| (name.to_owned(), 5));
         let expected = ["t-own", "t-forged", "t-retained"].map(|name| (name.to_owned(), 5));

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::resource::{ManagedResource, is_reconciled};
 use crate::cluster::reference::CLUSTER_NOT_AVAILABLE;
-use crate::conditions::NewCondition;
+use crate::conditions::{self, NewCondition, new_condition};
 use crate::failure::ValidationError;
 use crate::kafka::KafkaError;
 use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
@@ -21,6 +21,9 @@ pub struct KafkaChange {
 
 /// Reason of the change that creates an object.
 pub const CREATED: &str = "Created";
+
+/// Reason while a deletion waits for a successor with a mistake. A condition of this type records when that wait began.
+pub(super) const POSSIBLE_SUCCESSOR: &str = "PossibleSuccessor";
 
 /// The outcome of a reconciliation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +79,7 @@ impl<State> Outcome<State> {
         previous: &[Condition],
         of_state: impl FnOnce(&State) -> Vec<NewCondition>,
     ) -> Vec<NewCondition> {
-        match self {
+        let mut new = match self {
             Self::Applied(state) => of_state(state),
             Self::WaitingForCluster { reason, message } | Self::Retrying { reason, message } => {
                 summary::reconciling(reason, message)
@@ -84,6 +87,17 @@ impl<State> Outcome<State> {
             Self::Paused(reason) => summary::paused(previous, reason),
             Self::Invalid(errors) => summary::refused(errors),
             Self::Rejected { reason, message } => summary::stalled(reason, message),
+        };
+        let was_announced =
+            conditions::find(previous, POSSIBLE_SUCCESSOR).is_some() && !matches!(self, Self::Applied(_));
+        if was_announced || matches!(self, Self::Rejected { reason: POSSIBLE_SUCCESSOR, .. }) {
+            new.push(new_condition(
+                POSSIBLE_SUCCESSOR,
+                true,
+                "DeletionDelayed",
+                "the delay counts from the time of this condition",
+            ));
         }
+        new
     }
 }
