@@ -75,6 +75,13 @@ spec:
                           format: int64
                           minimum: 1
                           type: integer
+                        groups:
+                          description: >-
+                            Maximum number of Groups, including the groups whose settings were retained
+                            after their Group was deleted.
+                          format: int32
+                          minimum: 0
+                          type: integer
                         minReplicas:
                           description: Minimum spec.replicas of a Topic.
                           format: int32
@@ -95,7 +102,14 @@ spec:
                           minimum: 1
                           type: integer
                         topics:
-                          description: Maximum number of topics.
+                          description: >-
+                            Maximum number of topics, including those with the prefixes of this entry that
+                            no Topic manages.
+                          format: int32
+                          minimum: 0
+                          type: integer
+                        users:
+                          description: Maximum number of Users. Each of them has its own quotas.
                           format: int32
                           minimum: 0
                           type: integer
@@ -220,6 +234,7 @@ spec:
                       trust differ from tls.crt, put them in ca.crt.
                     maxLength: 253
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   validityDays:
                     description: >-
@@ -255,6 +270,7 @@ spec:
                       trust differ from tls.crt, put them in ca.crt.
                     maxLength: 253
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   validityDays:
                     description: >-
@@ -294,7 +310,8 @@ spec:
                   listener:
                     description: |-
                       Name of the listener whose accounts are used to log in. Defaults to one with oauth if oidc is set, otherwise one
-                      with passwords, or else one without authentication. Prefers internal listeners.
+                      with passwords, or else one without authentication. Prefers internal listeners. An existing console keeps its
+                      current listener.
                     maxLength: 11
                     minLength: 1
                     type: string
@@ -450,6 +467,7 @@ spec:
                             description: Name of the Secret.
                             maxLength: 253
                             minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             type: string
                         required:
                         - key
@@ -471,7 +489,7 @@ spec:
                     - clientId
                     type: object
                   pod:
-                    description: Labels, annotations and scheduling options of the pods.
+                    description: Labels, annotations, scheduling options and security context of the pods.
                     properties:
                       affinity:
                         description: Affinity, as in a pod. The pods also prefer to run on different nodes.
@@ -506,6 +524,12 @@ spec:
                         description: PriorityClass of the pods.
                         maxLength: 253
                         type: string
+                      securityContext:
+                        description: >-
+                          Security context, as in a pod. Each field that you set overrides the operator's
+                          value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       tolerations:
                         description: Taints that the pods tolerate.
                         items:
@@ -560,6 +584,7 @@ spec:
                     properties:
                       limits:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -568,6 +593,7 @@ spec:
                         type: object
                       requests:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -785,8 +811,8 @@ spec:
                           x-kubernetes-list-type: map
                         class:
                           description: |-
-                            Class of the load balancers (loadBalancerClass of the Services). Changing it creates new load balancers with
-                            different addresses.
+                            Class of the load balancers (loadBalancerClass of the Services). It cannot change once the listener has an
+                            address.
                           maxLength: 317
                           minLength: 1
                           pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -1282,10 +1308,13 @@ spec:
                 minimum: 1
                 type: integer
               resources:
-                description: Compute resources of each broker's container.
+                description: |-
+                  Compute resources of each broker's container. Defaults to requests of 100m CPU and 256Mi memory, without limits.
+                  An empty object sets no requests, so that the defaults of a LimitRange apply.
                 properties:
                   limits:
                     additionalProperties:
+                      maxLength: 64
                       pattern: >-
                         ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
@@ -1294,6 +1323,7 @@ spec:
                     type: object
                   requests:
                     additionalProperties:
+                      maxLength: 64
                       pattern: >-
                         ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
@@ -1306,6 +1336,11 @@ spec:
                   A proxy that writes and reads records over HTTP, run as the Deployment and Service <cluster>-rest-proxy. Set it
                   to {} for two instances.
                 properties:
+                  allowAnonymous:
+                    description: |-
+                      Allows publicUrl on a listener without authentication, and allows the service to drop its login when its
+                      listener does. Defaults to false.
+                    type: boolean
                   corsOrigins:
                     description: >-
                       The origins whose web pages may call the proxy (CORS), such as
@@ -1326,7 +1361,7 @@ spec:
                   listener:
                     description: |-
                       Name of the listener whose accounts are used to log in. Defaults to one with passwords, or else one without
-                      authentication. Prefers internal listeners.
+                      authentication. Prefers internal listeners. An existing service keeps its current listener.
                     maxLength: 11
                     minLength: 1
                     type: string
@@ -1448,7 +1483,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   pod:
-                    description: Labels, annotations and scheduling options of the pods.
+                    description: Labels, annotations, scheduling options and security context of the pods.
                     properties:
                       affinity:
                         description: Affinity, as in a pod. The pods also prefer to run on different nodes.
@@ -1483,6 +1518,12 @@ spec:
                         description: PriorityClass of the pods.
                         maxLength: 253
                         type: string
+                      securityContext:
+                        description: >-
+                          Security context, as in a pod. Each field that you set overrides the operator's
+                          value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       tolerations:
                         description: Taints that the pods tolerate.
                         items:
@@ -1543,6 +1584,7 @@ spec:
                     properties:
                       limits:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -1551,6 +1593,7 @@ spec:
                         type: object
                       requests:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -1589,10 +1632,15 @@ spec:
                   A schema registry with Confluent's API, run as the Deployment and Service <cluster>-schema-registry. Set it to
                   {} for two instances.
                 properties:
+                  allowAnonymous:
+                    description: |-
+                      Allows publicUrl on a listener without authentication, and allows the service to drop its login when its
+                      listener does. Defaults to false.
+                    type: boolean
                   listener:
                     description: |-
                       Name of the listener whose accounts are used to log in. Defaults to one with passwords, or else one without
-                      authentication. Prefers internal listeners.
+                      authentication. Prefers internal listeners. An existing service keeps its current listener.
                     maxLength: 11
                     minLength: 1
                     type: string
@@ -1714,7 +1762,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   pod:
-                    description: Labels, annotations and scheduling options of the pods.
+                    description: Labels, annotations, scheduling options and security context of the pods.
                     properties:
                       affinity:
                         description: Affinity, as in a pod. The pods also prefer to run on different nodes.
@@ -1749,6 +1797,12 @@ spec:
                         description: PriorityClass of the pods.
                         maxLength: 253
                         type: string
+                      securityContext:
+                        description: >-
+                          Security context, as in a pod. Each field that you set overrides the operator's
+                          value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       tolerations:
                         description: Taints that the pods tolerate.
                         items:
@@ -1809,6 +1863,7 @@ spec:
                     properties:
                       limits:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -1817,6 +1872,7 @@ spec:
                         type: object
                       requests:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -2473,7 +2529,7 @@ spec:
                     maxLength: 128
                     type: string
                   restart:
-                    description: The last value of the annotation odradek.dev/restart.
+                    description: The last new value of the annotation odradek.dev/restart.
                     maxLength: 1024
                     type: string
                   settings:
@@ -2548,6 +2604,11 @@ spec:
         title: Cluster
         type: object
         x-kubernetes-validations:
+        - message: >-
+            type and class of a listener cannot change once it has an address outside of
+            Kubernetes, since its clients would be locked out; add a listener with another
+            name, move the clients, and remove the old one
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.listeners) || oldSelf.status.listeners.all(s, s.bootstrapServers == '' || s.bootstrapServers.contains('.svc:') || oldSelf.spec.listeners.all(o, o.name != s.name || self.spec.listeners.all(l, l.name != s.name || (l.type == o.type && (!has(l.configuration) || !has(l.configuration.class) || (has(o.configuration) && has(o.configuration.class) && l.configuration.class == o.configuration.class))))))"
         - message: >-
             metadata.name must begin with a letter, contain only a-z, 0-9 and -, and have
             at most 32 characters

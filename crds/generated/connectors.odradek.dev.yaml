@@ -197,6 +197,12 @@ spec:
                 description: Name of the connector in Kafka Connect, once it exists.
                 maxLength: 253
                 type: string
+              earlierRestarts:
+                description: >-
+                  Hashes of earlier values of the annotation odradek.dev/restart. A return to one
+                  of them restarts nothing.
+                maxLength: 1024
+                type: string
               observedGeneration:
                 description: Generation of the spec that this status describes.
                 format: int64

@@ -51,6 +51,7 @@ spec:
                     description: Name of the Cluster.
                     maxLength: 32
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   namespace:
                     description: |-
@@ -58,6 +59,7 @@ spec:
                       this resource's namespace in spec.access.
                     maxLength: 63
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                 required:
                 - name

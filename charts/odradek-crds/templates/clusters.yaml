@@ -77,6 +77,13 @@ spec:
                           format: int64
                           minimum: 1
                           type: integer
+                        groups:
+                          description: >-
+                            Maximum number of Groups, including the groups whose settings were retained
+                            after their Group was deleted.
+                          format: int32
+                          minimum: 0
+                          type: integer
                         minReplicas:
                           description: Minimum spec.replicas of a Topic.
                           format: int32
@@ -97,7 +104,14 @@ spec:
                           minimum: 1
                           type: integer
                         topics:
-                          description: Maximum number of topics.
+                          description: >-
+                            Maximum number of topics, including those with the prefixes of this entry that
+                            no Topic manages.
+                          format: int32
+                          minimum: 0
+                          type: integer
+                        users:
+                          description: Maximum number of Users. Each of them has its own quotas.
                           format: int32
                           minimum: 0
                           type: integer
@@ -222,6 +236,7 @@ spec:
                       trust differ from tls.crt, put them in ca.crt.
                     maxLength: 253
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   validityDays:
                     description: >-
@@ -257,6 +272,7 @@ spec:
                       trust differ from tls.crt, put them in ca.crt.
                     maxLength: 253
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   validityDays:
                     description: >-
@@ -296,7 +312,8 @@ spec:
                   listener:
                     description: |-
                       Name of the listener whose accounts are used to log in. Defaults to one with oauth if oidc is set, otherwise one
-                      with passwords, or else one without authentication. Prefers internal listeners.
+                      with passwords, or else one without authentication. Prefers internal listeners. An existing console keeps its
+                      current listener.
                     maxLength: 11
                     minLength: 1
                     type: string
@@ -452,6 +469,7 @@ spec:
                             description: Name of the Secret.
                             maxLength: 253
                             minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             type: string
                         required:
                         - key
@@ -473,7 +491,7 @@ spec:
                     - clientId
                     type: object
                   pod:
-                    description: Labels, annotations and scheduling options of the pods.
+                    description: Labels, annotations, scheduling options and security context of the pods.
                     properties:
                       affinity:
                         description: Affinity, as in a pod. The pods also prefer to run on different nodes.
@@ -508,6 +526,12 @@ spec:
                         description: PriorityClass of the pods.
                         maxLength: 253
                         type: string
+                      securityContext:
+                        description: >-
+                          Security context, as in a pod. Each field that you set overrides the operator's
+                          value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       tolerations:
                         description: Taints that the pods tolerate.
                         items:
@@ -562,6 +586,7 @@ spec:
                     properties:
                       limits:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -570,6 +595,7 @@ spec:
                         type: object
                       requests:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -787,8 +813,8 @@ spec:
                           x-kubernetes-list-type: map
                         class:
                           description: |-
-                            Class of the load balancers (loadBalancerClass of the Services). Changing it creates new load balancers with
-                            different addresses.
+                            Class of the load balancers (loadBalancerClass of the Services). It cannot change once the listener has an
+                            address.
                           maxLength: 317
                           minLength: 1
                           pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -1284,10 +1310,13 @@ spec:
                 minimum: 1
                 type: integer
               resources:
-                description: Compute resources of each broker's container.
+                description: |-
+                  Compute resources of each broker's container. Defaults to requests of 100m CPU and 256Mi memory, without limits.
+                  An empty object sets no requests, so that the defaults of a LimitRange apply.
                 properties:
                   limits:
                     additionalProperties:
+                      maxLength: 64
                       pattern: >-
                         ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
@@ -1296,6 +1325,7 @@ spec:
                     type: object
                   requests:
                     additionalProperties:
+                      maxLength: 64
                       pattern: >-
                         ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
@@ -1308,6 +1338,11 @@ spec:
                   A proxy that writes and reads records over HTTP, run as the Deployment and Service <cluster>-rest-proxy. Set it
                   to {} for two instances.
                 properties:
+                  allowAnonymous:
+                    description: |-
+                      Allows publicUrl on a listener without authentication, and allows the service to drop its login when its
+                      listener does. Defaults to false.
+                    type: boolean
                   corsOrigins:
                     description: >-
                       The origins whose web pages may call the proxy (CORS), such as
@@ -1328,7 +1363,7 @@ spec:
                   listener:
                     description: |-
                       Name of the listener whose accounts are used to log in. Defaults to one with passwords, or else one without
-                      authentication. Prefers internal listeners.
+                      authentication. Prefers internal listeners. An existing service keeps its current listener.
                     maxLength: 11
                     minLength: 1
                     type: string
@@ -1450,7 +1485,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   pod:
-                    description: Labels, annotations and scheduling options of the pods.
+                    description: Labels, annotations, scheduling options and security context of the pods.
                     properties:
                       affinity:
                         description: Affinity, as in a pod. The pods also prefer to run on different nodes.
@@ -1485,6 +1520,12 @@ spec:
                         description: PriorityClass of the pods.
                         maxLength: 253
                         type: string
+                      securityContext:
+                        description: >-
+                          Security context, as in a pod. Each field that you set overrides the operator's
+                          value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       tolerations:
                         description: Taints that the pods tolerate.
                         items:
@@ -1545,6 +1586,7 @@ spec:
                     properties:
                       limits:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -1553,6 +1595,7 @@ spec:
                         type: object
                       requests:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -1591,10 +1634,15 @@ spec:
                   A schema registry with Confluent's API, run as the Deployment and Service <cluster>-schema-registry. Set it to
                   {} for two instances.
                 properties:
+                  allowAnonymous:
+                    description: |-
+                      Allows publicUrl on a listener without authentication, and allows the service to drop its login when its
+                      listener does. Defaults to false.
+                    type: boolean
                   listener:
                     description: |-
                       Name of the listener whose accounts are used to log in. Defaults to one with passwords, or else one without
-                      authentication. Prefers internal listeners.
+                      authentication. Prefers internal listeners. An existing service keeps its current listener.
                     maxLength: 11
                     minLength: 1
                     type: string
@@ -1716,7 +1764,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   pod:
-                    description: Labels, annotations and scheduling options of the pods.
+                    description: Labels, annotations, scheduling options and security context of the pods.
                     properties:
                       affinity:
                         description: Affinity, as in a pod. The pods also prefer to run on different nodes.
@@ -1751,6 +1799,12 @@ spec:
                         description: PriorityClass of the pods.
                         maxLength: 253
                         type: string
+                      securityContext:
+                        description: >-
+                          Security context, as in a pod. Each field that you set overrides the operator's
+                          value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       tolerations:
                         description: Taints that the pods tolerate.
                         items:
@@ -1811,6 +1865,7 @@ spec:
                     properties:
                       limits:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -1819,6 +1874,7 @@ spec:
                         type: object
                       requests:
                         additionalProperties:
+                          maxLength: 64
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
@@ -2475,7 +2531,7 @@ spec:
                     maxLength: 128
                     type: string
                   restart:
-                    description: The last value of the annotation odradek.dev/restart.
+                    description: The last new value of the annotation odradek.dev/restart.
                     maxLength: 1024
                     type: string
                   settings:
@@ -2550,6 +2606,11 @@ spec:
         title: Cluster
         type: object
         x-kubernetes-validations:
+        - message: >-
+            type and class of a listener cannot change once it has an address outside of
+            Kubernetes, since its clients would be locked out; add a listener with another
+            name, move the clients, and remove the old one
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.listeners) || oldSelf.status.listeners.all(s, s.bootstrapServers == '' || s.bootstrapServers.contains('.svc:') || oldSelf.spec.listeners.all(o, o.name != s.name || self.spec.listeners.all(l, l.name != s.name || (l.type == o.type && (!has(l.configuration) || !has(l.configuration.class) || (has(o.configuration) && has(o.configuration.class) && l.configuration.class == o.configuration.class))))))"
         - message: >-
             metadata.name must begin with a letter, contain only a-z, 0-9 and -, and have
             at most 32 characters

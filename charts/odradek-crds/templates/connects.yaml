@@ -134,6 +134,7 @@ spec:
                     description: Name of the Cluster.
                     maxLength: 32
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   namespace:
                     description: |-
@@ -141,6 +142,7 @@ spec:
                       this resource's namespace in spec.access.
                     maxLength: 63
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                 required:
                 - name
@@ -169,9 +171,9 @@ spec:
                 minLength: 1
                 type: string
               listener:
-                description: >-
-                  Name of the Cluster's listener for the workers. Defaults to an internal
-                  listener, preferably one with passwords.
+                description: |-
+                  Name of the Cluster's listener for the workers. Defaults to an internal listener, preferably one with passwords.
+                  Existing workers keep their current listener.
                 maxLength: 11
                 minLength: 1
                 type: string
@@ -298,6 +300,7 @@ spec:
                 properties:
                   limits:
                     additionalProperties:
+                      maxLength: 64
                       pattern: >-
                         ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
@@ -306,6 +309,7 @@ spec:
                     type: object
                   requests:
                     additionalProperties:
+                      maxLength: 64
                       pattern: >-
                         ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true

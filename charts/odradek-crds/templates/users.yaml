@@ -66,6 +66,7 @@ spec:
                             description: Name of the Secret.
                             maxLength: 253
                             minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             type: string
                         required:
                         - key
@@ -208,6 +209,7 @@ spec:
                     description: Name of the Cluster.
                     maxLength: 32
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   namespace:
                     description: |-
@@ -215,6 +217,7 @@ spec:
                       this resource's namespace in spec.access.
                     maxLength: 63
                     minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                 required:
                 - name
