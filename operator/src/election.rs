@@ -174,7 +174,7 @@ impl Election {
         // The resource version makes the replace a compare-and-set.
         match with_timeout("write Lease", self.leases.replace(&self.name, &PostParams::default(), &lease)).await {
             Ok(_) => Ok(LeaseAttempt::Held),
-            Err(error) if error.code() == Some(409) => Ok(LeaseAttempt::Conflict),
+            Err(error) if error.is_conflict() => Ok(LeaseAttempt::Conflict),
             Err(error) => Err(error),
         }
     }
@@ -190,7 +190,7 @@ impl Election {
         let lease = Lease { spec: Some(*spec), ..empty };
         match with_timeout("create Lease", self.leases.create(&PostParams::default(), &lease)).await {
             Ok(_) => Ok(LeaseAttempt::Held),
-            Err(error) if error.code() == Some(409) => Ok(LeaseAttempt::Conflict),
+            Err(error) if error.is_conflict() => Ok(LeaseAttempt::Conflict),
             Err(error) => Err(error),
         }
     }

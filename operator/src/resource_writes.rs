@@ -76,7 +76,7 @@ where
         )
         .await;
         attempts += 1;
-        if attempts == STATUS_ATTEMPTS || !written.as_ref().is_err_and(|error| error.code() == Some(409)) {
+        if attempts == STATUS_ATTEMPTS || !written.as_ref().is_err_and(CallError::is_conflict) {
             return is_written(written);
         }
         let live = with_timeout(format!("get {kind} {name}"), api.get_opt(&name)).await?;

@@ -24,7 +24,7 @@ use odradek_plan::cluster::resolved::Broker;
 use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::user::certificate::dependent_on;
-use odradek_plan::user::validate::{check_name, cluster_key};
+use odradek_plan::user::validate::{check_name, cluster_key, managed_name};
 
 use super::objects::{Writer, call_failure};
 use super::{CONCURRENT_CALLS, key};
@@ -123,7 +123,7 @@ impl Writer<'_> {
         let (cluster, context) = (key(self.cluster), self.context);
         context.users.wait_until_ready().await;
         let mut users = context.users.select(|user| {
-            let username = user.status.as_ref().and_then(|status| status.username.as_ref());
+            let username = managed_name(user);
             // A restored User has its certificate before its status, and a paused one after a change of its type.
             let is_signed = user.spec.authentication.type_ == AuthenticationType::Tls;
             (is_signed || username.is_some_and(|name| name.starts_with("CN="))) && cluster_key(user) == cluster

@@ -216,7 +216,7 @@ impl Writer<'_> {
                 self.publish_write("Created", &secret).await;
                 Ok(())
             }
-            Err(error) if error.code() == Some(409) => self.adopt_secret(&secrets, &secret).await,
+            Err(error) if error.is_conflict() => self.adopt_secret(&secrets, &secret).await,
             Err(error) => Err(error.into()),
         }
     }

@@ -25,7 +25,7 @@ pub struct RolloutSlots {
 
 impl RolloutSlots {
     /// Takes a slot for the restart of a broker; false if other Clusters hold too many. A namespace gets a slot only
-    /// while it holds fewer than are free, so that its stuck rollouts cannot stop those of all other namespaces.
+    /// while it holds fewer slots than remain free. One namespace's stuck rollouts therefore cannot block other namespaces.
     pub fn take(&self, cluster: &ClusterKey, now: Instant) -> bool {
         let mut taken = self.taken.lock();
         taken.retain(|_, since| now.duration_since(*since) < SLOT_TIME);

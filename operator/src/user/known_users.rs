@@ -68,7 +68,7 @@ pub(super) async fn live_users(
     }
     if let ClusterState::Exists(_) = state {
         let users = Box::pin(load(cluster, context)).await?;
-        for username in [format!("CN={name}"), name.to_owned()] {
+        for username in known_users::usernames(name) {
             if let Some(namespace) = users.namespace_of(&username)
                 && live.iter().all(|user| user.metadata.namespace.as_ref() != Some(&namespace))
             {
@@ -217,7 +217,7 @@ async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Conte
     context.users.visit(|user| {
         let metadata = user.map_or_else(|metadata| metadata, |user| &user.metadata);
         let (Some(name), Some(namespace)) = (&metadata.name, &metadata.namespace) else { return };
-        for username in [format!("CN={name}"), name.clone()] {
+        for username in known_users::usernames(name) {
             if listed.get(&username) != Some(namespace)
                 || metadata.deletion_timestamp.is_some()
                 || !is_admitted(&username, namespace, key, &state)

@@ -29,7 +29,7 @@ use odradek_plan::kafka::KafkaError;
 use odradek_plan::kafka::users::UserView;
 use odradek_plan::user::client_files::{self, Login, Proof};
 use odradek_plan::user::credential::Credential;
-use odradek_plan::user::known_users::is_needed;
+use odradek_plan::user::known_users::{is_needed, usernames};
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::ValidatedUser;
 use odradek_plan::user::{plan, reconcile, secret, status, validate};
@@ -155,7 +155,7 @@ async fn refuse(
     let is_excluded = validate::is_excluded(user, &errors, cluster);
     let (name, listed) = (user.name_any(), context.known_users.of(&key));
     let ended = async {
-        for username in [format!("CN={name}"), name] {
+        for username in usernames(&name) {
             if listed.namespace_of(&username) != user.namespace() || is_needed(siblings, &username, &key, &state) {
                 continue;
             }

@@ -32,8 +32,8 @@ use crate::placement::{Layout, Move, Space};
 
 /// How long calls fail at once after one without a response. Shorter than the minimum requeue interval.
 const FAIL_FAST_TIME: Duration = Duration::from_millis(1500);
-/// Maximum number of idle connections per Cluster: one for each worker for Topics, Groups and Users. Only a Cluster that has
-/// needed them at once has this number.
+/// Maximum number of idle connections per Cluster: one for each worker that a single namespace can use for Topics, Groups
+/// and Users. Only a Cluster that has needed them at once has this number.
 const MAX_IDLE_CONNECTIONS: usize = 48;
 /// `timeout.ms` of requests that change topics. A broker that creates a topic waits at most this long until the leaders
 /// respond.

@@ -73,6 +73,11 @@ pub fn resource_name(username: &str) -> &str {
     username.strip_prefix("CN=").unwrap_or(username)
 }
 
+/// The names that a User resource can have in Kafka, with a certificate and without one.
+pub fn usernames(resource_name: &str) -> [String; 2] {
+    [format!("CN={resource_name}"), resource_name.to_owned()]
+}
+
 /// Whether the Cluster admits a user of this namespace. Nothing is revoked in a Cluster that is deleted.
 pub fn is_admitted(username: &str, namespace: &str, cluster: &ClusterKey, state: &ClusterState) -> bool {
     let ClusterState::Exists(state) = state else { return true };

@@ -68,7 +68,7 @@ pub async fn enforce_quota_limits(
     kafka: &dyn Kafka,
 ) -> Result<(), KafkaError> {
     let key = validate::cluster_key(user);
-    let username = user.status.as_ref().and_then(|status| status.username.as_ref());
+    let username = validate::managed_name(user);
     let (Some(username), Ok(cluster)) = (username, state.reachable(&key)) else { return Ok(()) };
     let mut limits = validate::highest_quotas(user, cluster);
     if limits.is_empty() || cluster.is_paused || validate::check_name(user, siblings, state).is_err() {

@@ -25,7 +25,7 @@ pub(super) fn validate(
     operator: &OperatorSettings,
 ) -> Result<HttpService, ValidationError> {
     let (listeners, has_oidc) = (&cluster.spec.listeners, spec.oidc.is_some());
-    // A user who adds `oidc` asks for a listener with tokens.
+    // `oidc` needs an OAuth listener, so adding it overrides a recorded listener of another type.
     let lacks_tokens = |name: &str| {
         listeners.iter().any(|of| of.name == name && fields::authentication(of) != Some(AuthenticationType::OAuth))
     };
