@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, PostParams};
+use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
 use odradek_crds::user::AuthenticationType;
 use odradek_crds::{Cluster, names};
@@ -155,8 +155,12 @@ impl Writer<'_> {
         let (name, params) =
             (secret.name_any(), PostParams { field_manager: Some(OPERATOR.into()), ..PostParams::default() });
         let (what, written) = if secret.resource_version().is_none() {
-            let created = secrets.create(&params, secret);
-            ("Created", with_timeout(format!("create Secret {name}"), created).await?)
+            let created = with_timeout(format!("create Secret {name}"), secrets.create(&params, secret)).await?;
+            if let Some(patch) = certificates::original_patch(&created).map(Patch::Merge) {
+                let params = PatchParams { field_manager: Some(OPERATOR.into()), ..PatchParams::default() };
+                with_timeout(format!("patch Secret {name}"), Box::pin(secrets.patch(&name, &params, &patch))).await?;
+            }
+            ("Created", created)
         } else {
             let replaced = secrets.replace(&name, &params, secret);
             ("Updated", with_timeout(format!("replace Secret {name}"), replaced).await?)

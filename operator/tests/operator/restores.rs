@@ -44,7 +44,10 @@ async fn restored_keys_wait_for_their_volumes(original: &TestEnvironment) {
     let test = original.beside("restored").await;
     for name in authority_secret_names("c") {
         let secret = original.api::<Secret>().get(&name).await.unwrap();
+        let managers = Patch::Merge(json!({"metadata": {"managedFields": secret.metadata.managed_fields}}));
         test.create::<Secret>(&json!(Secret { metadata: saved(secret.metadata), ..secret }).to_string()).await;
+        // Velero restores the managed fields in the same way.
+        test.api::<Secret>().patch(&name, &PatchParams::default(), &managers).await.unwrap();
     }
     test.create::<Cluster>(&small_cluster("c")).await;
     for _ in 0..2 {

@@ -25,7 +25,7 @@ use odradek_crds::names;
 use self::listeners::OwnCertificate;
 pub use self::private_trust::OPERATOR_KEYS_FILE;
 use self::secrets::{AUTHORITY_FILE, KEY_FILE, SecretWriter, annotation, read_identity};
-pub use self::secrets::{VOLUMES_NOT_RESTORED, listener_files, text_of};
+pub use self::secrets::{VOLUMES_NOT_RESTORED, listener_files, original_patch, text_of};
 pub use self::state::{CertificateState, ListenerCertificate};
 use super::ObservedCluster;
 use super::authority_source::AuthoritySource;

@@ -8,6 +8,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube_core::ResourceExt;
 use odradek_crds::names;
+use serde_json::{Value, json};
 
 use crate::OPERATOR;
 use crate::certificates::{Certificate, Identity};
@@ -34,6 +35,10 @@ pub fn listener_files(listener: &str) -> [String; 2] {
     ["crt", "key"].map(|ending| format!("{PREFIX}{listener}.{ending}"))
 }
 
+/// Annotation of a Secret with the key of a CA: the uid with which the operator has created it. A backup program can restore
+/// all other metadata, even the managed fields, but its copy gets another uid.
+const ORIGINAL_ANNOTATION: &str = "odradek.dev/original-uid";
+
 /// Label that GitOps tools use to find the objects of an application.
 const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 
@@ -52,11 +57,22 @@ pub(super) fn annotation<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
     secret.metadata.annotations.as_ref()?.get(key).map(String::as_str)
 }
 
-/// Whether a Secret has the key of a CA, and is a copy: the operator has never written it, or it is more than an hour younger than
-/// its certificate, which no clock skew explains. Some backup programs also restore the managers.
+/// The merge patch that marks a Secret with the key of a CA as the original, once the API server has `created` it and
+/// chosen its uid. `None` for other Secrets.
+pub fn original_patch(created: &Secret) -> Option<Value> {
+    let uid = read_identity(created, "ca").and(created.uid())?;
+    Some(json!({"metadata": {"uid": uid, "annotations": {ORIGINAL_ANNOTATION: uid}}}))
+}
+
+/// Whether a Secret contains the key of a CA, and is a copy. An earlier operator did not mark the original. Such a Secret is
+/// a copy if the operator has never written it, or if it is more than an hour younger than its certificate, which no clock
+/// skew explains.
 fn has_restored_key(secret: &Secret) -> bool {
     let chain = read_identity(secret, "ca").and_then(|identity| Certificate::parse_all(&identity.certificate).ok());
     let (Some(chain), Some(created)) = (chain, secret.creation_timestamp()) else { return false };
+    if let Some(original) = annotation(secret, ORIGINAL_ANNOTATION) {
+        return secret.metadata.uid.as_deref() != Some(original);
+    }
     secret.managed_fields().iter().all(|entry| entry.manager.as_deref() != Some(OPERATOR))
         || created.0.duration_since(chain[0].created_at()).as_hours() > 0
 }
