@@ -513,6 +513,10 @@ pub struct RebalanceStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub request: Option<String>,
+    /// Hashes of earlier values of the annotation odradek.dev/rebalance. A return to one of them moves nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub earlier_requests: Option<String>,
     /// The brokers over which the replicas were last spread.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "set"))]

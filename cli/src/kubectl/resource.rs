@@ -160,6 +160,9 @@ pub(crate) struct Rebalance {
     /// The last value of the annotation `odradek.dev/rebalance` that the operator has completed.
     #[serde(skip_serializing)]
     pub(crate) request: Option<String>,
+    /// Hashes of the values before it.
+    #[serde(skip_serializing)]
+    pub(crate) earlier_requests: Option<String>,
 }
 
 /// What a rebalance would move.

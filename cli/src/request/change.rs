@@ -4,6 +4,7 @@ use anyhow::{bail, ensure};
 use clap::ValueEnum;
 use jiff::Timestamp;
 use odradek_crds::names::{REBALANCE_ANNOTATION, RESTART_ANNOTATION};
+use odradek_plan::request_history::RequestHistory;
 use serde_json::{Value, json};
 
 use crate::kubectl::resource::{ManagedFields, Resource};
@@ -164,18 +165,13 @@ impl Change {
         // Both kinds of requests have one annotation.
         let requested = resource.metadata.annotations.get(REBALANCE_ANNOTATION);
         let requested = requested.filter(|id| !id.is_empty() && !id.starts_with(DRY_RUN));
-        let completed = resource.status.rebalance.as_ref().and_then(|rebalance| rebalance.request.as_ref());
+        let status = resource.status.rebalance.clone().unwrap_or_default();
+        let completed = RequestHistory { last: status.request, earlier: status.earlier_requests };
         ensure!(
-            requested.is_none() || requested == completed,
+            !completed.is_new(requested.map(String::as_str)),
             "{refused}: it would cancel the rebalance that is in progress; `{}` shows what is left",
             self.status_command()
         );
-        if let Some(tool) = self.applied_by(resource).filter(|_| requested.is_some()) {
-            bail!(
-                "{refused}: {tool} would restore {}, which starts a real rebalance; remove it from the manifest first",
-                self.field()
-            );
-        }
         Ok(())
     }
 
@@ -183,9 +179,8 @@ impl Change {
     pub(super) fn warnings(&self, resource: &Resource) -> Vec<String> {
         let (object, mut warnings) = (&self.object, Vec::new());
         if let Some(tool) = self.applied_by(resource).filter(|_| !self.is_set(resource)) {
-            let effect = if self.annotation().is_some() { ", which is another request" } else { "" };
             warnings.push(format!(
-                "{tool} applies a manifest of {object} that sets {}; its next apply can restore that value{effect}; \
+                "{tool} applies a manifest of {object} that sets {}; its next apply can restore that value; \
                  change it in the manifest, or remove it there",
                 self.field()
             ));

@@ -100,10 +100,14 @@ fn a_preview_neither_cancels_nor_starts_a_rebalance() {
     let running = check(&[("/status/rebalance/request", json!("earlier"))]).unwrap_err().to_string();
     assert!(running.contains("would cancel the rebalance"), "{running}");
     let fields = json!({"f:metadata": {"f:annotations": {"f:odradek.dev/rebalance": {}}}});
-    let owner = |manager| [("/metadata/managedFields", json!([{"manager": manager, "fieldsV1": fields}]))];
-    let applied = check(&owner("argocd-controller")).unwrap_err().to_string();
-    assert!(applied.contains("Argo CD would restore the annotation"), "{applied}");
-    check(&owner("kubectl-annotate")).unwrap();
+    let warnings = |manager: &str| {
+        let edits = [("/metadata/managedFields", json!([{"manager": manager, "fieldsV1": fields}]))];
+        // The operator ignores the completed request when the next sync restores it.
+        check(&edits).unwrap();
+        change(Action::PreviewRebalance).warnings(&cluster(&edits)).concat()
+    };
+    assert!(warnings("argocd-controller").starts_with("Argo CD applies a manifest"));
+    assert_eq!(warnings("kubectl-annotate"), "");
 }
 
 #[test]

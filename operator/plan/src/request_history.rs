@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Remembers the values of an annotation that requests a restart or a rotation. A revert in Git brings an earlier value
-//! back, for example `1` after `2`, and must not repeat the action. Does no I/O.
+//! Remembers the values of an annotation that requests a restart, a rotation or a rebalance. A revert in Git brings an
+//! earlier value back, for example `1` after `2`, and must not repeat the action. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use odradek_crds::names;
 
 use crate::fingerprint;
 
-/// Maximum number of earlier values. Each takes 17 of the 1024 characters of a Connector's `status.earlierRestarts`.
+/// Maximum number of earlier values. Each takes 17 of the 1024 characters that a status allows for them.
 const MAX_EARLIER: usize = 60;
 
 /// The values of one annotation that the operator has acted on.

@@ -3,7 +3,7 @@
 //!
 //! Replicas move because brokers are leaving, because brokers have joined, or because the user requested a rebalance.
 //! The moves in progress are read from the brokers. The status only has to remember two things: the brokers over which
-//! the replicas were last spread, and the last completed request.
+//! the replicas were last spread, and the completed requests.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +18,7 @@ use crate::failure::PhaseFailure;
 use crate::fingerprint;
 use crate::placement::{self, Layout, LayoutPartition, Move, Obstacle, Plan, SPACE_RULE, Wish};
 use crate::quantity::count;
+use crate::request_history::RequestHistory;
 
 /// Maximum length of `status.rebalance.request`.
 const MAX_REQUEST_LENGTH: usize = 256;
@@ -68,11 +69,11 @@ impl Reasons {
             .annotations()
             .get(names::REBALANCE_ANNOTATION)
             .map(|request| fingerprint::shortened(request, MAX_REQUEST_LENGTH));
-        let completed = status.and_then(|status| status.request.as_ref());
+        let completed = status.map(completed_requests).unwrap_or_default();
         Self {
             leaving: valid.leaving.clone(),
             joined: joined.unwrap_or_default(),
-            request: request.filter(|request| !request.is_empty() && Some(request) != completed),
+            request: request.filter(|request| !request.is_empty() && completed.is_new(Some(request.as_str()))),
             in_progress: status.is_some_and(|status| ![state::COMPLETE, state::PLANNED].contains(&&*status.state)),
         }
     }
@@ -115,6 +116,10 @@ impl Reasons {
     }
 }
 
+fn completed_requests(status: &RebalanceStatus) -> RequestHistory {
+    RequestHistory { last: status.request.clone(), earlier: status.earlier_requests.clone() }
+}
+
 /// What to do next.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
@@ -153,12 +158,10 @@ pub fn decide(
     let is_paused = cluster.spec.rebalance.and_then(|rebalance| rebalance.paused).unwrap_or_default();
     let moving: Vec<_> = layout.partitions.iter().filter(|partition| partition.is_moving()).collect();
     let mut status = RebalanceStatus { brokers: previous.brokers.clone(), ..RebalanceStatus::default() };
-    status.request.clone_from(&previous.request);
     status.preview.clone_from(&previous.preview);
-    if let Some(request) = reasons.request.as_ref().filter(|_| reasons.is_dry_run()) {
+    if reasons.is_dry_run() {
         let wish = Wish { balance: true, ..reasons.wish(layout) };
         status.preview = Some(preview(&placement::plan(layout, &wish)));
-        status.request = Some(request.clone());
     }
 
     let awaited = awaited(&staying, reasons, layout, has_begun);
@@ -189,11 +192,11 @@ pub fn decide(
         state::MOVING
     }
     .into();
+    let finished = reasons.request.as_deref().filter(|_| is_complete || reasons.is_dry_run());
+    let completed = completed_requests(&previous).with(finished);
+    (status.request, status.earlier_requests) = (completed.last, completed.earlier);
     if is_complete {
         status.brokers = staying.into_iter().collect();
-        if let Some(request) = &reasons.request {
-            status.request = Some(request.clone());
-        }
     } else {
         let message = match (&blocked, awaited) {
             (Some(failure), _) => failure.message.clone(),

@@ -220,6 +220,11 @@ fn a_request_is_executed_once_and_a_dry_run_only_shows_the_moves() {
     assert_eq!(moving.moves.len(), 4);
     moving.moves.iter().for_each(|next| scene.layout.apply(next));
     assert_eq!(scene.decide(false, 40).status.request.as_deref(), Some("now"));
+
+    request(&mut scene, "later");
+    assert_eq!(scene.decide(false, 50).status.request.as_deref(), Some("later"));
+    request(&mut scene, "now");
+    assert!(!Reasons::of(&scene.cluster, &scene.valid()).any(), "a revert is no request");
 }
 
 #[test]
