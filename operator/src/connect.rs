@@ -18,7 +18,7 @@ use odradek_plan::connect::revision::{MountedSecrets, Revision, given_secrets};
 use odradek_plan::connect::rollout::{self, Workers};
 use odradek_plan::connect::status::{self, Outcome};
 use odradek_plan::connect::validate::{self, cluster_key};
-use odradek_plan::connect::{account, build, certificates, listener_change};
+use odradek_plan::connect::{account, build, certificates, listener_change, pause};
 use odradek_plan::failure::{PhaseFailure, WRITE_CONFLICT};
 use odradek_plan::ownership::{OwnershipError, check_owner};
 use odradek_plan::{OPERATOR, summary};
@@ -98,7 +98,8 @@ impl Reconciler<'_> {
             if workers.stateful_set.is_some() {
                 self.write_certificates().await?;
             }
-            return Ok(Outcome::Paused);
+            let user: Option<User> = self.get(&names::connect(&connect.name_any())).await.map_err(failed)?;
+            return Ok(Outcome::Paused(pause::ready(connect, cluster, user.as_ref(), workers)));
         }
         let rest = self.write_certificates().await?;
         self.write(&build::service(connect)).await?;

@@ -55,6 +55,11 @@ pub fn paused(previous: &[Condition], message: &str) -> Vec<NewCondition> {
         Some(ready) => new_condition("Ready", ready.status == "True", ready.reason.clone(), ready.message.clone()),
         None => new_condition("Ready", false, "Paused", message),
     };
+    paused_with(ready, message)
+}
+
+/// The operator changes nothing, but still checks whether the resource works.
+pub(crate) fn paused_with(ready: NewCondition, message: &str) -> Vec<NewCondition> {
     vec![
         ready,
         new_condition("Reconciling", false, "Paused", ""),

@@ -183,7 +183,7 @@ async fn a_wrong_change_reaches_no_worker(test: &TestEnvironment) {
 async fn a_changed_secret_restarts_the_workers(test: &TestEnvironment) {
     let changed = Patch::Merge(json!({"stringData": {"password": "two"}}));
     test.api::<Secret>().patch("db", &PatchParams::default(), &changed).await.unwrap();
-    edit(test, json!({"paused": true})).await;
+    assert_eq!(edit(test, json!({"paused": true})).await, "Reconciled");
     assert!(!has_pod(test, CANARY).await);
     assert_eq!(edit(test, json!({"paused": null})).await, "RollingUpdate");
     finish_rollout(test).await;

@@ -7,6 +7,7 @@ pub mod certificates;
 pub mod config;
 mod diagnosis;
 pub mod listener_change;
+pub mod pause;
 mod pod;
 pub mod revision;
 pub mod rollout;

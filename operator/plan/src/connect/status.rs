@@ -18,8 +18,8 @@ const ROLLING_UPDATE: &str = "RollingUpdate";
 /// How a reconciliation has ended.
 #[derive(Debug)]
 pub enum Outcome {
-    /// `spec.paused` is true.
-    Paused,
+    /// `spec.paused` is true. The value is the condition `Ready`.
+    Paused(NewCondition),
     /// The next step towards this revision has been taken.
     Applied(Box<Revision>),
     /// The spec was not applied.
@@ -31,7 +31,9 @@ pub fn status(connect: &Connect, outcome: &Outcome, workers: &Workers, now: &Tim
     let previous = connect.status.clone().unwrap_or_default();
     let (generation, revision) = (connect.metadata.generation, workers.revision());
     let new_conditions = match outcome {
-        Outcome::Paused => summary::paused(&previous.conditions, "spec.paused is true, so the workers are not changed"),
+        Outcome::Paused(ready) => {
+            summary::paused_with(ready.clone(), "spec.paused is true, so the workers are not changed")
+        }
         Outcome::Failed(failure) => of_failure(failure, workers),
         Outcome::Applied(wanted) if revision.as_ref().is_some_and(|present| present.inputs != wanted.inputs) => {
             of_canary(connect, wanted, workers)

@@ -10,7 +10,7 @@ use super::owner::{CONFLICT, is_established};
 use super::redaction::Redactor;
 use super::requests::{MAX_RESTART_SECONDS, Request, STATUS_UNREADABLE, completed_restarts, restart_request, state_of};
 use super::workers::{Instance, ObservedConnector, State};
-use crate::conditions::{self, NewCondition};
+use crate::conditions::{self, NewCondition, new_condition};
 use crate::failure::PhaseFailure;
 use crate::summary;
 
@@ -76,7 +76,7 @@ pub fn derive(resource: &Connector, report: &Report<'_>, redactor: &Redactor, no
     }
     let is_applying = report.done.iter().any(|request| *request != Request::RestartFailed);
     let new = match (&report.pause, &report.failure, report.observed) {
-        (Some(pause), ..) => summary::paused(&previous.conditions, pause),
+        (Some(pause), ..) => summary::paused_with(ready_during_pause(resource, report, &previous, &status), pause),
         (_, Some(failure), _) if failure.stalled => summary::stalled(failure.reason, &failure.message),
         (_, Some(failure), _) => summary::reconciling(failure.reason, &failure.message),
         (_, _, Some(observed)) if observed.is_status_unreadable => summary::reconciling(
@@ -129,6 +129,35 @@ fn describe(observed: &ObservedConnector, redactor: &Redactor, status: &mut Conn
     }
 }
 
+/// The condition `Ready` while the operator changes nothing. It describes the existing connector, so a mistake in settings
+/// that are not applied does not count.
+fn ready_during_pause(
+    resource: &Connector,
+    report: &Report<'_>,
+    previous: &ConnectorStatus,
+    status: &ConnectorStatus,
+) -> NewCondition {
+    let not_ready = |reason: &str, message: &str| new_condition("Ready", false, reason, message);
+    match (report.observed, &report.failure) {
+        (None, Some(failure)) => not_ready(failure.reason, &failure.message),
+        (None, None) => not_ready("Paused", "the connector does not exist; end the pause to create it"),
+        (Some(observed), _) if observed.is_status_unreadable => {
+            not_ready(STATUS_UNREADABLE, "the operator cannot read the connector's status; see the log of the workers")
+        }
+        (Some(observed), _) => match describe_failure(status) {
+            Some(failure) => not_ready(FAILED, &format!("{failure}; the operator restarts nothing during the pause")),
+            // Each summary begins with `Ready`.
+            None => of_states(resource, observed, previous).remove(0),
+        },
+    }
+}
+
+fn describe_failure(status: &ConnectorStatus) -> Option<String> {
+    let of_task = |task: &TaskStatus| Some(format!("task {} has failed: {}", task.id, task.cause.as_ref()?));
+    let of_connector = status.cause.as_ref().map(|cause| format!("the connector has failed: {cause}"));
+    of_connector.or_else(|| status.tasks.iter().find_map(of_task))
+}
+
 /// The conditions during a failure, and shortly after its restart.
 fn of_failure(
     resource: &Connector,
@@ -136,9 +165,7 @@ fn of_failure(
     status: &ConnectorStatus,
     now: &Time,
 ) -> Option<Vec<NewCondition>> {
-    let of_task = |task: &TaskStatus| Some(format!("task {} has failed: {}", task.id, task.cause.as_ref()?));
-    let of_connector = status.cause.as_ref().map(|cause| format!("the connector has failed: {cause}"));
-    let Some(failure) = of_connector.or_else(|| status.tasks.iter().find_map(of_task)) else {
+    let Some(failure) = describe_failure(status) else {
         status.restarts.as_ref().filter(|past| age_seconds(past, now) < PROBATION_SECONDS)?;
         let ready = conditions::find(&previous.conditions, "Ready")?;
         return match ready.reason.as_str() {

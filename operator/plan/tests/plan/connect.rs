@@ -10,12 +10,12 @@ use k8s_openapi::jiff::Timestamp;
 use odradek_crds::{Cluster, Connect};
 use odradek_plan::certificates::Certificate;
 use odradek_plan::cluster::certificates::text_of;
-use odradek_plan::connect::certificates;
 use odradek_plan::connect::listener_change::keep_former_listener;
 use odradek_plan::connect::revision::{MountedSecrets, Revision};
 use odradek_plan::connect::rollout::{self, Workers};
 use odradek_plan::connect::status::{self, Outcome};
 use odradek_plan::connect::validate::{ValidatedConnect, validate};
+use odradek_plan::connect::{certificates, pause};
 use odradek_plan::user::validate::is_generated;
 use serde_json::{Map, Value, json};
 
@@ -178,6 +178,22 @@ fn a_reverted_request_restarts_no_worker() {
         assert_eq!(next != present, is_changed, "{value}");
         present = next;
     }
+}
+
+#[test]
+fn a_paused_connect_is_ready_only_while_its_workers_work() {
+    let reason = |listener: &str, pod: &str, edit: fn(&mut Cluster)| {
+        let mut cluster = cluster();
+        edit(&mut cluster);
+        let workers = workers(&revision(&connect(&format!("{{listener: {listener}}}")), "", None), pod);
+        pause::ready(&connect("{paused: true, replicas: 5}"), Some(&cluster), None, &workers).reason
+    };
+    assert_eq!(reason("plain", READY, |cluster| cluster.spec.authorization = None), "Reconciled");
+    assert_eq!(reason("plain", "{}", |cluster| cluster.spec.authorization = None), "Starting");
+    assert_eq!(reason("plain", READY, |_| {}), "LoginRequired");
+    assert_eq!(reason("plain", READY, |cluster| cluster.spec.listeners[0].tls = Some(true)), "ListenerChanged");
+    assert_eq!(reason("plain", READY, |cluster| cluster.status = None), "ClusterNotAvailable");
+    assert_eq!(reason("people", READY, |_| {}), "UserNotReady");
 }
 
 #[test]

@@ -165,6 +165,24 @@ fn a_connector_without_tasks_is_ready_at_the_second_poll_and_then_keeps_its_stat
 }
 
 #[test]
+fn a_paused_resource_is_ready_only_while_its_connector_works() {
+    let mut resource = resource("");
+    reconcile(&mut resource, "RUNNING RUNNING", 0);
+    for (states, expected) in [
+        (Some("RUNNING FAILED"), "Ready=False/Failed"),
+        (Some("RUNNING RUNNING"), "Ready=True/Reconciled"),
+        (Some("unreadable"), "Ready=False/StatusUnreadable"),
+        (None, "Ready=False/Paused"),
+    ] {
+        let observed = states.map(observed);
+        let report = Report { observed: observed.as_ref(), pause: Some("paused".into()), ..Report::default() };
+        let status = status::derive(&resource, &report, &Redactor::default(), &Time(Timestamp::UNIX_EPOCH));
+        let ready = &resource.status.insert(status).conditions[0];
+        assert_eq!(format!("{}={}/{}", ready.type_, ready.status, ready.reason), expected);
+    }
+}
+
+#[test]
 fn restarts_back_off_although_the_task_runs_for_a_moment_after_each() {
     let (mut resource, mut restarts) = (resource(""), Vec::new());
     for second in (0..=1830).step_by(5) {
