@@ -49,8 +49,8 @@ pub const ROTATE_ANNOTATION: &str = "odradek.dev/rotate";
 /// Annotation of a broker's StatefulSet and of a User's Secret: hashes of the values of [`RESTART_ANNOTATION`] or
 /// [`ROTATE_ANNOTATION`] before the last one.
 pub const EARLIER_REQUESTS_ANNOTATION: &str = "odradek.dev/earlier-requests";
-/// Annotation of an HTTP service's User with the name of the listener that its Secret is for. On the Service, it
-/// names the listener of the callers.
+/// Annotation of a User that selects the listener for its Secret. On that Secret, it records the chosen listener. On the
+/// Service of an HTTP service, it names the listener of the callers.
 pub const LISTENER_ANNOTATION: &str = "odradek.dev/listener";
 /// Annotation of a User's Secret with the salt of the password.
 pub const SALT_ANNOTATION: &str = "odradek.dev/salt";

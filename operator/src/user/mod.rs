@@ -22,7 +22,6 @@ use kube::{Resource, ResourceExt};
 use odradek_crds::user::AuthenticationType;
 use odradek_crds::{Kind, User, UserStatus, names};
 use odradek_plan::cluster::certificates::text_of;
-use odradek_plan::cluster::client_access::ClientListener;
 use odradek_plan::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, ClusterState, ReferencedCluster};
 use odradek_plan::failure::{ValidationError, WRITE_CONFLICT};
 use odradek_plan::kafka::KafkaError;
@@ -32,7 +31,7 @@ use odradek_plan::user::credential::Credential;
 use odradek_plan::user::known_users::{is_needed, usernames};
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::ValidatedUser;
-use odradek_plan::user::{plan, reconcile, secret, status, validate};
+use odradek_plan::user::{listener_choice, plan, reconcile, secret, status, validate};
 use tracing::{info, warn};
 
 use crate::apply::{ApplyOutcome, apply, phase_failure};
@@ -199,14 +198,13 @@ async fn manage(
     }
     let desired = &valid.desired;
     let (view, written);
-    let (mut awaits_trust, mut listener) = (false, None);
-    let candidates = client_files::candidates(user, &cluster.listeners);
+    let (mut awaits_trust, mut pending) = (false, None);
     let (mut secret, mut certificate_expires_at) = (Some(user.name_any()), None);
     if let Some(mechanism) = desired.mechanism {
         let live = own_secret::read(user, context).await?;
         let credential = password::determine(user, live.as_ref(), context).await?;
         let proof = Proof::Password(&credential.password, mechanism);
-        listener = client_files::listener(&proof, candidates);
+        pending = listener_choice::choose(user, &proof, cluster, live.as_ref()).awaited;
         let write = write_secret(user, proof, credential.annotations(), cluster, live.as_ref(), context);
         let present = live.as_ref().and_then(|live| text_of(live, client_files::PASSWORD));
         if validate::is_managed_as(user, &desired.name) && present.as_ref() != Some(&credential.password) {
@@ -228,7 +226,7 @@ async fn manage(
         (signed, awaits_trust) = certificate::determine(user, &valid.cluster, cluster, live.as_ref(), context).await?;
         view = alter(user, valid, None, context).await?;
         let proof = Proof::Certificate(&signed.identity);
-        listener = client_files::listener(&proof, candidates);
+        pending = listener_choice::choose(user, &proof, cluster, live.as_ref()).awaited;
         written = write_secret(user, proof, signed.annotations(), cluster, live.as_ref(), context).await;
         certificate_expires_at = Some(signed.expires_at);
     } else {
@@ -236,7 +234,6 @@ async fn manage(
         (written, secret) = (own_secret::delete(user, context).await.map(|()| None), None);
     }
     let awaits_authorizer = cluster.has_authorization && view.acls.is_none() && !desired.acls.is_empty();
-    let pending = listener.filter(|listener| cluster.pending_listeners.contains(&listener.name));
     if written.is_err() || awaits_authorizer || awaits_trust || pending.is_some() {
         record_name(user, context).await?;
     }
@@ -253,11 +250,8 @@ async fn manage(
                        five minutes after it was published";
         return Err(UserOutcome::Retrying { reason: "WaitingForTrust", message: message.into() });
     }
-    if let Some(ClientListener { name, .. }) = pending {
-        let message = format!(
-            "this User's Secret is for listener {name}, which not all brokers serve yet; see the rollout of the \
-             Cluster"
-        );
+    if let Some(name) = pending {
+        let message = format!("not all brokers serve listener {name} yet; see the rollout of the Cluster");
         return Err(UserOutcome::WaitingForCluster { reason: "WaitingForListener", message });
     }
     Ok(UserOutcome::Managed { secret, certificate_expires_at, obstacles: obstacles.into_iter().flatten().collect() })
@@ -277,8 +271,8 @@ async fn renew_certificates(user: &User, cluster: &ClusterState, context: &Conte
         return Err(UserOutcome::Rejected { reason: "SecretMissing", message });
     };
     let lacks_authority = |proof: &Proof<'_>| {
-        let listener = client_files::listener(proof, client_files::candidates(user, &cluster.listeners));
-        listener.is_some_and(|listener| client_files::has_other_authority(&live, listener))
+        let listener = listener_choice::choose(user, proof, cluster, Some(&live)).listener;
+        listener.is_some_and(|listener| client_files::has_other_authority(&live, &listener))
     };
     // The type may have changed during the pause.
     let (password, present) = (text_of(&live, client_files::PASSWORD), text_of(&live, client_files::CERTIFICATE));
@@ -327,12 +321,14 @@ async fn alter(
 async fn write_secret(
     user: &User,
     proof: Proof<'_>,
-    annotations: BTreeMap<String, String>,
+    mut annotations: BTreeMap<String, String>,
     cluster: &ReferencedCluster,
     live: Option<&Secret>,
     context: &Context,
 ) -> Result<Option<ValidationError>, UserOutcome> {
-    let listener = client_files::listener(&proof, client_files::candidates(user, &cluster.listeners));
+    let choice = Box::new(listener_choice::choose(user, &proof, cluster, live));
+    annotations.insert(names::LISTENER_ANNOTATION.to_owned(), choice.record.clone());
+    let listener = choice.listener.as_ref();
     let obstacle = listener.is_none().then(|| plan::no_listener(&proof));
     let username = user.username();
     let files = client_files::files(&Login { username: &username, proof }, listener);

@@ -232,6 +232,7 @@ async fn a_user_waits_until_the_brokers_serve_its_listener(test: &TestEnvironmen
         test.api::<Cluster>().patch("c", &PatchParams::default(), &patch).await.unwrap();
     };
     let served = json!(test.cluster("c").await.spec.listeners);
+    let before = test.api::<Secret>().get("shop").await.unwrap();
     for (field, value) in
         [("name", json!("renamed")), ("tls", json!(false)), ("authentication", json!({"type": "plain"}))]
     {
@@ -239,6 +240,7 @@ async fn a_user_waits_until_the_brokers_serve_its_listener(test: &TestEnvironmen
         listeners[0][field] = value;
         change(json!({"listeners": listeners, "rollout": {"paused": true}})).await;
         wait(test, "shop", ("Ready", "False/WaitingForListener")).await;
+        assert_eq!(test.api::<Secret>().get("shop").await.unwrap().data, before.data, "{field}");
         change(json!({"listeners": served, "rollout": null})).await;
         wait(test, "shop", DONE).await;
     }

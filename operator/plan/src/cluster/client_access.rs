@@ -9,8 +9,10 @@ use odradek_crds::http_service::ServiceStatus;
 use odradek_crds::names;
 use odradek_crds::security::AuthenticationType;
 use odradek_security::sasl::ScramMechanism;
+use serde_json::json;
 
 use super::authority_source::AuthoritySource;
+use crate::fingerprint;
 
 /// A listener as its clients see it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -95,8 +97,26 @@ pub struct ClientsAuthority {
 /// The value of `blockedBy` while brokers lack a listener, or have it with another protocol.
 pub(super) const AWAITS_ROLLOUT: &str = "not all brokers have restarted with this listener; see status.rollout";
 
-pub(super) fn awaits_rollout(listener: &ListenerStatus) -> bool {
-    listener.blocked_by.as_deref() == Some(AWAITS_ROLLOUT)
+/// Changes with each edit of a listener after which its clients need another protocol or another CA.
+pub(super) fn security_hash(listener: &Listener) -> String {
+    let login = listener.authentication.as_ref().map(|authentication| authentication.type_);
+    fingerprint::of(&json!([listener.tls == Some(true), login, listener.own_certificate().is_some()]))
+}
+
+/// Whether brokers have yet to restart for this listener. Right after an edit, the status still describes the former spec.
+pub(super) fn awaits_rollout(listener: &Listener, status: &ListenerStatus) -> bool {
+    status.blocked_by.as_deref() == Some(AWAITS_ROLLOUT)
+        || status.security_hash.as_ref().is_some_and(|hash| *hash != security_hash(listener))
+}
+
+/// The names of the listeners that have no address yet, or that not all brokers serve as the spec describes them.
+pub(super) fn pending_listeners(cluster: &Cluster) -> Vec<String> {
+    let known = cluster.status.as_ref().map(|status| status.listeners.as_slice()).unwrap_or_default();
+    let pending = cluster.spec.listeners.iter().filter(|listener| {
+        let status = known.iter().find(|status| status.name == listener.name);
+        status.is_none_or(|status| status.bootstrap_servers.is_empty() || awaits_rollout(listener, status))
+    });
+    pending.map(|listener| listener.name.clone()).collect()
 }
 
 /// The listeners whose addresses are known, in the order of the spec.

@@ -59,7 +59,7 @@ pub struct ReferencedCluster {
     /// Which other namespaces may use the Cluster.
     pub access: Vec<AccessRule>,
     pub listeners: Vec<ClientListener>,
-    /// The names of those that not all brokers serve yet.
+    /// The names of the listeners that not all brokers serve yet. One without an address is missing in `listeners`.
     pub pending_listeners: Vec<String>,
     /// Names of the super users, whom no access control list restricts.
     pub super_users: Vec<String>,
@@ -74,7 +74,6 @@ impl ClusterState {
             return Self::Deleting;
         }
         let status = cluster.status.as_ref();
-        let pending = status.iter().flat_map(|status| &status.listeners).filter(|of| client_access::awaits_rollout(of));
         Self::Exists(ReferencedCluster {
             has_ready_broker: status.and_then(|status| status.ready_replicas) > Some(0),
             is_paused: cluster.spec.paused.unwrap_or_default(),
@@ -85,7 +84,7 @@ impl ClusterState {
             has_default_replicas: cluster.spec.config.contains_key("default.replication.factor"),
             access: cluster.spec.access.clone(),
             listeners: client_access::listeners(cluster),
-            pending_listeners: pending.map(|listener| listener.name.clone()).collect(),
+            pending_listeners: client_access::pending_listeners(cluster),
             super_users: client_access::super_users(cluster),
             clients_authority: client_access::clients_authority(cluster),
         })

@@ -60,7 +60,14 @@ pub fn step<'a>(
     // Without brokers, the cluster id in the annotations of the objects is not known yet.
     let known = if valid.brokers.is_empty() { Vec::new() } else { client_access::listeners(cluster) };
     let find = |name: &'a str| known.iter().find(|listener| listener.name == name).cloned().ok_or(name);
+    let pending = client_access::pending_listeners(cluster);
     match (find(&service.listener), find(service.own_listener())) {
+        (Ok(callers), Ok(own)) if has_service && (pending.contains(&callers.name) || pending.contains(&own.name)) => {
+            let message = format!(
+                "the {title} keeps its current settings until all brokers serve its listener; see status.rollout"
+            );
+            Step::Report(condition::not_ready(kind, condition::WAITING_FOR_BROKERS, message))
+        }
         (Ok(callers), Ok(own)) => Step::Write(service, Box::new(ServiceListeners { callers, own })),
         (Err(name), _) | (_, Err(name)) => {
             let message = format!("listener {name} has no address yet; see the condition Ready");

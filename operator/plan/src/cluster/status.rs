@@ -386,8 +386,9 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
         format!("{}:{}", names::bootstrap_host(&valid.name, &valid.namespace), listener.port)
     };
     let awaits_rollout = |listener: &Listener| {
-        let has_waited =
-            previous.iter().any(|status| status.name == listener.name && client_access::awaits_rollout(status));
+        let has_waited = previous
+            .iter()
+            .any(|status| status.name == listener.name && client_access::awaits_rollout(listener, status));
         report.observed.pods.iter().any(|(id, live)| {
             let Some(config_map) = report.observed.config_maps.get(id) else { return false };
             // The rollout writes the ConfigMap before the broker may stop.
@@ -414,6 +415,7 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
                 .missing(listener, brokers().map(|broker| broker.id))
                 .map(|obstacle| obstacle.message)
                 .or_else(|| awaits_rollout(listener).then(|| client_access::AWAITS_ROLLOUT.into())),
+            security_hash: Some(client_access::security_hash(listener)),
             addresses: brokers().filter_map(|broker| address(broker, listener)).collect(),
             certificates: if listener.tls == Some(true) { trusted(listener) } else { Vec::new() },
         })

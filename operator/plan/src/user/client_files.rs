@@ -33,7 +33,7 @@ pub const PROXY_URL: &str = "rest-proxy-url";
 const PROXY_CA: &str = "rest-proxy-ca.crt";
 const CURL: &str = "curl.conf";
 pub(crate) const BOOTSTRAP_SERVERS: &str = "bootstrap-servers";
-const LIBRDKAFKA: &str = "librdkafka.conf";
+pub(super) const LIBRDKAFKA: &str = "librdkafka.conf";
 pub(crate) const JAAS_CONFIG: &str = "sasl.jaas.config";
 /// The files that depend on the type of authentication or on the listener.
 pub(super) const OPTIONAL: [&str; 14] = [
@@ -103,7 +103,7 @@ impl Proof<'_> {
     }
 
     /// Whether a listener with this authentication accepts it.
-    fn is_accepted(&self, authentication: ListenerAuthentication) -> bool {
+    pub(super) fn is_accepted(&self, authentication: ListenerAuthentication) -> bool {
         match (self, authentication) {
             (Self::Password(_, own), ListenerAuthentication::Scram(mechanism)) => mechanism == *own,
             (Self::Password(..), ListenerAuthentication::Plain)

@@ -10,6 +10,7 @@ mod connectors;
 mod console;
 mod encrypted_broker;
 mod http_services;
+mod listener_choice;
 mod listeners;
 mod local_broker;
 mod placement;

@@ -154,6 +154,6 @@ pub fn serves(config_map: &ConfigMap, listener: &Listener, all: &[Listener]) -> 
     let has_port_conflict = !has_port(present, listener)
         && (all.iter().any(|other| has_port(present, other)) || configured().any(|other| has_port(other, listener)));
     let (tls, sasl) = listener_security::of(listener);
-    let protocol = |of: &Value| json!([of["tls"].is_null(), of["tls"]["clientAuth"], of["sasl"]["mechanisms"]]);
+    let protocol = |of: &Value| json!([of["tls"]["certificate"], of["tls"]["clientAuth"], of["sasl"]["mechanisms"]]);
     !has_port_conflict && protocol(present) == protocol(&json!({"tls": tls, "sasl": sasl}))
 }

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Chooses the listener that the Secret of a User describes. Does no I/O.
+//!
+//! The Secret records its listener in an annotation, which backups restore, so that adding or reordering listeners moves no
+//! client. After an edit of that listener, the Secret keeps its connection settings until all brokers serve the new ones.
+
+use k8s_openapi::api::core::v1::Secret;
+use kube_core::ResourceExt;
+use odradek_crds::{User, names};
+use odradek_security::sasl::ScramMechanism;
+
+use super::client_files::{self, BOOTSTRAP_SERVERS, CA, LIBRDKAFKA, Proof};
+use crate::cluster::certificates::text_of;
+use crate::cluster::client_access::{ClientListener, ListenerAuthentication};
+use crate::cluster::reference::ReferencedCluster;
+
+/// What the Secret of a User has to say about its listener.
+#[derive(Debug)]
+pub struct ListenerChoice {
+    /// The listener for the files; `None` if no listener accepts the user.
+    pub listener: Option<ClientListener>,
+    /// Name of the listener that the User waits for, since not all brokers serve it yet.
+    pub awaited: Option<String>,
+    /// Value of [`names::LISTENER_ANNOTATION`] for the Secret. It changes only when a choice is final, and is empty until
+    /// the first such choice.
+    pub record: String,
+}
+
+/// Chooses the listener. `live` is the existing Secret.
+pub fn choose(user: &User, proof: &Proof<'_>, cluster: &ReferencedCluster, live: Option<&Secret>) -> ListenerChoice {
+    let ReferencedCluster { listeners, pending_listeners: pending, .. } = cluster;
+    let named = user.annotations().get(names::LISTENER_ANNOTATION);
+    let kept = named.or_else(|| recorded_name(live?, listeners)).cloned().unwrap_or_default();
+    let candidates = client_files::candidates(user, listeners);
+    let current = candidates.iter().find(|of| of.name == kept && proof.is_accepted(of.authentication));
+    let target = current.or_else(|| client_files::listener(proof, candidates));
+    let awaited = target.map(|target| target.name.clone()).filter(|name| pending.contains(name));
+
+    if (awaited.is_some() || pending.contains(&kept))
+        && let Some(former) = live.and_then(|live| read_listener(live, &kept, target.or(listeners.first())))
+        && proof.is_accepted(former.authentication)
+    {
+        let awaited = awaited.or_else(|| Some(kept.clone()));
+        return ListenerChoice { listener: Some(former), awaited, record: kept };
+    }
+    // The first listener of a new Cluster may still wait for its load balancer, and must not lose its Users for that.
+    let are_all_known = pending.iter().all(|name| listeners.iter().any(|listener| listener.name == *name));
+    let record = target.filter(|_| are_all_known).map_or(kept, |target| target.name.clone());
+    ListenerChoice { listener: target.cloned(), awaited, record }
+}
+
+/// An earlier operator recorded no name, so the address identifies the listener of its Secrets.
+fn recorded_name<'a>(live: &'a Secret, listeners: &'a [ClientListener]) -> Option<&'a String> {
+    live.annotations().get(names::LISTENER_ANNOTATION).or_else(|| {
+        let address = text_of(live, BOOTSTRAP_SERVERS)?;
+        listeners.iter().find(|listener| listener.bootstrap_servers == address).map(|listener| &listener.name)
+    })
+}
+
+/// The listener as the files of a Secret describe it, with the HTTP services of a `current` listener.
+fn read_listener(live: &Secret, name: &str, current: Option<&ClientListener>) -> Option<ClientListener> {
+    let settings = text_of(live, LIBRDKAFKA)?;
+    let setting = |start: &str| settings.lines().find_map(|line| line.strip_prefix(start));
+    let authentication = match setting("sasl.mechanism=") {
+        None => ListenerAuthentication::Certificate,
+        Some("PLAIN") => ListenerAuthentication::Plain,
+        Some(other) => ListenerAuthentication::Scram(ScramMechanism::ALL.into_iter().find(|of| of.name() == other)?),
+    };
+    Some(ClientListener {
+        name: name.to_owned(),
+        bootstrap_servers: text_of(live, BOOTSTRAP_SERVERS)?,
+        authentication,
+        tls: setting("security.protocol=")?.ends_with("SSL"),
+        ca: text_of(live, CA),
+        registry: current.and_then(|current| current.registry.clone()),
+        rest_proxy: current.and_then(|current| current.rest_proxy.clone()),
+    })
+}
