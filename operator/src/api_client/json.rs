@@ -43,20 +43,29 @@ pub(crate) struct Size {
     pub(crate) depth: usize,
     /// An estimate of the bytes that the text needs as a tree.
     pub(crate) memory: usize,
+    empty_objects: usize,
 }
 
-/// Measures a JSON text.
+impl Size {
+    /// An estimate of the bytes that the text needs as structs, which are as large for `{}` as for any other object.
+    pub(crate) fn memory_as_structs(self) -> usize {
+        self.memory + self.empty_objects * OBJECT_MEMORY
+    }
+}
+
+/// Measures a JSON text from any source.
 pub(crate) fn measure(json: &[u8]) -> Size {
-    let (mut lexer, mut size) = (Lexer::default(), Size { depth: 0, memory: json.len() });
+    let (mut lexer, mut size) = (Lexer::default(), Size { depth: 0, memory: json.len(), empty_objects: 0 });
     for (at, byte) in json.iter().enumerate() {
         if lexer.consume(*byte) {
             size.depth = size.depth.max(lexer.depth);
-            size.memory += match byte {
-                b'{' if json.get(at + 1) != Some(&b'}') => OBJECT_MEMORY,
-                b'[' => 2 * VALUE_MEMORY,
-                b',' => VALUE_MEMORY,
-                _ => 0,
-            };
+            match byte {
+                b'{' if json.get(at + 1) == Some(&b'}') => size.empty_objects += 1,
+                b'{' => size.memory += OBJECT_MEMORY,
+                b'[' => size.memory += 2 * VALUE_MEMORY,
+                b',' => size.memory += VALUE_MEMORY,
+                _ => {}
+            }
         }
     }
     size
@@ -133,6 +142,13 @@ mod tests {
             let parts: Vec<_> = list.as_bytes().chunks(size).flat_map(|chunk| splitter.push(chunk)).collect();
             assert_eq!((&parts[..], &splitter.pending[..]), (&expected[..], tail.as_bytes()));
         }
+    }
+
+    #[test]
+    fn small_values_count_unless_they_are_part_of_a_string() {
+        let overhead = |json: &str| measure(json.as_bytes()).memory_as_structs() - json.len();
+        assert_eq!(overhead(r#"["\\",{},{ }]"#), 4 * VALUE_MEMORY + 2 * OBJECT_MEMORY);
+        assert_eq!(overhead(r#""\",{},[""#), 0);
     }
 
     #[test]

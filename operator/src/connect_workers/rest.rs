@@ -12,7 +12,7 @@ use odradek_crds::connector::{INVALID_CONFIG, TargetState};
 use odradek_http::{HttpClient, Method, PendingResponse, StatusCode, header};
 use odradek_plan::connector::redaction::Redactor;
 use odradek_plan::connector::requests::Request;
-use odradek_plan::connector::workers::{ErrorMessage, ObservedConnector, parse, parsed_size};
+use odradek_plan::connector::workers::{ErrorMessage, ObservedConnector};
 use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::wire::TlsClient;
 use serde::de::DeserializeOwned;
@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::budget::Charge;
+use crate::api_client::measure;
 
 /// Reason if no worker responds.
 pub(super) const WORKERS_UNAVAILABLE: &str = "WorkersUnavailable";
@@ -223,11 +224,11 @@ impl Connection {
 
     async fn get<T: DeserializeOwned>(&mut self, path: &str, max_bytes: usize) -> Result<T, RestError> {
         let body = self.send(Method::GET, path, None, max_bytes).await?.ok_or(RestError::TooLarge)?;
-        let size = parsed_size(&body.bytes).ok_or(RestError::TooLarge)?;
-        if !self.charge.try_grow(size) {
+        if !self.charge.try_grow(measure(&body.bytes).memory_as_structs()) {
             return Err(RestError::TooLarge);
         }
-        parse(&body.bytes).ok_or_else(|| {
+        // The parser's error would quote the body.
+        serde_json::from_slice(&body.bytes).map_err(|_| {
             RestError::NoResponse(format!("worker {} returned an unknown format for {path}", self.worker.pod))
         })
     }
@@ -250,7 +251,7 @@ impl Connection {
             return Ok(body);
         }
         let message = match body {
-            Some(body) => parse::<ErrorMessage>(&body.bytes).map(|error| error.message),
+            Some(body) => serde_json::from_slice::<ErrorMessage>(&body.bytes).ok().map(|error| error.message),
             None => Some("(the message is too long; see the log of the worker)".to_owned()),
         };
         Err(RestError::Refused(code, message))

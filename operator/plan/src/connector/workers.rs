@@ -5,33 +5,9 @@ use std::collections::BTreeMap;
 
 use odradek_crds::connect::PluginStatus;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
-/// Maximum number of values in a response: 1,000 connectors with 100 settings.
-const MAX_VALUES: usize = 100_000;
-/// Memory of a parsed value, without its text.
+/// Memory of a string in a [`Summary`] and in its copies, without the text.
 const VALUE_BYTES: usize = 200;
-
-/// Parses a response; `None` if it has another format or too many values. The author of a Connect chooses the program that
-/// responds. There is no error, since that of the parser would quote the body.
-pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
-    parsed_size(body)?;
-    serde_json::from_slice(body).ok()
-}
-
-/// Estimates the memory that the result of [`parse`] occupies; `None` if the response has too many values.
-pub fn parsed_size(body: &[u8]) -> Option<usize> {
-    let (mut values, mut is_in_string, mut bytes) = (0, false, body.iter());
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'\\' => _ = bytes.next(),
-            b'"' => is_in_string = !is_in_string,
-            b',' | b'{' | b'[' if !is_in_string => values += 1,
-            _ => {}
-        }
-    }
-    (values <= MAX_VALUES).then_some(body.len() + values * VALUE_BYTES)
-}
 
 /// Kafka's `ErrorMessage`.
 #[derive(Deserialize)]

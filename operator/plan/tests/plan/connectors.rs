@@ -14,7 +14,7 @@ use odradek_crds::{Connect, Connector};
 use odradek_plan::connector::redaction::Redactor;
 use odradek_plan::connector::requests::{self, Request};
 use odradek_plan::connector::status::{self, Report};
-use odradek_plan::connector::workers::{ObservedConnector, Settings, parse};
+use odradek_plan::connector::workers::{ObservedConnector, Settings};
 use odradek_plan::connector::{owner, settings};
 use odradek_plan::failure::PhaseFailure;
 use serde_json::json;
@@ -229,13 +229,6 @@ fn a_running_connector_stays_with_its_resource() {
     assert!(wins(&rival, &present) && !wins(&present, &rival));
     reconcile(&mut present, "RUNNING RUNNING", 0);
     assert!(wins(&present, &rival) && !wins(&rival, &present));
-}
-
-#[test]
-fn a_response_with_many_small_values_is_not_parsed() {
-    let count = |list: Vec<&str>| parse::<Vec<String>>(json!(list).to_string().as_bytes()).map(|all| all.len());
-    assert_eq!(count(vec!["\\"; 200_000]), None);
-    assert_eq!(count(vec![&"\",,".repeat(200_000)]), Some(1));
 }
 
 #[test]
