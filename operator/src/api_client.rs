@@ -46,6 +46,13 @@ const LARGE_OBJECT_BYTES: usize = 128 << 10;
 /// Number of responses with large objects that are read at the same time. The API server accepts up to 3 MiB for one object.
 const LARGE_RESPONSES: usize = 2;
 
+/// The status of a response for which the [`Reservation`] of its request has no memory left.
+pub(crate) const OVER_BUDGET: StatusCode = StatusCode::INSUFFICIENT_STORAGE;
+
+/// An extension of a request. It is called with the memory of each object in the response before that object is parsed, and
+/// returns whether the caller may hold that much more. The items of such a list have no managed fields.
+pub(crate) type Reservation = Arc<dyn Fn(usize) -> bool + Send + Sync>;
+
 /// What the calls of one client share.
 struct Shared {
     large_responses: Semaphore,
@@ -102,6 +109,12 @@ fn not_found() -> Result<Response<Body>, BoxError> {
     Ok(Response::builder().status(StatusCode::NOT_FOUND).body(serde_json::to_vec(&status)?.into())?)
 }
 
+fn over_budget() -> Result<Read, BoxError> {
+    let status = Status::failure("the operator cannot spare the memory for this response", "TooLarge");
+    let body = serde_json::to_vec(&status.with_code(OVER_BUDGET.as_u16()))?;
+    Ok(Read::Complete(Response::builder().status(OVER_BUDGET).body(body.into())?))
+}
+
 fn has_parameter(uri: &Uri, parameter: &str) -> bool {
     uri.query().is_some_and(|query| query.split('&').any(|found| found == parameter))
 }
@@ -133,7 +146,8 @@ fn filter_events(chunk: &[u8], line: &mut Vec<u8>) -> Vec<u8> {
 async fn call(request: Request<Body>, inner: &Client, shared: &Shared) -> Result<Response<Body>, BoxError> {
     let full_page = format!("limit={PAGE_SIZE}");
     if !has_parameter(request.uri(), &full_page) {
-        return match read(inner.send(request).await?, false, &shared.large_responses).await? {
+        let reservation = request.extensions().get::<Reservation>().cloned();
+        return match read(inner.send(request).await?, false, reservation, &shared.large_responses).await? {
             Read::Complete(response) => Ok(response),
             Read::TooLarge { .. } => {
                 Err(format!("these objects would need more than {} MiB of memory", MAX_LIST_MEMORY >> 20).into())
@@ -145,7 +159,7 @@ async fn call(request: Request<Body>, inner: &Client, shared: &Shared) -> Result
     loop {
         let mut request = Request::from_parts(head.clone(), Body::empty());
         *request.uri_mut() = head.uri.to_string().replace(&full_page, &format!("limit={limit}")).parse()?;
-        match read(inner.send(request).await?, true, &shared.large_responses).await? {
+        match read(inner.send(request).await?, true, None, &shared.large_responses).await? {
             Read::Complete(response) => {
                 if 2 * limit < PAGE_SIZE as usize {
                     shared.page_sizes.lock().insert(head.uri.path().to_owned(), 2 * limit);
@@ -169,7 +183,12 @@ enum Read {
 }
 
 /// Reads a single object or a list. Holds the original text of only one object at a time.
-async fn read(response: Response<Body>, is_page: bool, large: &Semaphore) -> Result<Read, BoxError> {
+async fn read(
+    response: Response<Body>,
+    is_page: bool,
+    reservation: Option<Reservation>,
+    large: &Semaphore,
+) -> Result<Read, BoxError> {
     if !has_objects(&response) {
         return Ok(Read::Complete(response));
     }
@@ -178,12 +197,17 @@ async fn read(response: Response<Body>, is_page: bool, large: &Semaphore) -> Res
         if is_page { (MAX_PAGE_MEMORY, ManagedFields::Unused) } else { (MAX_LIST_MEMORY, ManagedFields::Wanted) };
     let (mut splitter, mut output, mut permit) = (ListSplitter::default(), Vec::new(), None);
     let (mut count, mut memory) = (0, 0);
+    let fields_of_items = if reservation.is_some() { ManagedFields::Unused } else { fields };
+    let may_hold = |bytes: usize| reservation.as_ref().is_none_or(|reserve| reserve(bytes));
     while let Some(frame) = body.frame().await {
         for part in splitter.push(&frame?.into_data().unwrap_or_default()) {
             match part {
                 ListPart::Text(mut text) => output.append(&mut text),
                 ListPart::Item(item) => {
-                    let (mut item, needed) = object::limit(item, fields);
+                    let (mut item, needed) = object::limit(item, fields_of_items);
+                    if !may_hold(needed) {
+                        return over_budget();
+                    }
                     memory += needed;
                     if memory > max_memory && count > 0 {
                         return Ok(Read::TooLarge { fitting: count });
@@ -200,7 +224,10 @@ async fn read(response: Response<Body>, is_page: bool, large: &Semaphore) -> Res
         }
     }
     if count == 0 {
-        (output, _) = object::limit(splitter.pending, fields);
+        (output, memory) = object::limit(splitter.pending, fields);
+        if !may_hold(memory) {
+            return over_budget();
+        }
     } else {
         output.append(&mut splitter.pending);
     }

@@ -8,13 +8,14 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Api, ListParams, PostParams};
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, Connect, User, names};
-use odradek_plan::connect::revision::{MountedSecrets, Revision, given_secrets};
+use odradek_plan::connect::revision::{MountedSecrets, REVISION_ANNOTATION, Revision, given_secrets};
 use odradek_plan::connect::rollout::{self, Workers};
 use odradek_plan::connect::status::{self, Outcome};
 use odradek_plan::connect::validate::{self, cluster_key};
@@ -25,10 +26,12 @@ use odradek_plan::{OPERATOR, summary};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::api_client::measure;
 use crate::apply::{ApplyOutcome, apply, phase_failure};
 use crate::backoff::CONFLICT_RETRY;
 use crate::calls::{CallError, with_timeout};
 use crate::cluster::deletion::delete;
+use crate::connect_workers::{Reader, explain_budget};
 use crate::context::Context;
 use crate::random;
 use crate::reconcile_error::ReconcileError;
@@ -41,6 +44,9 @@ pub const KIND: &str = "Connect";
 const RESYNC: Duration = Duration::from_mins(5);
 /// Maximum number of pods that are read. There are up to 65.
 const MAX_PODS: u32 = 128;
+/// Memory of a recorded revision, as a multiple of its estimate: a reconciliation holds up to four copies, and the structs of a
+/// pod are twice as large as others.
+const REVISION_WEIGHT: usize = 8;
 
 /// Reconciles a Connect. `cluster` is the one that it refers to.
 ///
@@ -53,14 +59,21 @@ pub async fn reconcile(
     context: &Context,
 ) -> Result<Action, ReconcileError> {
     let (namespace, name) = (cached.namespace().unwrap_or_default(), cached.name_any());
+    let reader = context.connect_workers.reader(cached, &context.client);
     // The cache may lack the last status, or still have a Connect whose objects are being deleted.
-    let live: Option<Connect> = Reconciler { connect: cached, context }.get(&name).await?;
+    let live: Option<Connect> = reader.get(&name).await?;
     let is_current =
         |live: &Connect| live.metadata.deletion_timestamp.is_none() && cluster_key(live) == cluster_key(cached);
     let Some(connect) = &live.filter(is_current) else { return Ok(Action::await_change()) };
-    let reconciler = Reconciler { connect, context };
-    let mut workers = Box::pin(reconciler.fetch_workers()).await?;
-    let outcome = Box::pin(reconciler.converge(cluster, &mut workers)).await.unwrap_or_else(Outcome::Failed);
+    let reconciler = Reconciler { connect, context, reader };
+    let fetched = Box::pin(reconciler.fetch_workers()).await.or_else(|error| explain_budget(error).map(Err))?;
+    let (outcome, workers) = match fetched {
+        Ok(mut workers) => {
+            let outcome = Box::pin(reconciler.converge(cluster, &mut workers)).await;
+            (outcome.unwrap_or_else(Outcome::Failed), workers)
+        }
+        Err(failure) => (Outcome::Failed(failure), Box::default()),
+    };
     if matches!(outcome, Outcome::Failed(PhaseFailure { reason: WRITE_CONFLICT, .. })) {
         return Ok(Action::requeue(CONFLICT_RETRY));
     }
@@ -80,15 +93,19 @@ pub async fn reconcile(
 struct Reconciler<'a> {
     connect: &'a Connect,
     context: &'a Context,
+    reader: Reader,
 }
 
 impl Reconciler<'_> {
-    async fn fetch_workers(&self) -> Result<Box<Workers>, CallError> {
+    /// The inner result says whether the recorded revision fits into the budget. A tenant can edit that annotation.
+    async fn fetch_workers(&self) -> Result<Result<Box<Workers>, PhaseFailure>, CallError> {
         let name = self.connect.name_any();
-        let stateful_set = self.get(&names::connect(&name)).await?;
+        let stateful_set: Option<StatefulSet> = self.get(&names::connect(&name)).await?;
         let params = ListParams::default().labels(&format!("{}={name}", names::CONNECT_LABEL)).limit(MAX_PODS);
-        let pods = with_timeout("list the pods of the workers", self.api::<Pod>().list(&params)).await?;
-        Ok(Box::new(Workers::new(self.connect, stateful_set, pods.items)))
+        let pods = self.reader.list::<Pod>(&params).await?;
+        let recorded = stateful_set.as_ref().and_then(|live| live.annotations().get(REVISION_ANNOTATION));
+        let memory = recorded.map_or(0, |json| REVISION_WEIGHT * measure(json.as_bytes()).memory_as_structs());
+        Ok(self.reader.reserve(memory).map(|()| Box::new(Workers::new(self.connect, stateful_set, pods.items))))
     }
 
     /// Stops at an object of another owner: later objects refer to earlier ones by name.
@@ -245,7 +262,7 @@ impl Reconciler<'_> {
     }
 
     async fn get<K: Object>(&self, name: &str) -> Result<Option<K>, CallError> {
-        with_timeout(format!("get {} {name}", K::kind(&())), self.api().get_opt(name)).await
+        self.reader.get(name).await
     }
 
     fn api<K: Object>(&self) -> Api<K> {
@@ -265,5 +282,5 @@ impl<K> Object for K where
 }
 
 fn failed(error: CallError) -> PhaseFailure {
-    phase_failure(&error.into())
+    explain_budget(error).unwrap_or_else(|error| phase_failure(&error.into()))
 }

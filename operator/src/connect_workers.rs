@@ -5,6 +5,7 @@
 //! Connect, so an unresponsive Connect does not delay the others.
 
 mod budget;
+mod reader;
 mod rest;
 
 use std::collections::{BTreeMap, HashMap};
@@ -13,16 +14,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{select_ok, try_join, try_join_all};
+use futures::future::select_ok;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::{Api, ListParams};
+use kube::api::ListParams;
 use kube::{Client, ResourceExt};
 use odradek_crds::connect::PluginStatus;
 use odradek_crds::{Connect, names};
 use odradek_plan::cluster::pod;
 use odradek_plan::connect::build::own_secrets;
 use odradek_plan::connect::certificates::{CA, OPERATOR_CERTIFICATE, OPERATOR_KEY};
-use odradek_plan::connect::revision::{given_secrets, has_secrets};
+use odradek_plan::connect::revision::{given_secrets, has_secrets, secrets_hash};
 use odradek_plan::connector::redaction::Redactor;
 use odradek_plan::connector::requests::Request;
 use odradek_plan::connector::workers::{ObservedConnector, Summary};
@@ -33,8 +34,9 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::budget::{Budget, Charge};
+pub(crate) use self::reader::{Reader, explain_budget};
 use self::rest::{Connection, RestError, WORKERS_UNAVAILABLE, Worker};
-use crate::calls::{CallError, with_timeout};
+use crate::calls::CallError;
 
 /// A poll waits this long for more reconciliations that need one. So a Connect gets at most four in a second.
 const POLL_DELAY: Duration = Duration::from_millis(250);
@@ -50,13 +52,29 @@ const MAX_TOPICS_BYTES: usize = 4 << 20;
 const MAX_CHANGES: usize = 64;
 /// Time after a response in which failed polls are not reported. It covers two regular polls with their timeouts.
 const SILENCE_TOLERANCE: Duration = Duration::from_secs(30);
+/// Memory for the responses of all workers: three eighths of the chart's limit. Half of it is enough for 1,000 connectors with
+/// 50 settings each.
+const MAX_RESPONSES_BYTES: usize = 48 << 20;
+/// Memory for the Kubernetes objects of all Connects. Half of it is enough to read about 200 pods at the same moment.
+const MAX_OBJECTS_BYTES: usize = 24 << 20;
 
 /// The workers of all Connects.
-#[derive(Default)]
 pub struct ConnectWorkers {
     /// By the uid of the Connect, until [`Self::retain`].
     groups: Mutex<HashMap<Option<String>, Arc<WorkerGroup>>>,
-    budget: Budget,
+    responses: Budget,
+    /// Separate from `responses`, so that a Connect whose workers respond with too much can still be corrected.
+    objects: Budget,
+}
+
+impl Default for ConnectWorkers {
+    fn default() -> Self {
+        Self {
+            groups: Mutex::default(),
+            responses: Budget::new(MAX_RESPONSES_BYTES),
+            objects: Budget::new(MAX_OBJECTS_BYTES),
+        }
+    }
 }
 
 type Polled = Result<Arc<Poll>, PhaseFailure>;
@@ -77,18 +95,34 @@ pub(crate) struct Poll {
     /// The memory of `connectors` and `plugins`.
     charge: Charge,
     worker: Worker,
-    pods: Vec<Pod>,
+    /// Covers the certificates of `worker`.
+    reader: Reader,
+    secrets_hash: Option<u64>,
     changes: Arc<Semaphore>,
-    secrets: OnceCell<MountedSecrets>,
+    secrets: OnceCell<Result<MountedSecrets, PhaseFailure>>,
 }
 
 /// The existing Secrets that the workers mount.
 pub(crate) struct MountedSecrets {
     pub(crate) secrets: Vec<Secret>,
     pub(crate) redactor: Redactor,
+    /// Covers the other fields.
+    _reader: Reader,
+}
+
+/// What a poll keeps of the pods and of the Secret of their REST API.
+struct ReadyWorkers {
+    workers: Vec<Worker>,
+    secrets_hash: Option<u64>,
+    reader: Reader,
 }
 
 impl ConnectWorkers {
+    /// A reader for the objects in the namespace of a Connect.
+    pub(crate) fn reader(&self, connect: &Connect, client: &Client) -> Reader {
+        Reader::new(client.clone(), connect.namespace().unwrap_or_default(), self.objects.clone())
+    }
+
     /// What the workers have reported last; `None` if this process has not reached them yet.
     pub fn summary(&self, connect: &Connect) -> Option<Summary> {
         self.groups.lock().get(&connect.metadata.uid)?.summary.lock().as_ref().map(|(summary, _)| summary.clone())
@@ -96,7 +130,7 @@ impl ConnectWorkers {
 
     /// Stores the summary, unless it exceeds the budget; true if it has changed.
     pub(crate) fn set_summary(&self, connect: &Connect, summary: &Summary) -> bool {
-        let (group, mut charge) = (self.group(connect), self.budget.charge(connect.namespace().unwrap_or_default()));
+        let (group, mut charge) = (self.group(connect), self.responses.charge(connect.namespace().unwrap_or_default()));
         let mut stored = group.summary.lock();
         if stored.as_ref().is_some_and(|(known, _)| known == summary) || !charge.try_grow(summary.size()) {
             return false;
@@ -126,14 +160,11 @@ impl ConnectWorkers {
         // Frees the memory of the former poll for this one.
         *last = None;
         sleep(POLL_DELAY).await;
-        let (begun, name) = (Instant::now(), connect.name_any());
-        let api: Api<Pod> = Api::namespaced(client.clone(), &connect.namespace().unwrap_or_default());
-        let labelled = ListParams::default().labels(&format!("{}={name}", names::CONNECT_LABEL)).match_any();
-        let pods = with_timeout(format!("list the pods of Connect {name}"), api.list(&labelled));
-        let (pods, secret) = try_join(pods, read_secret(names::connect_rest_secret(&name), connect, client)).await?;
-        let changes = Arc::clone(&group.changes);
-        let polled =
-            Box::pin(ask_workers(connect, pods.items, secret.as_ref().and_then(tls), changes, &self.budget)).await;
+        let begun = Instant::now();
+        let polled = match Box::pin(find_workers(connect, self.reader(connect, client))).await {
+            Ok(ready) => Box::pin(ask_workers(connect, ready, Arc::clone(&group.changes), &self.responses)).await,
+            Err(error) => Err(explain_budget(error)?),
+        };
         if polled.is_ok() {
             *group.last_response.lock() = Some(Instant::now());
         }
@@ -153,20 +184,25 @@ impl ConnectWorkers {
 }
 
 /// Uses the addresses of pods, since their names in DNS lag behind a restart, and a Service could point anywhere.
-async fn ask_workers(
-    connect: &Connect,
-    pods: Vec<Pod>,
-    tls: Option<Arc<TlsClient>>,
-    changes: Arc<Semaphore>,
-    budget: &Budget,
-) -> Polled {
+async fn find_workers(connect: &Connect, reader: Reader) -> Result<ReadyWorkers, CallError> {
+    let (name, of_pods) = (connect.name_any(), reader.sibling());
+    let secret = reader.get::<Secret>(&names::connect_rest_secret(&name)).await?;
+    let labelled = ListParams::default().labels(&format!("{}={name}", names::CONNECT_LABEL)).match_any();
+    let pods = of_pods.list::<Pod>(&labelled).await?.items;
+    let tls = secret.as_ref().and_then(tls);
     let port = u16::try_from(names::CONNECT_PORT).unwrap_or_default();
     let worker = |pod: &Pod| {
         let address = SocketAddr::new(pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?, port);
-        let host = names::connect_worker_host(&connect.name_any(), &connect.namespace()?, &pod.name_any());
+        let host = names::connect_worker_host(&name, &connect.namespace()?, &pod.name_any());
         Some(Worker { pod: pod.name_any(), address, host, tls: tls.clone()? })
     };
-    let workers: Vec<Worker> = pods.iter().filter(|pod| pod::is_ready(pod)).filter_map(worker).collect();
+    let ready = pods.iter().filter(|pod| pod::is_ready(pod)).filter_map(worker);
+    let workers = ready.take(MAX_ASKED_WORKERS as usize).collect();
+    Ok(ReadyWorkers { workers, secrets_hash: secrets_hash(&pods), reader })
+}
+
+async fn ask_workers(connect: &Connect, ready: ReadyWorkers, changes: Arc<Semaphore>, budget: &Budget) -> Polled {
+    let ReadyWorkers { workers, secrets_hash, reader } = ready;
     if workers.is_empty() {
         let message = format!("no worker of Connect {} is ready; see its conditions", connect.name_any());
         return Err(PhaseFailure { reason: WORKERS_UNAVAILABLE, message, stalled: false });
@@ -197,7 +233,7 @@ async fn ask_workers(
     // After the timeout, the remaining connectors keep the topics in their status.
     let _ = timeout(TOPICS_TIMEOUT, topics).await;
     let Connection { worker, charge, .. } = connection;
-    Ok(Arc::new(Poll { connectors, plugins, charge, worker, pods, changes, secrets: OnceCell::new() }))
+    Ok(Arc::new(Poll { connectors, plugins, charge, worker, reader, secrets_hash, changes, secrets: OnceCell::new() }))
 }
 
 /// Names do not matter: the CA signs only for the workers of this Connect, and for the operator as their client.
@@ -214,7 +250,6 @@ impl Poll {
         connector: &str,
         request: Request<'_>,
         connect: &Connect,
-        client: &Client,
     ) -> Result<(), PhaseFailure> {
         let Ok(_permit) = self.changes.try_acquire() else {
             let message = format!("the workers are busy applying changes to {MAX_CHANGES} other connectors");
@@ -223,31 +258,33 @@ impl Poll {
         let connection = Connection::new(self.worker.clone(), self.charge.sibling());
         let Err(error) = connection.change(connector, request).await else { return Ok(()) };
         // Read again, since the kubelet may have updated a file during the request.
-        let redactor = self.read_secrets(connect, client).await.map(|mounted| mounted.redactor).unwrap_or_default();
-        Err(error.explain(request.has_settings(), &redactor))
+        let mounted = Box::pin(self.read_secrets(connect)).await.ok().and_then(Result::ok);
+        Err(error.explain(request.has_settings(), &mounted.map(|mounted| mounted.redactor).unwrap_or_default()))
     }
 
-    /// Reads the Secrets at the first call. Most polls need none.
-    pub(crate) async fn secrets(&self, connect: &Connect, client: &Client) -> Result<&MountedSecrets, CallError> {
-        self.secrets.get_or_try_init(|| self.read_secrets(connect, client)).await
+    /// Reads the Secrets at the first call. Most polls need none. The inner result says whether they fit into the budget.
+    pub(crate) async fn secrets(&self, connect: &Connect) -> Result<Result<&MountedSecrets, PhaseFailure>, CallError> {
+        let mounted = self.secrets.get_or_try_init(|| Box::pin(self.read_secrets(connect))).await?;
+        Ok(mounted.as_ref().map_err(PhaseFailure::clone))
     }
 
-    async fn read_secrets(&self, connect: &Connect, client: &Client) -> Result<MountedSecrets, CallError> {
-        let given = given_secrets(connect);
+    async fn read_secrets(&self, connect: &Connect) -> Result<Result<MountedSecrets, PhaseFailure>, CallError> {
+        let (given, reader, mut found) = (given_secrets(connect), self.reader.sibling(), Vec::new());
         let mounted = [&given[..], &own_secrets(connect)].concat();
-        let found = try_join_all(mounted.into_iter().map(|name| read_secret(name, connect, client))).await?;
+        // One at a time, since a response counts only once it is complete.
+        for name in mounted {
+            match reader.get::<Secret>(&name).await {
+                Ok(secret) => found.push(secret),
+                Err(error) => return explain_budget(error).map(Err),
+            }
+        }
         let listed = found.iter().take(given.len()).flatten().count();
         let rest = found.last().cloned().flatten();
         let secrets: Vec<Secret> = found.into_iter().flatten().collect();
         // Until its restart, a worker can quote a former value, which the operator does not know.
         let are_current =
-            rest.is_some_and(|rest| self.pods.iter().all(|pod| has_secrets(pod, &rest, &secrets[..listed])));
+            self.secrets_hash.zip(rest).is_some_and(|(hash, rest)| has_secrets(hash, &rest, &secrets[..listed]));
         let redactor = if are_current { Redactor::new(connect, &secrets) } else { Redactor::default() };
-        Ok(MountedSecrets { secrets, redactor })
+        Ok(reader.reserve(redactor.size()).map(|()| MountedSecrets { secrets, redactor, _reader: reader }))
     }
-}
-
-async fn read_secret(name: String, connect: &Connect, client: &Client) -> Result<Option<Secret>, CallError> {
-    let api: Api<Secret> = Api::namespaced(client.clone(), &connect.namespace().unwrap_or_default());
-    with_timeout(format!("get Secret {name}"), api.get_opt(&name)).await
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bounds the memory that the responses of all workers occupy, since the author of a Connect chooses the program that
-//! responds.
+//! Bounds the memory that all Connects occupy, since the author of a Connect chooses the program that responds to the
+//! operator, and the sizes of its pods and Secrets.
 //!
 //! A namespace may hold only as much as it leaves free. One namespace thus gets at most half of the budget, and the next
 //! one half of the rest. A request fails instead of waiting for memory, so a slow worker delays no other namespace.
@@ -10,12 +10,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Three eighths of the chart's memory limit. Half of it is enough for 1,000 connectors with 50 settings each.
-const MAX_BYTES: usize = 48 << 20;
-
-/// The bytes that each namespace holds. Clones share them.
-#[derive(Clone, Default)]
-pub(super) struct Budget(Arc<Mutex<HashMap<String, usize>>>);
+/// Memory that all namespaces share. Clones refer to the same memory.
+#[derive(Clone)]
+pub(super) struct Budget {
+    max_bytes: usize,
+    /// The bytes that each namespace holds.
+    held: Arc<Mutex<HashMap<String, usize>>>,
+}
 
 /// Bytes that count against a namespace until this value is dropped.
 pub(super) struct Charge {
@@ -25,6 +26,10 @@ pub(super) struct Charge {
 }
 
 impl Budget {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self { max_bytes, held: Arc::default() }
+    }
+
     /// An empty charge.
     pub(super) fn charge(&self, namespace: String) -> Charge {
         Charge { budget: self.clone(), namespace, bytes: 0 }
@@ -40,9 +45,9 @@ impl Charge {
     /// Adds bytes; false if the namespace may not hold them.
     #[must_use]
     pub(super) fn try_grow(&mut self, bytes: usize) -> bool {
-        let mut held = self.budget.0.lock();
+        let mut held = self.budget.held.lock();
         let own = held.get(&self.namespace).copied().unwrap_or(0) + bytes;
-        let free = MAX_BYTES.saturating_sub(held.values().sum::<usize>() + bytes);
+        let free = self.budget.max_bytes.saturating_sub(held.values().sum::<usize>() + bytes);
         if own > free {
             return false;
         }
@@ -54,7 +59,7 @@ impl Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        let mut held = self.budget.0.lock();
+        let mut held = self.budget.held.lock();
         let Some(own) = held.get_mut(&self.namespace) else { return };
         *own -= self.bytes;
         if *own == 0 {
@@ -67,15 +72,17 @@ impl Drop for Charge {
 mod tests {
     use super::*;
 
+    const MAX_BYTES: usize = 1000;
+
     #[test]
     fn a_namespace_leaves_as_much_as_it_holds() {
-        let budget = Budget::default();
+        let budget = Budget::new(MAX_BYTES);
         let (mut first, mut second) = (budget.charge("a".into()), budget.charge("b".into()));
         assert!(first.try_grow(MAX_BYTES / 2) && !first.sibling().try_grow(1));
         assert!(second.try_grow(MAX_BYTES / 4) && !second.try_grow(1));
         drop(first);
         assert!(second.try_grow(MAX_BYTES / 4));
         drop(second);
-        assert!(budget.0.lock().is_empty());
+        assert!(budget.held.lock().is_empty());
     }
 }

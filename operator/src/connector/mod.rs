@@ -86,14 +86,14 @@ impl Reconciliation<'_> {
     }
 
     async fn apply(&mut self, connect: &Connect, poll: &Poll, pause: Option<String>) -> Result<Action, CallError> {
-        let client = &self.context.client;
         let observed = poll.connectors.get(self.resource.connector_name());
         if let Some(Err(taken)) = observed.map(|observed| owner::check_existing(&self.resource, observed)) {
             return self.fail(taken, None).await;
         }
         let withholding = Redactor::default();
         let is_quoting = observed.is_some_and(|observed| status::quotes_workers(&self.resource, observed));
-        let redactor = if is_quoting { &poll.secrets(connect, client).await?.redactor } else { &withholding };
+        let mounted = if is_quoting { poll.secrets(connect).await?.ok() } else { None };
+        let redactor = mounted.map_or(&withholding, |mounted| &mounted.redactor);
         let settings = settings::build(&self.resource, connect, &poll.plugins, observed);
         let planned = match pause {
             Some(_) => Vec::new(),
@@ -131,12 +131,12 @@ impl Reconciliation<'_> {
     ) -> Result<Result<(), PhaseFailure>, CallError> {
         let Self { resource, context, .. } = self;
         if request.has_settings() {
-            let secrets = &poll.secrets(connect, &context.client).await?.secrets;
-            if let Err(missing) = settings::check_references(resource, connect, secrets) {
-                return Ok(Err(missing));
+            let mounted = poll.secrets(connect).await?;
+            if let Err(failure) = mounted.and_then(|of| settings::check_references(resource, connect, &of.secrets)) {
+                return Ok(Err(failure));
             }
         }
-        let sent = poll.change(resource.connector_name(), request, connect, &context.client).await;
+        let sent = poll.change(resource.connector_name(), request, connect).await;
         if sent.is_ok() {
             let (reason, note) = request.event();
             context.metrics.count_write(KIND);

@@ -30,6 +30,8 @@ use crate::context::Context;
 const POLL_INTERVAL_MS: u64 = 10_000;
 /// Maximum number of deletions in a sweep: half of the changes that a Connect gets at a time.
 const MAX_DELETIONS: usize = 32;
+/// Page size for listing Connectors. A page of ordinary ones takes less than 2 MiB of the budget of their namespace.
+const CONNECTORS_AT_ONCE: u32 = 50;
 
 /// The time until the next regular poll. It ends at the same moment for all callers, so that they share the poll.
 pub(super) fn until_next_poll() -> Duration {
@@ -78,19 +80,22 @@ async fn sweep(connect: &Connect, context: &Context) -> Result<(), CallError> {
     let connects: Api<Connect> = Api::namespaced(context.client.clone(), &namespace);
     let live = with_timeout(format!("get Connect {name}"), connects.get_opt(&name)).await?;
     let Some(live) = live.filter(|live| live.uid() == connect.uid()) else { return Ok(()) };
-    let connectors: Api<Connector> = Api::namespaced(context.client.clone(), &namespace);
-    let resources = with_timeout("list the Connectors", connectors.list(&ListParams::default())).await?;
-    orphans.retain(|name| {
-        owner::is_deletable(name, &poll.connectors[name], &live)
-            && !resources.iter().any(|resource| owner::belongs_to(resource, &live) && resource.connector_name() == name)
-    });
+    orphans.retain(|name| owner::is_deletable(name, &poll.connectors[name], &live));
+    let mut params = ListParams::default().limit(CONNECTORS_AT_ONCE);
+    loop {
+        let reader = context.connect_workers.reader(connect, &context.client);
+        let page = reader.list::<Connector>(&params).await?;
+        orphans.retain(|name| !page.iter().any(|of| owner::belongs_to(of, &live) && of.connector_name() == name));
+        let Some(token) = page.metadata.continue_.filter(|token| !token.is_empty()) else { break };
+        params.continue_token = Some(token);
+    }
     join_all(orphans.into_iter().take(MAX_DELETIONS).map(|name| delete(name, connect, &poll, context))).await;
     Ok(())
 }
 
 async fn delete(connector: String, connect: &Connect, poll: &Poll, context: &Context) {
     let (name, namespace) = (connect.name_any(), connect.namespace());
-    let (type_, reason, note) = match poll.change(&connector, Request::Delete, connect, &context.client).await {
+    let (type_, reason, note) = match poll.change(&connector, Request::Delete, connect).await {
         Ok(()) => {
             context.metrics.count_write(Kind::Connector.name());
             let (reason, note) = Request::Delete.event();

@@ -27,7 +27,7 @@ use crate::request_history::RequestHistory;
 use crate::user::client_files::{CA, CERTIFICATE, PASSWORD};
 
 /// Annotation of the StatefulSet with its [`Revision`] as JSON.
-const REVISION_ANNOTATION: &str = "odradek.dev/revision";
+pub const REVISION_ANNOTATION: &str = "odradek.dev/revision";
 /// Annotation of the pod template with the hash of the inputs, so that a changed Secret changes the template.
 const INPUTS_ANNOTATION: &str = "odradek.dev/inputs";
 /// Annotation of the pod template with the hash of the values of [`given_secrets`].
@@ -204,9 +204,16 @@ pub fn given_secrets(connect: &Connect) -> Vec<String> {
     given
 }
 
-/// Whether a pod was created for these values of [`given_secrets`], in that order. `rest` is the Secret of the REST API.
-pub fn has_secrets(pod: &Pod, rest: &Secret, listed: &[Secret]) -> bool {
-    pod.annotations().get(SECRETS_ANNOTATION) == Some(&hash_listed(rest, listed))
+/// The hash of the values of [`given_secrets`] for which all these pods were created; `None` if the pods differ.
+pub fn secrets_hash(pods: &[Pod]) -> Option<u64> {
+    let mut hashes = pods.iter().map(|pod| u64::from_str_radix(pod.annotations().get(SECRETS_ANNOTATION)?, 16).ok());
+    let first = hashes.next()??;
+    hashes.all(|hash| hash == Some(first)).then_some(first)
+}
+
+/// Whether a [`secrets_hash`] stands for these values, in that order. `rest` is the Secret of the REST API.
+pub fn has_secrets(hash: u64, rest: &Secret, listed: &[Secret]) -> bool {
+    format!("{hash:016x}") == hash_listed(rest, listed)
 }
 
 fn hash_listed(rest: &Secret, listed: &[Secret]) -> String {

@@ -49,6 +49,11 @@ impl Redactor {
         Self { lines: Some(lines) }
     }
 
+    /// Estimates the memory that the redactor occupies.
+    pub fn size(&self) -> usize {
+        self.lines.iter().flatten().map(|line| 3 * size_of::<String>() + line.len()).sum()
+    }
+
     /// A message in one line.
     pub fn message(&self, text: &str) -> String {
         self.redact(text).unwrap_or_else(|| WITHHELD.to_owned())
