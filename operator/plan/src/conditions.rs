@@ -45,7 +45,7 @@ pub struct NewCondition {
 }
 
 /// Maximum length of a message. The schema allows 32,768 characters, but shorter messages are more readable.
-const MAX_MESSAGE_LENGTH: usize = 2048;
+pub(crate) const MAX_MESSAGE_LENGTH: usize = 2048;
 
 /// Creates a condition; truncates a long message.
 pub fn new_condition(

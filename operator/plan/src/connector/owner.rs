@@ -20,6 +20,8 @@ pub(super) const MARKER: &str = "odradek.owner";
 const ADOPT_ANNOTATION: &str = "odradek.dev/adopt";
 /// Reason if another resource manages the connector.
 pub(super) const CONFLICT: &str = "ConnectorConflict";
+/// Maximum length of `spec.connectorName`.
+const MAX_NAME_LENGTH: usize = 253;
 
 /// The value of [`MARKER`]. It has the connector's name, so that a manual copy of the settings is not marked.
 pub(super) fn marker(connect: &Connect, connector: &str) -> String {
@@ -96,8 +98,11 @@ pub fn check_existing(resource: &Connector, observed: &ObservedConnector) -> Res
 
 /// Whether a connector is deleted once no resource names it.
 pub fn is_deletable(name: &str, observed: &ObservedConnector, connect: &Connect) -> bool {
-    // Only a name that a resource can have: the path of the request must not become that of the offsets.
-    let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._>-".contains(letter));
+    // Only a name that a resource can have: the path of the request must not become that of the offsets, and the
+    // name appears in the log and in the cache of events.
+    let is_plain = name.len() <= MAX_NAME_LENGTH
+        && name.starts_with(|first: char| first != '.')
+        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._>-".contains(letter));
     is_plain
         && observed.setting(MARKER) == Some(marker(connect, name).as_str())
         && pause(connect).is_none()

@@ -6,6 +6,7 @@
 //! elsewhere.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use k8s_openapi::api::core::v1::Secret;
 use kube_core::ResourceExt;
@@ -21,12 +22,16 @@ const MIN_EMBEDDED_BYTES: usize = 4;
 const MAX_LINES: usize = 8192;
 /// Maximum size of a message: four times what a condition shows. A longer one is not cut, which could split a value.
 const MAX_MESSAGE_BYTES: usize = 8192;
+/// Maximum number of bytes that one redactor searches, since a tenant chooses both the lines and the messages, and all
+/// Connectors wait meanwhile. It is enough for 100 lines and 1,000 messages of 300 bytes. Further messages are withheld.
+const MAX_SEARCHED_BYTES: usize = 32 << 20;
 
 /// Hides the values of Secrets. The default does not know them, and withholds each message.
 #[derive(Default)]
 pub struct Redactor {
     /// The lines of all values, since a message can have a part of a value, or other line ends.
     lines: Option<BTreeSet<String>>,
+    searched_bytes: AtomicUsize,
 }
 
 impl Redactor {
@@ -46,7 +51,7 @@ impl Redactor {
                 }
             }
         }
-        Self { lines: Some(lines) }
+        Self { lines: Some(lines), ..Self::default() }
     }
 
     /// Estimates the memory that the redactor occupies.
@@ -76,9 +81,16 @@ impl Redactor {
     /// `None` if the text has to be withheld.
     pub(super) fn redact(&self, text: &str) -> Option<String> {
         let lines = self.lines.as_ref().filter(|_| text.len() <= MAX_MESSAGE_BYTES)?;
+        let cost = lines.len() * (text.len() + 1);
+        if self.searched_bytes.load(Ordering::Relaxed) + cost > MAX_SEARCHED_BYTES {
+            return None;
+        }
+        self.searched_bytes.fetch_add(cost, Ordering::Relaxed);
+        // A search also takes time for each byte of its pattern.
+        let lines = lines.iter().filter(|line| line.len() <= text.len());
         // Marks first and replaces afterwards, since values can overlap.
         let mut is_hidden = vec![false; text.len()];
-        for (start, found) in lines.iter().flat_map(|line| text.match_indices(line.as_str())) {
+        for (start, found) in lines.flat_map(|line| text.match_indices(line.as_str())) {
             let end = start + found.len();
             let is_embedded =
                 text[..start].ends_with(char::is_alphanumeric) || text[end..].starts_with(char::is_alphanumeric);

@@ -10,6 +10,7 @@ use odradek_crds::{Connect, Connector, names};
 use super::owner::{MARKER, marker};
 use super::workers::{ObservedConnector, Settings};
 use crate::cluster::settings::normalized;
+use crate::conditions::MAX_MESSAGE_LENGTH;
 use crate::failure::PhaseFailure;
 
 const NAME: &str = "name";
@@ -17,6 +18,9 @@ const CLASS: &str = "connector.class";
 const MAX_TASKS: &str = "tasks.max";
 const VERSION: &str = "connector.plugin.version";
 const SINK_GROUP: &str = "consumer.override.group.id";
+/// Maximum size of a Connect's `status.clientSettings`, which each Connector copies up to 16 times. The operator writes less
+/// than 1 kB there, so a larger value is forged.
+const MAX_CLIENT_SETTINGS_BYTES: usize = 2048;
 
 /// What determines a setting that `spec.config` must not have.
 pub fn controlled_by(setting: &str) -> Option<&'static str> {
@@ -63,7 +67,10 @@ pub fn build(
         };
         settings.extend(group.map(|group| (SINK_GROUP.to_owned(), group)));
     }
-    let of_clients = connect.status.as_ref().map(|status| &status.client_settings).filter(|all| !all.is_empty());
+    let of_clients = connect.status.as_ref().map(|status| &status.client_settings).filter(|all| {
+        let bytes: usize = all.iter().map(|(setting, value)| setting.len() + value.len()).sum();
+        (1..=MAX_CLIENT_SETTINGS_BYTES).contains(&bytes)
+    });
     for prefix in &spec.client_prefixes {
         // A restored Connect has no status at first. Its running connectors must keep their settings.
         let of_clients = of_clients.ok_or_else(|| PhaseFailure {
@@ -143,6 +150,10 @@ fn check_reference(rest: &str, connect: &Connect, secrets: &[Secret]) -> Result<
     }
 }
 
-fn stalled(reason: &'static str, message: String) -> PhaseFailure {
+/// Cuts the message early: it may list all classes that the workers claim to have, once for each waiting Connector.
+fn stalled(reason: &'static str, mut message: String) -> PhaseFailure {
+    if message.len() > MAX_MESSAGE_LENGTH {
+        message = message.chars().take(MAX_MESSAGE_LENGTH).collect();
+    }
     PhaseFailure { reason, message, stalled: true }
 }

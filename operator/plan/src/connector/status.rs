@@ -24,6 +24,8 @@ const NO_TASKS: &str = "NoTasks";
 const STALLING_RESTARTS: i32 = 3;
 /// Seconds after a restart until a running task counts as healthy: most tasks run for a moment before they fail again.
 const PROBATION_SECONDS: i64 = 10;
+/// Maximum length of `status.topics`.
+const MAX_TOPICS: usize = 256;
 
 /// What a reconciliation has found and done.
 #[derive(Default)]
@@ -49,7 +51,11 @@ pub fn is_changing(connect: &Connect) -> bool {
 /// Whether [`derive`] needs a redactor that knows the Secrets.
 pub fn quotes_workers(resource: &Connector, observed: &ObservedConnector) -> bool {
     let known = resource.status.as_ref().map_or(&[][..], |status| &status.topics);
-    observed.has_failure() || observed.topics.as_ref().is_some_and(|topics| topics != known)
+    observed.has_failure() || shown_topics(observed).is_some_and(|topics| topics != known)
+}
+
+fn shown_topics(observed: &ObservedConnector) -> Option<&[String]> {
+    observed.topics.as_ref().map(|all| &all[..all.len().min(MAX_TOPICS)])
 }
 
 /// The whole status. It equals the previous one if nothing has changed.
@@ -123,7 +129,7 @@ fn describe(observed: &ObservedConnector, redactor: &Redactor, status: &mut Conn
     status.tasks = (0..).zip(observed.tasks()).map(describe).collect();
     let running = observed.tasks().filter(|task| task.state == State::Running).count();
     status.tasks_running = Some(format!("{running}/{}", status.tasks.len()));
-    let topics = observed.topics.as_ref().and_then(|all| all.iter().map(|topic| redactor.redact(topic)).collect());
+    let topics = shown_topics(observed).and_then(|all| all.iter().map(|topic| redactor.redact(topic)).collect());
     if let Some(topics) = topics {
         status.topics = topics;
     }

@@ -249,3 +249,23 @@ fn a_cause_is_one_line_without_values_of_secrets() {
     assert!(Redactor::default().cause("a.AError: former").starts_with("AError: (the message could quote"));
     assert!(redactor.message(&"x".repeat(9000)).starts_with("(the message could quote"));
 }
+
+#[test]
+fn hostile_workers_cause_a_bounded_amount_of_work() {
+    let lines: Vec<String> = (0..8000).map(|number| format!("line {number}")).collect();
+    let redactor = Redactor::new(&connect(), &[secret("db", &[("many", lines.join("\n").as_str())])]);
+    assert!(redactor.message(&"x".repeat(8000)).starts_with("(the message could quote"));
+    assert_eq!(redactor.message("no line 7"), "no [hidden]");
+
+    let long = "x".repeat(100_000);
+    for name in ["", "..", long.as_str()] {
+        let info = json!({"config": {"odradek.owner": format!("shop/etl/{name}")}, "tasks": []});
+        let marked: ObservedConnector = serde_json::from_value(json!({"info": info})).unwrap();
+        assert!(!owner::is_deletable(name, &marked, &connect()));
+    }
+    let plugins = [PluginStatus { class: long.clone(), ..PluginStatus::default() }];
+    assert!(settings::build(&resource(""), &connect(), &plugins, None).unwrap_err().message.len() <= 2048);
+    let mut forged = connect();
+    forged.status.as_mut().unwrap().client_settings.insert(long, String::new());
+    assert_eq!(build(&resource("clientPrefixes: [h.]"), &forged).unwrap_err().reason, "ConnectNotReady");
+}
