@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Wrong manifests of a Connect and of a Connector: each has a message with its field, stops no worker, and can be corrected.
-//! The REST port refuses a pod without a certificate.
+//! The REST port refuses a pod without a certificate. A running connector moves to another listener.
 
 use std::time::{Duration, Instant};
 
@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::Api;
 use odradek_crds::names;
+use odradek_e2e::clients::Clients;
 use odradek_e2e::cluster::Cluster;
 use odradek_e2e::command::system;
 use odradek_e2e::product;
@@ -23,13 +24,17 @@ const NAME: &str = "etl";
 const MESSAGE_TIMEOUT: Duration = Duration::from_mins(3);
 /// In place of a reason: the API server refuses the manifest.
 const REFUSED: &str = "refused";
+/// Without TLS, so that a worker fails if it combines the protocol of one listener with the address of the other.
+const SECOND_LISTENER: &str = "  - {name: clear, port: 9094, type: internal, authentication: {type: scram-sha-512}}\n";
 
 /// The fields that replace those of the correct spec, the reason, and parts of the message.
 type Mistake = (Value, &'static str, [&'static str; 2]);
 
 pub(crate) async fn mistakes_in_connect_manifests_can_be_corrected(cluster: &Cluster) -> Result<()> {
     connect_fixtures::prepare(cluster, NAMESPACE).await?;
-    connect_fixtures::apply_cluster(cluster, NAMESPACE, 1).await?;
+    let sample = connect_fixtures::sample("samples/cluster.yaml", NAMESPACE)?.replace("replicas: 3", "replicas: 1");
+    cluster.apply(&sample.replace("  authorization:", &format!("{SECOND_LISTENER}  authorization:"))).await?;
+    wait_until_ready(cluster, NAMESPACE, "clusters", "demo").await?;
     cluster.apply(&product::topic_manifest(NAMESPACE, "lines", "demo", 1)).await?;
     let repository = Repository::start().await?;
     let jar = repository.file_connectors().await?;
@@ -37,13 +42,17 @@ pub(crate) async fn mistakes_in_connect_manifests_can_be_corrected(cluster: &Clu
         "clusterRef": {"name": "demo"},
         "config": {"plugin.discovery": "service_load"},
         "plugins": plugin(&jar.url, &jar.sha256)["plugins"],
-        "acls": [{"resource": {"type": "topic", "name": "lines"}, "operations": ["Read"]}],
+        "acls": [{"resource": {"type": "topic", "name": "lines"}, "operations": ["Read", "Write"]}],
     });
     let connect = Manifest { cluster, kind: "Connect", plural: "connects", spec };
     let spec = json!({
         "connectRef": {"name": NAME},
         "class": "org.apache.kafka.connect.file.FileStreamSinkConnector",
-        "config": {"topics": "lines", "file": "/tmp/lines"},
+        "config": {
+            "topics": "lines",
+            "file": "/tmp/lines",
+            "value.converter": "org.apache.kafka.connect.storage.StringConverter",
+        },
     });
     let connector = Manifest { cluster, kind: "Connector", plural: "connectors", spec };
     let of_connect = mistakes_of_connect(&repository, &jar).await?;
@@ -61,6 +70,7 @@ pub(crate) async fn mistakes_in_connect_manifests_can_be_corrected(cluster: &Clu
     a_pod_needs_a_certificate(cluster, &before).await?;
     a_correct_change_leaves_a_worker_ready(&connect, &before).await?;
     wait_until_ready(cluster, NAMESPACE, connector.plural, NAME).await?;
+    the_sink_works_on_the_second_listener(cluster).await?;
     cluster.kubectl(["delete", "namespace", NAMESPACE, "--wait=false"]).await.map(drop)
 }
 
@@ -196,9 +206,10 @@ async fn a_pod_needs_a_certificate(cluster: &Cluster, worker: &Pod) -> Result<()
     Ok(())
 }
 
-/// The only worker is replaced, and the canary runs its tasks meanwhile.
+/// The only worker is replaced, and the canary runs its tasks meanwhile. Both new pods start while the Secret of their User
+/// still describes the former listener, so the kubelet has to prefer the address in their annotations.
 async fn a_correct_change_leaves_a_worker_ready(connect: &Manifest<'_>, before: &Pod) -> Result<()> {
-    connect.apply(&json!({"logging": {"level": "warn"}})).await?;
+    connect.apply(&json!({"listener": "clear", "logging": {"level": "warn"}})).await?;
     let mut outage = None;
     until("the worker is replaced", ROLLOUT_TIMEOUT, async || {
         let object = connect.observed().await?;
@@ -212,4 +223,21 @@ async fn a_correct_change_leaves_a_worker_ready(connect: &Manifest<'_>, before: 
     ensure!(outage.is_none(), "no worker was ready: {outage:?}");
     ensure!(process(&worker(connect.cluster).await?) != process(before), "the worker has not restarted");
     Ok(())
+}
+
+async fn the_sink_works_on_the_second_listener(cluster: &Cluster) -> Result<()> {
+    let clients = Clients::of_user(cluster, NAMESPACE, &names::connect(NAME)).await?;
+    let address = clients.file("bootstrap-servers")?;
+    ensure!(address.ends_with(":9094"), "the Secret of the workers' User still contains {address}");
+    let pod = worker(cluster).await?;
+    ensure!(json!(pod.spec).to_string().contains("user-and-listener"), "the worker lacks the projected volume");
+    clients.produce_with_kcat("lines", &["moved".to_owned()]).await?;
+    let uid = pod.metadata.uid.unwrap_or_default();
+    until("the sink has written the record", product::READY_TIMEOUT, async || {
+        let java = cluster.processes_in_pod(&uid, "java").pop().context("the pod has no JVM")?;
+        let written = std::fs::read_to_string(format!("/proc/{java}/root/tmp/lines"))?;
+        ensure!(written.contains("moved"), "its file contains {written:?}");
+        Ok(())
+    })
+    .await
 }
