@@ -29,6 +29,7 @@ mod scenario;
 mod schema_registry;
 mod settings;
 mod support;
+mod tenants;
 mod topics;
 mod users;
 mod volume_growth;
