@@ -140,9 +140,14 @@ pub fn cluster_secret(cluster: &str, uid: &str) -> String {
     format!("{cluster}-secret-{uid}")
 }
 
-/// Name of the Secret with the names of the users that the brokers may know from Users. The uid of the Cluster makes the name
-/// unique, so that no User can have a Secret with this name.
-pub fn known_users(cluster: &str, uid: &str) -> String {
+/// Name of the Secret with the names of the users that the brokers may know from Users. It belongs to the data, so the next
+/// Cluster with this name finds it.
+pub fn known_users(cluster: &str) -> String {
+    format!("{cluster}-known-users")
+}
+
+/// Name of that Secret under earlier operators, where it was deleted with the Cluster.
+pub fn former_known_users(cluster: &str, uid: &str) -> String {
     format!("{cluster}-users-{uid}")
 }
 

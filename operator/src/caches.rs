@@ -135,6 +135,11 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Cache<K> {
         self.stores().iter().find_map(|store| store.get(&reference))
     }
 
+    /// Whether any namespace has a resource with this name, even one that cannot be deserialized.
+    pub fn has_name(&self, name: &str) -> bool {
+        self.stores().iter().any(|store| store.find(|object| object.meta().name.as_deref() == Some(name)).is_some())
+    }
+
     /// The resources that match.
     pub fn select(&self, matches: impl Fn(&K) -> bool) -> Vec<Arc<K>> {
         let objects = self.stores().into_iter().flat_map(|store| store.state());

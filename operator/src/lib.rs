@@ -36,3 +36,4 @@ mod topic;
 pub mod triggers;
 pub mod unreadable;
 pub mod user;
+mod user_list;

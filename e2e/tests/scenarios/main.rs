@@ -182,6 +182,8 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "delete gateway.networking.k8s.io/tlsroutes",
     // For a User that changes to OAuth, and so has no Secret any more.
     "delete /secrets",
+    // For a User whose Secret changes, which the operator's own tests cover.
+    "patch /secrets",
     // For a restart while a quota is full.
     "list /resourcequotas",
     // For a broker from before `spec.rack`.

@@ -21,7 +21,7 @@ use tracing::info;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
-use crate::resource_writes;
+use crate::{resource_writes, user_list};
 
 /// Page size for listing pods, which bounds the memory in namespaces with many pods.
 const PODS_AT_ONCE: u32 = 200;
@@ -112,6 +112,10 @@ async fn delete_data(
     if wait.is_none() {
         release_lease(cluster, namespace, name, context).await?;
         super::certificates::release_authorities(cluster, context).await?;
+        // A Cluster without an id has not adopted the volumes that the list belongs to.
+        if cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some()) {
+            Box::pin(user_list::delete(&super::key(cluster), context)).await?;
+        }
     }
     Ok(wait)
 }

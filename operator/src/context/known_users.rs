@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Caches each Cluster's list of known users, so that the list is read only once and is written only for new names.
+//! Caches each Cluster's list of known users, so that the list is read only once and is written only after changes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use kube::api::ObjectMeta;
 use odradek_plan::kafka::ClusterKey;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedMutexGuard};
@@ -22,10 +24,12 @@ pub struct KnownUsers {
 pub struct ClusterUsers {
     /// `None` until the list was read.
     listed: Mutex<Option<BTreeMap<String, String>>>,
-    /// New users. The next write adds all of them, since each write replaces the whole list in etcd.
+    /// New users. The next write adds all of them, since each write replaces the whole list.
     waiting: Mutex<BTreeMap<String, String>>,
-    /// Held by the writer.
-    pub writing: tokio::sync::Mutex<()>,
+    /// The metadata of the Secret as it was last read or written. The writer holds the lock.
+    pub stored: tokio::sync::Mutex<Option<ObjectMeta>>,
+    /// Whether the Secret lacks a change that no User waits for, such as a removal.
+    pub is_dirty: AtomicBool,
     /// One entry for each name whose lock is held or awaited.
     names: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
@@ -68,14 +72,22 @@ impl ClusterUsers {
         self.listed.lock().as_ref()?.get(username).cloned()
     }
 
-    /// Records the content of the list.
-    pub fn set_listed(&self, users: BTreeMap<String, String>) {
-        *self.listed.lock() = Some(users);
+    /// Adds the entries that were read. The Secret may be an older copy, so they replace no known entry.
+    pub fn add_read(&self, mut users: BTreeMap<String, String>) {
+        let mut listed = self.listed.lock();
+        users.extend(listed.take().unwrap_or_default());
+        *listed = Some(users);
     }
 
-    /// Records that a user was removed from the list.
+    /// Adds the entries that were written.
+    pub fn add_written(&self, users: BTreeMap<String, String>) {
+        self.listed.lock().get_or_insert_default().extend(users);
+    }
+
+    /// Removes a user. The Secret follows with the next write.
     pub fn remove(&self, username: &str) {
         self.listed.lock().as_mut().and_then(|listed| listed.remove(username));
+        self.is_dirty.store(true, Ordering::SeqCst);
     }
 
     /// Adds a user to the next writes, until the result is dropped. The caller holds the lock of the name. `check` gets the listed

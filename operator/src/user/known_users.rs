@@ -4,24 +4,21 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, ApiResource, DynamicObject, PostParams};
+use kube::api::{Api, ApiResource, DynamicObject};
 use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, User};
-use odradek_plan::OPERATOR;
 use odradek_plan::cluster::reference::{CLUSTER_NOT_AVAILABLE, ClusterState};
-use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::ClusterKey;
-use odradek_plan::ownership::{Ownership, check_owner};
 use odradek_plan::user::known_users::{self, has_access, is_admitted, is_needed};
 use odradek_plan::user::reconcile::{enforce_quota_limits, remove_refused_acls, revoke};
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::cluster_key;
-use serde_json::{Value, json};
+use serde_json::json;
 use tracing::{info, warn};
 
 use super::own_secret::outcome_of;
@@ -30,7 +27,7 @@ use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::context::known_users::ClusterUsers;
 use crate::planted::PlantedBug;
-use crate::{live_cluster, triggers};
+use crate::{live_cluster, triggers, user_list};
 
 /// Time in which further deletions are handled together, as after the deletion of a namespace.
 const DELETIONS_PAUSE: Duration = Duration::from_millis(200);
@@ -67,7 +64,7 @@ pub(super) async fn live_users(
         }
     }
     if let ClusterState::Exists(_) = state {
-        let users = Box::pin(load(cluster, context)).await?;
+        let users = user_list::load(cluster, context).await?;
         for username in known_users::usernames(name) {
             if let Some(namespace) = users.namespace_of(&username)
                 && live.iter().all(|user| user.metadata.namespace.as_ref() != Some(&namespace))
@@ -110,20 +107,6 @@ async fn unreadable_owner(
     })
 }
 
-/// The known users of a Cluster. Reads its list, unless that has been done before.
-async fn load(key: &ClusterKey, context: &Context) -> Result<Arc<ClusterUsers>, CallError> {
-    let users = context.known_users.of(key);
-    if !users.is_loaded() {
-        let _writing = users.writing.lock().await;
-        if !users.is_loaded()
-            && let Some(cluster) = live_cluster::find(key, context).await?
-        {
-            users.set_listed(read(&cluster, key, context).await?.as_ref().map(known_users::listed).unwrap_or_default());
-        }
-    }
-    Ok(users)
-}
-
 /// Lists a name for the namespace of a User, before the brokers get to know it. Fails if the namespace has no room for another
 /// user.
 pub(super) async fn record(
@@ -134,7 +117,7 @@ pub(super) async fn record(
 ) -> Result<(), UserOutcome> {
     let (key, namespace) = (cluster_key(user), user.namespace().unwrap_or_default());
     let failed = |error: ApplyError| outcome_of(&phase_failure(&error));
-    let users = Box::pin(load(&key, context)).await.map_err(|error| failed(error.into()))?;
+    let users = user_list::load(&key, context).await.map_err(|error| failed(error.into()))?;
     let is_listed = || users.namespace_of(username).as_ref() == Some(&namespace);
     if is_listed() {
         return Ok(());
@@ -146,38 +129,11 @@ pub(super) async fn record(
         waiting = users.add_waiting(username, &namespace, |_| Ok(()));
     }
     let _waiting = waiting.map_err(|error| UserOutcome::Rejected { reason: error.reason, message: error.message })?;
-    let _writing = users.writing.lock().await;
-    // Another User has written it.
-    if is_listed() {
+    if Box::pin(user_list::write(&users, is_listed, &key, context)).await.map_err(failed)? {
         return Ok(());
     }
-    let cluster = live_cluster::find(&key, context).await.map_err(|error| failed(error.into()))?;
-    let Some(cluster) = cluster else {
-        let message = format!("Cluster {} does not exist any more", key.name);
-        return Err(UserOutcome::WaitingForCluster { reason: CLUSTER_NOT_AVAILABLE, message });
-    };
-    let live = read_or_create(&cluster, &key, context).await.map_err(failed)?;
-    // If the Secret was deleted or replaced with an older copy, the names that it lacks must not be forgotten.
-    let (stored, mut new) = (known_users::listed(&live), users.listed().unwrap_or_default());
-    new.retain(|username, namespace| stored.get(username) != Some(namespace));
-    new.extend(users.waiting());
-    let written = patch(&live, known_users::addition(&new), context).await.map_err(|error| failed(error.into()))?;
-    users.set_listed(known_users::listed(&written));
-    Ok(())
-}
-
-/// The list of a Cluster. Refuses a Secret of another owner.
-async fn read_or_create(cluster: &Cluster, key: &ClusterKey, context: &Context) -> Result<Secret, ApplyError> {
-    let owner = cluster.controller_owner_ref(&()).unwrap_or_default();
-    let secret = known_users::secret(key, &owner);
-    let (name, secrets) = (secret.name_any(), secrets(key, context));
-    let params = PostParams { field_manager: Some(OPERATOR.into()), ..PostParams::default() };
-    let live = match with_timeout(format!("get Secret {name}"), secrets.get_opt(&name)).await? {
-        Some(live) => live,
-        None => with_timeout(format!("create Secret {name}"), secrets.create(&params, &secret)).await?,
-    };
-    check_owner(&live, &Ownership::Controlled(owner))?;
-    Ok(live)
+    let message = format!("Cluster {} does not exist any more", key.name);
+    Err(UserOutcome::WaitingForCluster { reason: CLUSTER_NOT_AVAILABLE, message })
 }
 
 /// Revokes the access of deleted Users soon after their deletion. Never returns.
@@ -204,7 +160,25 @@ pub async fn revoke_deleted(cluster: &Cluster, context: &Context) {
 }
 
 async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Context) -> anyhow::Result<()> {
-    let users = Box::pin(load(key, context)).await?;
+    let users = user_list::load(key, context).await?;
+    let mut revoked = Vec::new();
+    let result = Box::pin(revoke_batch(cluster, key, &users, &mut revoked, context)).await;
+    if !revoked.is_empty() {
+        let note = format!("revoked the access of deleted or excluded Users: {}", revoked.join(", "));
+        context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "Revoked", "Revoke", note).await;
+    }
+    Box::pin(user_list::write(&users, || !users.is_dirty.load(Ordering::SeqCst), key, context)).await?;
+    result
+}
+
+/// Revokes up to [`BATCH`] users of each namespace. `revoked` gets their names, even if a later one fails.
+async fn revoke_batch(
+    cluster: &Cluster,
+    key: &ClusterKey,
+    users: &ClusterUsers,
+    revoked: &mut Vec<String>,
+    context: &Context,
+) -> anyhow::Result<()> {
     let mut listed = users.listed().unwrap_or_default();
     if listed.is_empty() {
         return Ok(());
@@ -233,82 +207,56 @@ async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Conte
         }
     });
     // Each pass checks a different sample.
-    let (now, mut revoked) = (Instant::now(), HashMap::<String, usize>::new());
+    let (now, mut counts) = (Instant::now(), HashMap::<String, usize>::new());
     unreadable.sort_by_cached_key(|entry| triggers::hash(&(now, entry)));
     let unreadable = unreadable.into_iter().take(BATCH).map(|entry| (entry, true));
     for ((username, namespace), is_unreadable) in listed.into_iter().map(|entry| (entry, false)).chain(unreadable) {
-        let count = revoked.entry(namespace.clone()).or_default();
+        let count = counts.entry(namespace.clone()).or_default();
         if *count == BATCH {
             context.known_users.deletion.notify_one();
             continue;
         }
-        let _name = users.lock_name(known_users::resource_name(&username)).await;
-        if users.namespace_of(&username).as_ref() == Some(&namespace) {
-            Box::pin(revoke_unless_needed(key, &username, &namespace, is_unreadable, context)).await?;
-            *count += usize::from(users.namespace_of(&username).is_none());
+        let name = known_users::resource_name(&username);
+        let _name = users.lock_name(name).await;
+        if users.namespace_of(&username).as_ref() != Some(&namespace) {
+            continue;
         }
+        // A User that the cache lacks has not been reconciled, so the usual deletion needs no call to the API server.
+        if context.users.has_name(name)
+            && Box::pin(keep_if_needed(key, &username, &namespace, is_unreadable, context)).await?
+        {
+            continue;
+        }
+        revoke(key, &username, &*context.kafka).await?;
+        let cause = if is_admitted(&username, &namespace, key, &state) { "deleted" } else { "excluded" };
+        info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of {cause} User");
+        users.remove(&username);
+        revoked.push(username.clone());
+        *count += 1;
     }
     Ok(())
 }
 
-/// Decides about one entry of the list, from the Cluster and the Users that the API server has now. The caller holds the lock of
-/// the name.
-async fn revoke_unless_needed(
+/// Returns whether an entry of the list is still needed, from the Cluster and the Users that the API server has now. The caller
+/// holds the lock of the name.
+async fn keep_if_needed(
     key: &ClusterKey,
     username: &str,
     namespace: &str,
     is_unreadable: bool,
     context: &Context,
-) -> anyhow::Result<()> {
-    let Some(cluster) = live_cluster::find(key, context).await? else { return Ok(()) };
+) -> anyhow::Result<bool> {
+    let Some(cluster) = live_cluster::find(key, context).await? else { return Ok(true) };
     let (state, kafka) = (ClusterState::of(&cluster), &*context.kafka);
-    let (name, users) = (known_users::resource_name(username), context.known_users.of(key));
-    let live = live_users(key, name, None, &state, context).await?;
-    if is_needed(&live, username, key, &state) {
-        // An unreadable User is not reconciled, but must not keep more than the Cluster admits.
-        if is_unreadable && let ClusterState::Exists(referenced) = &state {
-            let user = known_users::stand_in(username, namespace, key);
-            remove_refused_acls(&user, username, referenced, kafka).await?;
-            enforce_quota_limits(&user, &[], &state, kafka).await?;
-        }
-        return Ok(());
+    let live = live_users(key, known_users::resource_name(username), None, &state, context).await?;
+    if !is_needed(&live, username, key, &state) {
+        return Ok(false);
     }
-    revoke(key, username, kafka).await?;
-    let cause = if is_admitted(username, namespace, key, &state) { "deleted" } else { "excluded" };
-    let note = format!("revoked the access of the {cause} User {username}");
-    info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of {cause} User");
-    context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "Revoked", "Revoke", note).await;
-    let _writing = users.writing.lock().await;
-    // First: a write may fail and still have its effect, and the next User with this name has to list it again.
-    users.remove(username);
-    if let Some(live) = read(&cluster, key, context).await? {
-        patch(&live, known_users::removal(username), context).await?;
+    // An unreadable User is not reconciled, but must not keep more than the Cluster admits.
+    if is_unreadable && let ClusterState::Exists(referenced) = &state {
+        let user = known_users::stand_in(username, namespace, key);
+        remove_refused_acls(&user, username, referenced, kafka).await?;
+        enforce_quota_limits(&user, &[], &state, kafka).await?;
     }
-    Ok(())
-}
-
-/// The list of a Cluster, if it has one. One of another owner is reported, and ignored.
-async fn read(cluster: &Cluster, key: &ClusterKey, context: &Context) -> Result<Option<Secret>, CallError> {
-    let Some(owner) = cluster.controller_owner_ref(&()) else { return Ok(None) };
-    let name = known_users::secret(key, &owner).name_any();
-    let found = with_timeout(format!("get Secret {name}"), secrets(key, context).get_opt(&name)).await?;
-    let Some(secret) = found else { return Ok(None) };
-    if let Err(error) = check_owner(&secret, &Ownership::Controlled(owner)) {
-        let failure = PhaseFailure::from(&error);
-        warn!(cluster = key.name, namespace = key.namespace, %error, "ignoring the list of known users");
-        let (about, related) = (cluster.object_ref(&()), Some(secret.object_ref(&())));
-        context.publish_event(&about, related, EventType::Warning, failure.reason, "Revoke", failure.message).await;
-        return Ok(None);
-    }
-    Ok(Some(secret))
-}
-
-/// Changes this Secret, and no later one with its name.
-async fn patch(live: &Secret, mut patch: Value, context: &Context) -> Result<Secret, CallError> {
-    patch["metadata"] = json!({"uid": live.uid()});
-    super::own_secret::merge_patch(live, &patch, context).await
-}
-
-fn secrets(cluster: &ClusterKey, context: &Context) -> Api<Secret> {
-    Api::namespaced(context.client.clone(), &cluster.namespace)
+    Ok(true)
 }

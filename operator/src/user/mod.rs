@@ -85,7 +85,7 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
     }
     let mut siblings = known_users::live_users(&key, &name, Some(user), cluster, context).await?;
     let (mut user, siblings) = (Arc::unwrap_or_clone(siblings.remove(0)), &siblings);
-    // A restored Cluster has the old users on its volumes and an empty list, which paused and invalid Users have to join too.
+    // If the volumes were restored without the list, paused and invalid Users have to join the new list too.
     if let (ClusterState::Exists(_), Some(known)) = (cluster, validate::managed_name(&user))
         && let Err(outcome) = known_users::record(&user, known, cluster, context).await
     {

@@ -53,14 +53,9 @@ pub(super) async fn remove_obsolete_files(
 /// Applies a merge patch, unless the Secret has changed.
 async fn patch(live: &Secret, mut patch: Value, context: &Context) -> Result<Secret, UserOutcome> {
     patch["metadata"]["resourceVersion"] = json!(live.resource_version());
-    merge_patch(live, &patch, context).await.map_err(failed_call)
-}
-
-/// Applies a merge patch, whose `metadata` has the preconditions.
-pub(super) async fn merge_patch(live: &Secret, patch: &Value, context: &Context) -> Result<Secret, CallError> {
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &live.namespace().unwrap_or_default());
     let (name, params, patch) = (live.name_any(), PatchParams::default(), Patch::Merge(patch));
-    with_timeout(format!("patch Secret {name}"), secrets.patch(&name, &params, &patch)).await
+    with_timeout(format!("patch Secret {name}"), secrets.patch(&name, &params, &patch)).await.map_err(failed_call)
 }
 
 /// Deletes the Secret of a User that has none any more.

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
-use odradek_crds::{Cluster, Kind, Topic, User};
+use odradek_crds::{Cluster, Kind, Topic, User, names};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_operator::controllers::{self, Scope};
+use odradek_operator::user::known_users::revoke_deleted;
 use serde_json::json;
 
 use crate::scenario::scenario;
@@ -50,6 +53,7 @@ async fn other_namespaces_use_a_cluster_within_their_prefixes() {
     scenario!(limits_hold_against_a_tenant_who_wants_more(&kafka, &teams[1]));
     scenario!(attacks_are_refused(&kafka, &teams));
     scenario!(access_ends_with_its_entry(&kafka, &teams[0]));
+    scenario!(the_list_of_users_lives_as_long_as_the_data(&kafka, &teams[0]));
     controllers.abort();
 }
 
@@ -195,4 +199,36 @@ async fn access_ends_with_its_entry(kafka: &TestEnvironment, team: &TestEnvironm
         wait(team, name, ("Stalled", "True/NamespaceNotAllowed")).await;
         assert_eq!(kafka.kafka.user_of("kafka", "c", name), None);
     }
+}
+
+async fn the_list_of_users_lives_as_long_as_the_data(kafka: &TestEnvironment, team: &TestEnvironment) {
+    let (clusters, secrets, list) = (kafka.api::<Cluster>(), kafka.api::<Secret>(), names::known_users("c"));
+    let access = json!({"spec": {"access": [{"namespaces": {"from": "All"}, "prefixes": {"users": ["team-"]}}]}});
+    clusters.patch("c", &PatchParams::default(), &Patch::Merge(access)).await.unwrap();
+    let rest = "  authentication: {type: oauth}\n  quotas: {producerByteRate: 1000}\n";
+    team.create::<User>(&abroad(&user("team-former", rest))).await;
+    wait(team, "team-former", DONE).await;
+    clusters.delete("c", &DeleteParams::default()).await.unwrap();
+    wait(team, "team-former", ("Ready", "False/ClusterNotFound")).await;
+    assert!(secrets.get(&list).await.unwrap().owner_references().is_empty());
+    assert!(kafka.kafka.user_of("kafka", "c", "team-former").is_some());
+
+    let restored = kafka.create::<Cluster>(&small_cluster("c")).await;
+    revoke_deleted(&restored, &kafka.context).await;
+    assert_eq!(kafka.kafka.user_of("kafka", "c", "team-former"), None);
+
+    // There is no garbage collector here, so the end of the data is shown with a Cluster that has never had a pod.
+    let list = names::known_users("d");
+    let secret = json!({"metadata": {"name": list}, "type": "odradek.dev/known-users"});
+    kafka.create::<Secret>(&secret.to_string()).await;
+    kafka.create::<Cluster>(&(small_cluster("d") + "  deletionPolicy: Delete\n")).await;
+    until("the Cluster has an id", async || kafka.cluster("d").await.status?.cluster_id).await;
+    clusters.delete("d", &DeleteParams::default()).await.unwrap();
+    let (stateful_sets, collected) =
+        (kafka.api::<StatefulSet>(), Patch::Merge(json!({"metadata": {"finalizers": null}})));
+    until("the list is deleted", async || {
+        drop(stateful_sets.patch("d-0", &PatchParams::default(), &collected).await);
+        secrets.get_opt(&list).await.unwrap().is_none().then_some(())
+    })
+    .await;
 }

@@ -365,11 +365,11 @@ async fn deletion_revokes_the_access(test: &TestEnvironment) {
 
 async fn a_list_of_users_with_another_owner_is_not_used(test: &TestEnvironment) {
     let yaml = small_cluster("other").replace("  replicas: 1", "  paused: true\n  replicas: 1");
-    let cluster = test.create::<Cluster>(&yaml).await;
-    let name = names::known_users("other", &cluster.uid().unwrap());
+    let name = names::known_users("other");
     let foreign =
         format!("{{apiVersion: v1, kind: Secret, metadata: {{name: {name}}}, stringData: {{by-hand: shop}}}}");
     let before = test.create::<Secret>(&foreign).await;
+    let cluster = test.create::<Cluster>(&yaml).await;
     test.kafka.serve(&test.namespace, "other");
     test.kafka.put_user(&test.namespace, "other", "by-hand", in_kafka(test, "shop").unwrap());
     revoke_deleted(&cluster, &test.context).await;
@@ -403,8 +403,7 @@ async fn a_deletion_does_not_wait_for_the_brokers(test: &TestEnvironment) {
     test.reconcile("c").await;
     until("the access is revoked", async || (!brokers_have("leaves")).then_some(())).await;
     assert!(brokers_have("returns"), "the new User has the name now");
-    let cluster = test.cluster("c").await;
-    let list = names::known_users("c", &cluster.uid().unwrap());
+    let list = names::known_users("c");
     until("the list is up to date", async || {
         let listed = test.api::<Secret>().get(&list).await.unwrap().data.unwrap_or_default();
         (!listed.contains_key("leaves") && listed.contains_key("returns")).then_some(())

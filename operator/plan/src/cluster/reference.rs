@@ -15,6 +15,8 @@ use crate::kafka::ClusterKey;
 
 /// Reason while no broker of the Cluster is ready.
 pub const CLUSTER_NOT_AVAILABLE: &str = "ClusterNotAvailable";
+/// Reason while the Cluster does not exist.
+pub(crate) const CLUSTER_NOT_FOUND: &str = "ClusterNotFound";
 
 /// Reason if a resource asks for more than the limits of its namespace.
 pub(crate) const LIMIT_EXCEEDED: &str = "LimitExceeded";
@@ -99,7 +101,7 @@ impl ClusterState {
         let ClusterKey { namespace, name } = key;
         match self {
             Self::NotFound => {
-                Err(("ClusterNotFound", format!("Cluster {name} does not exist in namespace {namespace}; create it")))
+                Err((CLUSTER_NOT_FOUND, format!("Cluster {name} does not exist in namespace {namespace}; create it")))
             }
             Self::Deleting => Err(("ClusterDeleting", format!("Cluster {name} is being deleted"))),
             Self::Exists(cluster) if !cluster.has_ready_broker => {

@@ -8,15 +8,20 @@
 //!
 //! The list is a Secret and not a ConfigMap because write access to it is enough to prevent revocations. It is also the
 //! only authority on which namespace a user belongs to, since a tenant may be able to write the status of its Users.
+//!
+//! Like the CAs, the list is kept or deleted together with the volumes. If a new Cluster finds a list whose volumes are gone, it
+//! has nothing to revoke, and drops the entries without a User.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use kube_core::ResourceExt;
-use odradek_crds::{User, names};
-use serde_json::{Value, json};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
+use kube_core::{Resource, ResourceExt};
+use odradek_crds::storage::StorageType;
+use odradek_crds::{Cluster, User, names};
+use serde_json::json;
 
 use super::status;
 use super::validate::{self, cluster_key};
@@ -24,24 +29,45 @@ use crate::OPERATOR;
 use crate::cluster::reference::{self, ClusterState, LIMIT_EXCEEDED, NameKind};
 use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
+use crate::ownership::OwnershipError;
 
 /// The bytes of names and namespaces that the list can hold, which is enough for 10,000 users with names of 60 characters. An
-/// object in etcd has at most 1.5 MB, and the managed fields repeat each name.
+/// object in etcd has at most 1.5 MB.
 const CAPACITY: usize = 700_000;
 
-/// The Secret without any user. It is deleted with the Cluster.
-pub fn secret(cluster: &ClusterKey, owner: &OwnerReference) -> Secret {
-    Secret {
-        metadata: ObjectMeta {
-            name: Some(names::known_users(&cluster.name, &owner.uid)),
-            namespace: Some(cluster.namespace.clone()),
-            labels: Some([("app.kubernetes.io/managed-by".to_owned(), OPERATOR.to_owned())].into()),
-            owner_references: Some(vec![owner.clone()]),
-            ..ObjectMeta::default()
-        },
-        type_: Some("Opaque".into()),
-        ..Secret::default()
+/// Type of the Secret. Unlike an owner reference, it survives a backup.
+const TYPE: &str = "odradek.dev/known-users";
+
+/// The metadata of a new Secret. The Cluster owns the Secret only if the data ends with the Cluster's pods.
+pub fn metadata(cluster: &Cluster) -> ObjectMeta {
+    let owner = cluster.owner_ref(&()).filter(|_| cluster.spec.storage.type_ == StorageType::Ephemeral);
+    ObjectMeta {
+        name: Some(names::known_users(&cluster.name_any())),
+        namespace: cluster.namespace(),
+        labels: Some([("app.kubernetes.io/managed-by".to_owned(), OPERATOR.to_owned())].into()),
+        owner_references: owner.map(|owner| vec![owner]),
+        ..ObjectMeta::default()
     }
+}
+
+/// The Secret that lists these users with their namespaces.
+pub fn secret(mut metadata: ObjectMeta, users: BTreeMap<String, String>) -> Secret {
+    // One empty entry clears the managed fields. They would repeat each name, in each write and in each watch of metadata.
+    metadata.managed_fields = Some(vec![ManagedFieldsEntry::default()]);
+    let entries = users.into_iter().map(|(username, namespace)| (key(&username), ByteString(namespace.into_bytes())));
+    Secret { metadata, type_: Some(TYPE.into()), data: Some(entries.collect()), ..Secret::default() }
+}
+
+/// Checks that the Secret with the name of the list is the list.
+///
+/// # Errors
+/// Fails if the Secret has another type.
+pub fn check_type(live: &Secret) -> Result<(), OwnershipError> {
+    if live.type_.as_deref() == Some(TYPE) {
+        return Ok(());
+    }
+    let reason = format!("does not have the type {TYPE}");
+    Err(OwnershipError::NameTaken { kind: "Secret".into(), name: live.name_any(), reason })
 }
 
 /// The key for a user. It must not have the `=` of a certificate's subject, and names of Users have no `_`.
@@ -49,22 +75,10 @@ fn key(username: &str) -> String {
     username.replace('=', "_")
 }
 
-/// The merge patch that adds these users with their namespaces. It changes no other entry.
-pub fn addition(users: &BTreeMap<String, String>) -> Value {
-    let entries: BTreeMap<String, &String> =
-        users.iter().map(|(username, namespace)| (key(username), namespace)).collect();
-    json!({"stringData": entries})
-}
-
-/// The merge patch that removes a user.
-pub fn removal(username: &str) -> Value {
-    json!({"data": {key(username): null}})
-}
-
 /// The listed users with their namespaces.
 pub fn listed(secret: &Secret) -> BTreeMap<String, String> {
     let entries = secret.data.iter().flatten();
-    let namespace = |value: &k8s_openapi::ByteString| String::from_utf8_lossy(&value.0).into_owned();
+    let namespace = |value: &ByteString| String::from_utf8_lossy(&value.0).into_owned();
     entries.map(|(key, value)| (key.replace('_', "="), namespace(value))).collect()
 }
 
@@ -100,7 +114,7 @@ pub fn stand_in(username: &str, namespace: &str, cluster: &ClusterKey) -> User {
 /// Removes each `status.username` that cannot be trusted from these Users, which have the same name and Cluster. `namespace_of`
 /// looks a user up in the Cluster's list.
 ///
-/// A name is trusted if the list has it for the User's namespace. The list of a restored Cluster is empty, so a name is also
+/// A name is trusted if the list has it for the User's namespace. A restore may lack the list, so a name is also
 /// trusted if the User could take it anyway: the Cluster admits it, and the list confirms no other User.
 pub fn verify_names(users: &mut [User], namespace_of: impl Fn(&str) -> Option<String>, state: &ClusterState) {
     fn own_name(user: &User) -> Option<&str> {
@@ -190,8 +204,6 @@ pub fn is_needed(users: &[Arc<User>], username: &str, cluster: &ClusterKey, stat
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::ByteString;
-
     use super::*;
     use crate::cluster::reference::ReferencedCluster;
 
@@ -201,16 +213,11 @@ mod tests {
 
     #[test]
     fn the_secret_lists_users_by_its_keys() {
-        let owner = OwnerReference { uid: "123".into(), ..OwnerReference::default() };
-        let mut secret = secret(&cluster(), &owner);
-        assert_eq!(secret.metadata.name.as_deref(), Some("events-users-123"));
-        assert!(listed(&secret).is_empty());
-        let entry = |key: &str| (key.to_owned(), ByteString(b"shop".to_vec()));
-        secret.data = Some([entry("CN_shop"), entry("a.b")].into());
         let users = [("CN=shop", "shop"), ("a.b", "shop")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-        assert_eq!(listed(&secret), users.clone().into());
-        assert_eq!(addition(&users.into()), json!({"stringData": {"CN_shop": "shop", "a.b": "shop"}}));
-        assert_eq!(removal("CN=shop"), json!({"data": {"CN_shop": null}}));
+        let secret = secret(ObjectMeta::default(), users.clone().into());
+        assert!(secret.data.as_ref().unwrap().contains_key("CN_shop"));
+        assert_eq!(listed(&secret), users.into());
+        assert!(check_type(&secret).is_ok() && check_type(&Secret::default()).is_err());
     }
 
     fn shared(limits: &str) -> ClusterState {

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use odradek_crds::{User, UserStatus};
 
-use crate::cluster::reference::CLUSTER_NOT_AVAILABLE;
+use crate::cluster::reference::{CLUSTER_NOT_AVAILABLE, CLUSTER_NOT_FOUND};
 use crate::conditions;
 use crate::failure::ValidationError;
 use crate::kafka::KafkaError;
@@ -74,10 +74,10 @@ pub fn is_reconciled(user: &User) -> bool {
 }
 
 /// Whether the last reconciliation of this generation has failed for a reason that may last. A conflict ends with the other User,
-/// and an outage of the brokers delays revocations too.
+/// a User may be restored before its Cluster, and an outage of the brokers delays revocations too.
 pub fn is_blocked(user: &User) -> bool {
     let status = user.status.as_ref().filter(|status| status.observed_generation == user.metadata.generation);
-    let passing = [USER_CONFLICT, CLUSTER_NOT_AVAILABLE, BROKERS_UNREACHABLE];
+    let passing = [USER_CONFLICT, CLUSTER_NOT_FOUND, CLUSTER_NOT_AVAILABLE, BROKERS_UNREACHABLE];
     let ready = status.and_then(|status| conditions::find(&status.conditions, "Ready"));
     ready.is_some_and(|ready| ready.status == "False" && !passing.contains(&ready.reason.as_str()))
 }
