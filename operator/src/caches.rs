@@ -85,7 +85,7 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Cache<K> {
     /// Has the matching resources reconciled. `matches` must not read this cache.
     pub fn trigger(&self, matches: impl Fn(&K) -> bool) {
         for NamespaceStore { store, triggered, .. } in &*self.stores.lock() {
-            for object in store.state().iter().filter(|object| object.0.as_ref().is_ok_and(&matches)) {
+            for object in store.state_filter(|object| object.0.as_ref().is_ok_and(&matches)) {
                 triggered.keys.lock().insert(NamespacedName::of(object.as_ref()));
                 triggered.added.notify_one();
             }
@@ -140,14 +140,15 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Cache<K> {
         self.stores().iter().any(|store| store.find(|object| object.meta().name.as_deref() == Some(name)).is_some())
     }
 
-    /// The resources that match.
+    /// Copies of the resources that match. `matches` must not read this cache.
     pub fn select(&self, matches: impl Fn(&K) -> bool) -> Vec<Arc<K>> {
-        let objects = self.stores().into_iter().flat_map(|store| store.state());
-        let matching = objects.filter_map(|object| match &object.0 {
-            Ok(resource) if matches(resource) => Some(Arc::new(resource.clone())),
-            _ => None,
-        });
-        matching.collect()
+        let objects = self.filter(|object| object.0.as_ref().is_ok_and(&matches));
+        objects.iter().filter_map(|object| object.0.as_ref().ok().cloned().map(Arc::new)).collect()
+    }
+
+    /// The cached objects that match, without copying them. `matches` must not read this cache.
+    pub fn filter(&self, matches: impl Fn(&DeserializeGuard<K>) -> bool) -> Vec<Arc<DeserializeGuard<K>>> {
+        self.stores().iter().flat_map(|store| store.state_filter(&matches)).collect()
     }
 }
 

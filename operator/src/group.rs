@@ -10,15 +10,16 @@ use odradek_plan::failure::ValidationError;
 use odradek_plan::group::reconcile;
 use odradek_plan::group::status::{self, GroupOutcome, GroupState};
 use odradek_plan::group::validate::{self, ValidatedGroup};
-use odradek_plan::kafka::KafkaError;
+use odradek_plan::kafka::{KafkaError, KafkaFuture};
 use odradek_plan::managed::limits;
 use odradek_plan::managed::outcome::KafkaChange;
-use odradek_plan::managed::resource::{ManagedResource, cluster_key};
+use odradek_plan::managed::resource::ManagedResource;
 
 use crate::caches::Cache;
 use crate::calls::CallError;
 use crate::context::Context;
-use crate::managed::{RESYNC, Reconcile};
+use crate::context::grants::Counts;
+use crate::managed::{RESYNC, Reconcile, counted};
 use crate::resource_writes;
 
 impl Reconcile for Group {
@@ -68,14 +69,16 @@ async fn apply_within_limit(
     if limit.is_none() || stays_empty || !kafka.group_settings(&valid.cluster, name).await?.is_empty() {
         return Ok(reconcile::reconcile(group, valid, kafka, changes).await);
     }
-    let mut grants = context.grants.lock(group).await;
-    let in_kafka = kafka.groups_with_settings(&valid.cluster).await?.into_iter().map(|name| (name, 0)).collect();
-    let others = context.groups.select(|other| cluster_key(other) == valid.cluster);
-    let counted = limits::counted(group, grants.add_to(in_kafka), &others, cluster);
-    if let Err(problem) = limits::check_count::<Group>(&counted, limit) {
-        return Ok(limits::exceeded(group, &problem));
-    }
+    let count: KafkaFuture<'_, Counts> = Box::pin(async {
+        let names = kafka.groups_with_settings(&valid.cluster).await?;
+        Ok(counted(group, names.into_iter().map(|name| (name, 0)).collect(), cluster, context))
+    });
+    let check = |others: &Counts| limits::check_count::<Group>(others, limit);
+    let grant = match context.grants.reserve(group, 0, count, &check).await? {
+        Ok(grant) => grant,
+        Err(problem) => return Ok(limits::exceeded(group, &problem)),
+    };
     let outcome = reconcile::reconcile(group, valid, kafka, changes).await;
-    grants.record(name, 0);
+    grant.settle(!changes.is_empty() || !matches!(outcome, GroupOutcome::Rejected { .. })).await;
     Ok(outcome)
 }

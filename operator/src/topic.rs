@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The steps of a reconciliation that are specific to a `Topic`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +9,9 @@ use kube::runtime::events::EventType;
 use odradek_crds::Topic;
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
 use odradek_plan::failure::ValidationError;
-use odradek_plan::kafka::KafkaError;
+use odradek_plan::kafka::{KafkaError, KafkaFuture};
 use odradek_plan::managed;
 use odradek_plan::managed::outcome::KafkaChange;
-use odradek_plan::managed::resource::cluster_key;
 use odradek_plan::topic::status::{self, TopicOutcome, TopicState};
 use odradek_plan::topic::validate::{self, ValidatedTopic};
 use odradek_plan::topic::{limits, reconcile};
@@ -21,7 +19,8 @@ use odradek_plan::topic::{limits, reconcile};
 use crate::caches::Cache;
 use crate::calls::CallError;
 use crate::context::Context;
-use crate::managed::{RESYNC, Reconcile};
+use crate::context::grants::Counts;
+use crate::managed::{RESYNC, Reconcile, counted};
 use crate::resource_writes;
 
 /// Requeue interval while replicas are copied.
@@ -83,31 +82,33 @@ async fn apply_within_limits(
     changes: &mut Vec<KafkaChange>,
 ) -> Result<TopicOutcome, KafkaError> {
     let (kafka, allowed) = (&*context.kafka, managed::limits::of(topic, cluster));
-    let is_counted = allowed.topics.or(allowed.partitions).is_some();
-    if !is_counted && allowed.min_replicas.is_none() {
-        return reconcile::reconcile(topic, &valid, cluster, kafka, changes).await;
-    }
     let present = kafka.topic(&valid.cluster, topic.topic_name()).await?;
-    let (mut grants, mut counted) = (None, BTreeMap::new());
-    if is_counted && limits::grows(topic, present.as_ref()) {
-        let grants = grants.insert(context.grants.lock(topic).await);
-        let in_kafka = grants.add_to(kafka.partition_counts(&valid.cluster).await?);
-        let others = context.topics.select(|other| cluster_key(other) == valid.cluster);
-        counted = managed::limits::counted(topic, in_kafka, &others, cluster);
-    }
-    if let Err(problem) = limits::check(topic, present.as_ref(), &counted, cluster) {
-        if let Some(rest) = present.and_then(|present| limits::without_growth(topic, &present, valid)) {
-            // The status reports the limit, and its retries repeat what fails here.
-            let _ = reconcile::reconcile(topic, &rest, cluster, kafka, changes).await;
+    let check = |others: &Counts| limits::check(topic, present.as_ref(), others, cluster);
+    let granted = if allowed.topics.or(allowed.partitions).is_some() && limits::grows(topic, present.as_ref()) {
+        let count: KafkaFuture<'_, Counts> = Box::pin(async {
+            let in_kafka = kafka.partition_counts(&valid.cluster).await?;
+            Ok(counted(topic, in_kafka, cluster, context))
+        });
+        context.grants.reserve(topic, topic.spec.partitions.unwrap_or(0), count, &check).await?.map(Some)
+    } else {
+        check(&Counts::new()).map(|()| None)
+    };
+    let grant = match granted {
+        Ok(grant) => grant,
+        Err(problem) => {
+            let rest = present.as_ref().and_then(|present| limits::without_growth(topic, present, valid));
+            if let Some(rest) = rest {
+                // The status reports the limit, and its retries repeat what fails here.
+                let _ = reconcile::reconcile_described(topic, &rest, present, cluster, kafka, changes).await;
+            }
+            return Ok(managed::limits::exceeded(topic, &problem));
         }
-        return Ok(managed::limits::exceeded(topic, &problem));
-    }
-    let outcome = reconcile::reconcile(topic, &valid, cluster, kafka, changes).await;
-    // A request that has failed may still take effect.
-    if let Some(grants) = &mut grants
-        && (!changes.is_empty() || outcome.is_err())
-    {
-        grants.record(topic.topic_name(), topic.spec.partitions.unwrap_or(0));
+    };
+    let outcome = reconcile::reconcile_described(topic, &valid, present, cluster, kafka, changes).await;
+    if let Some(grant) = grant {
+        // A request that has timed out may still take effect.
+        let is_certain = matches!(outcome, Ok(_) | Err(KafkaError::Refused { retriable: false, .. }));
+        grant.settle(!changes.is_empty() || !is_certain).await;
     }
     outcome
 }

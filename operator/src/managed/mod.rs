@@ -13,6 +13,7 @@ use kube::runtime::events::EventType;
 use odradek_crds::DeletionPolicy;
 use odradek_plan::cluster::reference::{self, Claim, ClusterState, ReferencedCluster};
 use odradek_plan::failure::ValidationError;
+use odradek_plan::managed::limits;
 use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome};
 use odradek_plan::managed::resource::{ManagedResource, claim, cluster_key, is_same_object};
 use tracing::info;
@@ -20,6 +21,7 @@ use tracing::info;
 use crate::caches::Cache;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
+use crate::context::grants::Counts;
 use crate::reconcile_error::ReconcileError;
 use crate::resource_writes;
 
@@ -107,6 +109,17 @@ pub(crate) async fn reconcile<K: Reconcile>(
         }
     }
     update_status(resource, &outcome, context).await
+}
+
+/// Those of the objects in Kafka that count towards the limits of a resource's namespace.
+pub(crate) fn counted<K: Reconcile>(
+    resource: &K,
+    in_kafka: Counts,
+    cluster: &ReferencedCluster,
+    context: &Context,
+) -> Counts {
+    let all = K::cache(context).filter(|_| true);
+    limits::counted(resource, in_kafka, all.iter().filter_map(|object| object.0.as_ref().ok()), cluster)
 }
 
 /// Writes the status and returns when to reconcile again.

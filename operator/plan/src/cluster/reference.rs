@@ -171,7 +171,7 @@ pub enum NameKind {
 }
 
 impl NameKind {
-    fn prefixes(self, rule: &AccessRule) -> &[String] {
+    pub(crate) fn prefixes(self, rule: &AccessRule) -> &[String] {
         match self {
             Self::Topic => &rule.prefixes.topics,
             Self::Group => &rule.prefixes.groups,
@@ -207,7 +207,7 @@ pub fn check_access(
         return Ok(AccessLimits::default());
     }
     let described = format!("Cluster {} in namespace {}", key.name, key.namespace);
-    let admitting: Vec<&AccessRule> = cluster.access.iter().filter(|rule| admits(rule, namespace)).collect();
+    let admitting: Vec<&AccessRule> = entries(cluster, namespace).collect();
     if admitting.is_empty() {
         return Err(ValidationError {
             reason: NAMESPACE_NOT_ALLOWED,
@@ -243,6 +243,17 @@ pub fn check_access(
 /// Whether an error of [`check_access`] has this reason.
 pub fn is_access_error(reason: &str) -> bool {
     [NAMESPACE_NOT_ALLOWED, NAME_NOT_ALLOWED].contains(&reason)
+}
+
+/// Whether [`check_access`] accepts this one name. It builds no message, so it suits thousands of names.
+pub fn may_use(cluster: &ReferencedCluster, key: &ClusterKey, namespace: &str, kind: NameKind, name: &str) -> bool {
+    let mut prefixes = entries(cluster, namespace).flat_map(|rule| kind.prefixes(rule));
+    namespace == key.namespace || prefixes.any(|prefix| name.starts_with(prefix))
+}
+
+/// The entries of `spec.access` that admit a namespace.
+pub(crate) fn entries<'a>(cluster: &'a ReferencedCluster, namespace: &'a str) -> impl Iterator<Item = &'a AccessRule> {
+    cluster.access.iter().filter(move |rule| admits(rule, namespace))
 }
 
 fn admits(rule: &AccessRule, namespace: &str) -> bool {

@@ -5,7 +5,6 @@
 //! and create the next one, or write smaller numbers into a status.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use kube_core::ResourceExt;
 use odradek_crds::Kind;
@@ -18,34 +17,33 @@ use crate::conditions;
 
 /// The limits for a resource that the Cluster admits.
 pub fn of<K: ManagedResource>(resource: &K, cluster: &ReferencedCluster) -> AccessLimits {
-    limits_for(resource, resource.fields().name, cluster).unwrap_or_default()
+    let (namespace, names) = (resource.namespace().unwrap_or_default(), [(K::OBJECT, resource.fields().name)]);
+    reference::check_access(cluster, &cluster_key(resource), &namespace, &names).unwrap_or_default()
 }
 
-/// The limits for this name in the namespace of the resource; `None` if that namespace may not use the name.
-fn limits_for<K: ManagedResource>(resource: &K, name: &str, cluster: &ReferencedCluster) -> Option<AccessLimits> {
-    let namespace = resource.namespace().unwrap_or_default();
-    reference::check_access(cluster, &cluster_key(resource), &namespace, &[(K::OBJECT, name)]).ok()
-}
-
-/// The other objects that count for the namespace of a resource, with their partitions. These are the `objects` in Kafka that
-/// the namespace may use, unless another namespace manages them. `others` are the resources of all namespaces for this Cluster.
-pub fn counted<K: ManagedResource>(
+/// The objects that count for the namespace of a resource, with their partitions. These are the `objects` in Kafka that the
+/// namespace may use, unless another namespace manages them. `all` are the resources of all namespaces.
+pub fn counted<'a, K: ManagedResource>(
     resource: &K,
     mut objects: BTreeMap<String, i32>,
-    others: &[Arc<K>],
+    all: impl Iterator<Item = &'a K>,
     cluster: &ReferencedCluster,
 ) -> BTreeMap<String, i32> {
-    for owner in others.iter().map(Arc::as_ref).filter(|other| claim(*other) == Claim::Owner) {
+    let key = cluster_key(resource);
+    let may_use = |of: &K, name: &str| {
+        reference::may_use(cluster, &key, of.meta().namespace.as_deref().unwrap_or_default(), K::OBJECT, name)
+    };
+    for owner in all.filter(|other| claim(*other) == Claim::Owner && cluster_key(*other) == key) {
         let name = owner.fields().name;
         let is_own = owner.meta().namespace == resource.meta().namespace;
         if is_own && K::KIND == Kind::Group {
             // A Group without settings leaves no trace in Kafka.
             objects.entry(name.to_owned()).or_insert(0);
-        } else if !is_own && limits_for(owner, name, cluster).is_some() {
+        } else if !is_own && may_use(owner, name) {
             objects.remove(name);
         }
     }
-    objects.retain(|name, _| name != resource.fields().name && limits_for(resource, name, cluster).is_some());
+    objects.retain(|name, _| may_use(resource, name));
     objects
 }
 
@@ -75,6 +73,8 @@ pub fn is_exceeded(resource: &impl ManagedResource) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use odradek_crds::Topic;
     use serde_json::json;
 
@@ -101,7 +101,7 @@ mod tests {
             [("a", "t-self"), ("a", "t-own"), ("a", "t-lost"), ("b", "t-other"), ("stranger", "t-forged")].map(topic);
         let in_kafka =
             ["t-self", "t-own", "t-other", "t-forged", "t-retained", "unrelated"].map(|name| (name.to_owned(), 5));
-        let expected = ["t-own", "t-forged", "t-retained"].map(|name| (name.to_owned(), 5));
-        assert_eq!(counted(&*topics[0], in_kafka.into(), &topics, &cluster), expected.into());
+        let expected = ["t-self", "t-own", "t-forged", "t-retained"].map(|name| (name.to_owned(), 5));
+        assert_eq!(counted(&*topics[0], in_kafka.into(), topics.iter().map(Arc::as_ref), &cluster), expected.into());
     }
 }

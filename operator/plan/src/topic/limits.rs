@@ -18,7 +18,7 @@ pub fn grows(topic: &Topic, present: Option<&TopicView>) -> bool {
     present.is_none_or(|present| topic.spec.partitions > Some(present.partitions))
 }
 
-/// Checks all limits. `counted` is the result of [`limits::counted`], which is needed only if the topic [`grows`].
+/// Checks all limits. `counted` are the other topics of [`limits::counted`], which are needed only if the topic [`grows`].
 ///
 /// # Errors
 /// Returns the problem for [`limits::exceeded`] if the Topic would exceed a limit.

@@ -24,8 +24,23 @@ pub async fn reconcile(
     kafka: &dyn Kafka,
     changes: &mut Vec<KafkaChange>,
 ) -> Result<TopicOutcome, KafkaError> {
-    let name = &valid.new.name;
-    let Some(view) = kafka.topic(&valid.cluster, name).await? else {
+    let present = kafka.topic(&valid.cluster, &valid.new.name).await?;
+    reconcile_described(topic, valid, present, cluster, kafka, changes).await
+}
+
+/// Like [`reconcile`], for a caller that has just described the topic.
+///
+/// # Errors
+/// Fails if a request to create or change the topic cannot reach the brokers or is rejected.
+pub async fn reconcile_described(
+    topic: &Topic,
+    valid: &ValidatedTopic,
+    present: Option<TopicView>,
+    cluster: &ReferencedCluster,
+    kafka: &dyn Kafka,
+    changes: &mut Vec<KafkaChange>,
+) -> Result<TopicOutcome, KafkaError> {
+    let Some(view) = present else {
         return create(valid, cluster, kafka, changes).await;
     };
     let is_managed = topic.status.as_ref().and_then(|status| status.topic_id.as_ref()) == Some(&view.id);
