@@ -49,6 +49,10 @@ pub struct AccessLimits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub min_replicas: Option<i32>,
+    /// If true, the ACLs of Users may let clients create topics, add partitions and change the settings of groups, although
+    /// clients can exceed the limits in this way. By default, the operator denies the operations that could exceed a limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust_clients: Option<bool>,
     /// Maximum produce quota of a User, in bytes per second. A User without that quota gets this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]

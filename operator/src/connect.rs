@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reconciles a Connect: its certificates, its User and its workers. The decisions are made in `odradek_plan::connect`.
 //!
-//! This reconciler calls only the API server, so an unresponsive worker cannot delay it. When a Connect is deleted,
+//! This reconciler never calls a worker, so an unresponsive worker cannot delay it. When a Connect is deleted,
 //! garbage collection deletes its objects, but the topics with its settings and offsets remain.
 
 use std::fmt::Debug;
@@ -36,6 +36,7 @@ use crate::context::Context;
 use crate::random;
 use crate::reconcile_error::ReconcileError;
 use crate::resource_writes::update_status;
+use crate::topic::create_for_workers;
 
 /// The kind in metrics, logs and the back-off.
 pub const KIND: &str = "Connect";
@@ -188,6 +189,7 @@ impl Reconciler<'_> {
         if let Some(user) = &user {
             of_user = self.get(&user.name_any()).await.map_err(failed)?;
             account::check(user, of_user.as_ref(), valid.former_listener.as_ref().unwrap_or(&valid.listener))?;
+            Box::pin(create_for_workers(connect, cluster, self.context)).await?;
         }
         let secrets = MountedSecrets { rest, user: of_user.as_ref(), listed: &listed };
         Ok(Box::new(Revision::wanted(connect, &valid, secrets, present, &self.context.settings)))

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use kube::Resource;
 use kube::runtime::events::EventType;
-use odradek_crds::Topic;
+use odradek_crds::{Cluster, Connect, Topic};
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
-use odradek_plan::failure::ValidationError;
+use odradek_plan::failure::{PhaseFailure, ValidationError};
 use odradek_plan::kafka::{KafkaError, KafkaFuture};
 use odradek_plan::managed;
 use odradek_plan::managed::outcome::KafkaChange;
@@ -71,6 +71,36 @@ impl Reconcile for Topic {
             TopicState::Reassigning { .. } => REASSIGNMENT_RETRY,
         })
     }
+}
+
+/// Creates the missing topics of a Connect within the limits of its namespace, if its workers may not create them.
+pub(crate) async fn create_for_workers(
+    connect: &Connect,
+    cluster: Option<&Cluster>,
+    context: &Context,
+) -> Result<(), PhaseFailure> {
+    let state = cluster.map_or(ClusterState::NotFound, ClusterState::of);
+    let ClusterState::Exists(cluster @ ReferencedCluster { has_ready_broker: true, is_paused: false, .. }) = &state
+    else {
+        return Ok(());
+    };
+    for topic in odradek_plan::connect::topics::to_create(connect, cluster) {
+        // The Connect reports invalid names itself, and an outage of the brokers must not stop a rollout of the workers.
+        let Ok(valid) = validate::validate(&topic, &[], &state) else { continue };
+        let Ok(present) = context.kafka.topic(&valid.cluster, topic.topic_name()).await else { break };
+        if present.is_some() {
+            continue;
+        }
+        let mut changes = Vec::new();
+        let (reason, message, stalled) = match topic.apply(valid, cluster, context, &mut changes).await {
+            TopicOutcome::Rejected { reason, message } => (reason, message, true),
+            TopicOutcome::Retrying { reason, message } => (reason, message, false),
+            _ => continue,
+        };
+        let message = format!("cannot create the workers' topic {}: {message}", topic.topic_name());
+        return Err(PhaseFailure { reason, message, stalled });
+    }
+    Ok(())
 }
 
 /// Brings the topic in line with the spec, as far as the limits of its namespace allow.

@@ -15,7 +15,7 @@ use odradek_crds::{Cluster, User};
 use odradek_plan::cluster::reference::{CLUSTER_NOT_AVAILABLE, ClusterState};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::user::known_users::{self, has_access, is_admitted, is_needed};
-use odradek_plan::user::reconcile::{enforce_quota_limits, remove_refused_acls, revoke};
+use odradek_plan::user::reconcile::{enforce_limits, remove_refused_acls, revoke};
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::cluster_key;
 use serde_json::json;
@@ -256,7 +256,7 @@ async fn keep_if_needed(
     if is_unreadable && let ClusterState::Exists(referenced) = &state {
         let user = known_users::stand_in(username, namespace, key);
         remove_refused_acls(&user, username, referenced, kafka).await?;
-        enforce_quota_limits(&user, &[], &state, kafka).await?;
+        enforce_limits(&user, &[], &state, kafka).await?;
     }
     Ok(true)
 }

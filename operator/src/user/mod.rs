@@ -31,7 +31,7 @@ use odradek_plan::user::credential::Credential;
 use odradek_plan::user::known_users::{is_needed, usernames};
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::ValidatedUser;
-use odradek_plan::user::{listener_choice, plan, reconcile, secret, status, validate};
+use odradek_plan::user::{limits, listener_choice, plan, reconcile, secret, status, validate};
 use tracing::{info, warn};
 
 use crate::apply::{ApplyOutcome, apply, phase_failure};
@@ -124,9 +124,9 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
         }
     };
     if !matches!(outcome, UserOutcome::Managed { .. } | UserOutcome::Revoked(_))
-        && let Err(error) = reconcile::enforce_quota_limits(&user, siblings, cluster, &*context.kafka).await
+        && let Err(error) = reconcile::enforce_limits(&user, siblings, cluster, &*context.kafka).await
     {
-        warn!(user = name, namespace = user.namespace(), %error, "cannot enforce the quota limits of the namespace");
+        warn!(user = name, namespace = user.namespace(), %error, "cannot enforce the limits of the namespace");
     }
     update_status(&user, &outcome, context).await
 }
@@ -254,7 +254,9 @@ async fn manage(
         let message = format!("not all brokers serve listener {name} yet; see the rollout of the Cluster");
         return Err(UserOutcome::WaitingForCluster { reason: "WaitingForListener", message });
     }
-    Ok(UserOutcome::Managed { secret, certificate_expires_at, obstacles: obstacles.into_iter().flatten().collect() })
+    let obstacles = obstacles.into_iter().flatten().collect();
+    let is_limited = cluster.has_authorization && !limits::denials(user, &desired.acls, cluster).is_empty();
+    Ok(UserOutcome::Managed { secret, certificate_expires_at, obstacles, is_limited })
 }
 
 /// Renews the certificates in the Secret of a paused or invalid User, its own and those that it trusts, and reports a missing Secret.

@@ -106,6 +106,8 @@ async fn a_new_limit_reaches_paused_users_and_refuses_only_growth(kafka: &TestEn
     set_limits(kafka, json!({"partitions": 5, "producerByteRate": 10})).await;
     until("the paused User has the quota", async || kafka.kafka.user_of("kafka", "c", "team-shop")?.quotas.pop_first())
         .await;
+    let acls = kafka.kafka.user_of("kafka", "c", "team-shop").unwrap().acls;
+    assert_eq!(acls.len(), 3, "Create and Alter are denied: {acls:?}");
 
     let spec = json!({"spec": {"partitions": 6, "config": {"retention.ms": "-1"}}});
     team.api::<Topic>().patch("team-orders", &params, &Patch::Merge(spec)).await.unwrap();

@@ -66,7 +66,12 @@ pub(super) async fn reconcile(
         (None, Some(signed)) => (Proof::Certificate(&signed.identity), signed.annotations()),
         (None, None) => {
             context.users.delete(name).map_err(unusable)?;
-            return Ok(UserOutcome::Managed { secret: None, certificate_expires_at: None, obstacles });
+            return Ok(UserOutcome::Managed {
+                secret: None,
+                certificate_expires_at: None,
+                obstacles,
+                is_limited: false,
+            });
         }
     };
     let listener = client_files::listener(&proof, &cluster.listeners);
@@ -81,7 +86,7 @@ pub(super) async fn reconcile(
     let secret = secret.context("cannot build the key store").map_err(unusable)?;
     context.users.write(&secret).map_err(unusable)?;
     let certificate_expires_at = signed.map(|signed| signed.expires_at);
-    Ok(UserOutcome::Managed { secret: Some(name.to_owned()), certificate_expires_at, obstacles })
+    Ok(UserOutcome::Managed { secret: Some(name.to_owned()), certificate_expires_at, obstacles, is_limited: false })
 }
 
 fn password(user: &User, present: Option<&Secret>, context: &UserContext<'_>) -> Result<Credential, UserOutcome> {

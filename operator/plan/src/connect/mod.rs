@@ -12,4 +12,5 @@ mod pod;
 pub mod revision;
 pub mod rollout;
 pub mod status;
+pub mod topics;
 pub mod validate;

@@ -10,6 +10,7 @@ pub mod client_files;
 pub mod credential;
 pub mod key_store;
 pub mod known_users;
+pub mod limits;
 pub mod listener_choice;
 pub mod plan;
 pub mod reconcile;

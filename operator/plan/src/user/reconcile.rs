@@ -6,6 +6,7 @@ use std::sync::Arc;
 use odradek_crds::User;
 
 use super::credential::Credential;
+use super::limits::{denials, has_limits};
 use super::plan;
 use super::validate::{self, DesiredUser, ValidatedUser};
 use crate::cluster::reference::{ClusterState, ReferencedCluster};
@@ -56,12 +57,12 @@ pub async fn remove_refused_acls(
     kafka.alter_user(&key, username, &UserChanges { deleted_acls, ..UserChanges::default() }).await
 }
 
-/// Lowers the quotas of a User whose spec is not applied to the limits of its namespace. Otherwise a tenant could escape a
+/// Applies the limits of its namespace to the quotas and ACLs of a User whose spec is not applied. Otherwise a tenant could escape a
 /// new limit with a pause or an invalid spec.
 ///
 /// # Errors
-/// Fails if the brokers cannot be reached, or reject the request to read or change the quotas.
-pub async fn enforce_quota_limits(
+/// Fails if the brokers cannot be reached, or reject the request to read or change the user.
+pub async fn enforce_limits(
     user: &User,
     siblings: &[Arc<User>],
     state: &ClusterState,
@@ -70,17 +71,22 @@ pub async fn enforce_quota_limits(
     let key = validate::cluster_key(user);
     let username = validate::managed_name(user);
     let (Some(username), Ok(cluster)) = (username, state.reachable(&key)) else { return Ok(()) };
+    if !has_limits(user, cluster) || cluster.is_paused || validate::check_name(user, siblings, state).is_err() {
+        return Ok(());
+    }
+    let present = kafka.user(&key, username).await?;
     let mut limits = validate::highest_quotas(user, cluster);
-    if limits.is_empty() || cluster.is_paused || validate::check_name(user, siblings, state).is_err() {
+    limits.retain(|quota, limit| present.quotas.get(quota).is_none_or(|present| present.get() > limit.get()));
+    let acls = present.acls.unwrap_or_default();
+    let changes = UserChanges {
+        created_acls: denials(user, &acls, cluster).difference(&acls).cloned().collect(),
+        quotas: limits.into_iter().map(|(quota, limit)| (quota, Some(limit))).collect(),
+        ..UserChanges::default()
+    };
+    if changes == UserChanges::default() {
         return Ok(());
     }
-    let present = kafka.user(&key, username).await?.quotas;
-    limits.retain(|quota, limit| present.get(quota).is_none_or(|present| present.get() > limit.get()));
-    if limits.is_empty() {
-        return Ok(());
-    }
-    let quotas = limits.into_iter().map(|(quota, limit)| (quota, Some(limit))).collect();
-    kafka.alter_user(&key, username, &UserChanges { quotas, ..UserChanges::default() }).await
+    kafka.alter_user(&key, username, &changes).await
 }
 
 /// Changes what differs. Returns what the brokers had before, and the changes.

@@ -25,6 +25,8 @@ pub enum UserOutcome {
         certificate_expires_at: Option<Timestamp>,
         /// What keeps the user from working as the spec says.
         obstacles: Vec<ValidationError>,
+        /// Whether the limits of the namespace deny operations that the spec allows.
+        is_limited: bool,
     },
     /// The Cluster has to change first, which the watch reports.
     WaitingForCluster {
@@ -95,6 +97,10 @@ pub fn status(user: &User, outcome: &UserOutcome, now: &Time) -> UserStatus {
     }
     let new_conditions = match outcome {
         UserOutcome::Managed { obstacles, .. } if !obstacles.is_empty() => summary::refused(obstacles),
+        UserOutcome::Managed { is_limited: true, .. } => summary::reconciled(
+            "the brokers know the user, but deny it the operations that could exceed the limits of this namespace, such as \
+             creating topics; use Topic and Group resources instead",
+        ),
         UserOutcome::Managed { .. } => summary::reconciled("the brokers know the user as the spec describes it"),
         UserOutcome::WaitingForCluster { reason, message } | UserOutcome::Retrying { reason, message } => {
             summary::reconciling(reason, message)
@@ -128,7 +134,7 @@ mod tests {
 
     fn managed(secret: Option<&str>) -> UserOutcome {
         let secret = secret.map(str::to_owned);
-        UserOutcome::Managed { secret, certificate_expires_at: None, obstacles: Vec::new() }
+        UserOutcome::Managed { secret, certificate_expires_at: None, obstacles: Vec::new(), is_limited: false }
     }
 
     fn user(status: Option<UserStatus>) -> User {
@@ -171,7 +177,7 @@ mod tests {
     #[test]
     fn an_obstacle_is_reported_although_the_brokers_have_the_user() {
         let obstacles = vec![ValidationError { reason: "NoListener", message: "add one".into() }];
-        let outcome = UserOutcome::Managed { secret: None, certificate_expires_at: None, obstacles };
+        let outcome = UserOutcome::Managed { secret: None, certificate_expires_at: None, obstacles, is_limited: false };
         let status = status(&user(None), &outcome, &Time(Timestamp::UNIX_EPOCH));
         assert_eq!(ready(&status), "False/NoListener");
         assert_eq!(status.username.as_deref(), Some("shop"));

@@ -12,8 +12,8 @@ use odradek_security::acl::{Acl, ResourceType};
 use odradek_security::quota::{QuotaKey, QuotaValue};
 use odradek_security::sasl::ScramMechanism;
 
-use super::acls;
 use super::status::{self, USER_CONFLICT};
+use super::{acls, limits};
 use crate::cluster::reference::{self, Claim, ClusterState, LIMIT_EXCEEDED, NameKind, ReferencedCluster};
 use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
@@ -54,13 +54,15 @@ pub fn validate(
     let mut errors = Vec::new();
     errors.extend(check_name(user, siblings, cluster).err());
     let rules = user.spec.authorization.as_ref().map(|given| given.acls.as_slice()).unwrap_or_default();
-    let acls = acls::acls(&user.username(), rules).unwrap_or_else(|faults| {
+    let mut acls = acls::acls(&user.username(), rules).unwrap_or_else(|faults| {
         errors.push(ValidationError { reason: "InvalidAcl", message: faults.join("; ") });
         BTreeSet::new()
     });
     let mut quotas = user.spec.quotas.as_ref().map(quotas).unwrap_or_default();
     if let ClusterState::Exists(cluster) = cluster {
         errors.extend(check_acl_access(user, cluster).err());
+        let denials = limits::denials(user, &acls, cluster);
+        acls.extend(denials);
         for (key, highest) in highest_quotas(user, cluster) {
             let own = quotas.get(&key).copied().filter(|own| own.get() <= highest.get());
             quotas.insert(key, own.unwrap_or(highest));

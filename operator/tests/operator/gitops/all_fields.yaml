@@ -32,7 +32,7 @@ spec:
   access:
   - namespaces: {from: Names, names: [team-b, team-a]}
     prefixes: {topics: [a-], groups: [a-], transactionalIds: [a-], users: [a-]}
-    limits: {topics: 10, partitions: 100, groups: 10, users: 10, minReplicas: 3, producerByteRate: 1000, consumerByteRate: 1000, controllerMutationRate: 5}
+    limits: {topics: 10, partitions: 100, groups: 10, users: 10, minReplicas: 3, trustClients: true, producerByteRate: 1000, consumerByteRate: 1000, controllerMutationRate: 5}
   clusterCa: {generate: false, secretName: company-ca, validityDays: 90, renewalDays: 15}
   clientsCa: {generate: false, secretName: company-ca, validityDays: 90, renewalDays: 15}
   metricsNetworkPolicyPeers: &peers

@@ -178,3 +178,24 @@ fn a_successor_that_loses_to_a_user_with_a_certificate_keeps_no_password_valid()
     assert!(is_needed(&users[..1], "a-shop", &key, &cluster()));
     assert!(!is_needed(&users, "a-shop", &key, &cluster()));
 }
+
+#[test]
+fn operations_that_could_exceed_a_limit_are_denied() {
+    let denied = |namespace: &str, limits: &str, type_: &str, operation: &str| -> Vec<String> {
+        let prefixes = "{topics: [a-], groups: [a-], users: [a-]}";
+        let access = format!("[{{namespaces: {{from: All}}, prefixes: {prefixes}, limits: {{{limits}}}}}]");
+        let cluster =
+            ReferencedCluster { access: serde_yaml::from_str(&access).unwrap(), ..ReferencedCluster::default() };
+        let user = user(namespace, "a-shop", EARLY, &acl(&format!("{{type: {type_}, name: a-x}}"), operation));
+        let valid = validate(&user, &[], &ClusterState::Exists(cluster)).unwrap();
+        valid.desired.acls.iter().map(acls::describe).filter(|line| line.starts_with("deny")).collect()
+    };
+    assert_eq!(denied("team", "topics: 9", "topic", "All"), ["deny Create on Topic a-x"]);
+    assert_eq!(denied("team", "minReplicas: 3", "topic", "Create"), ["deny Create on Topic a-x"]);
+    assert_eq!(denied("team", "partitions: 9", "topic", "Alter, AlterConfigs"), ["deny Alter on Topic a-x"]);
+    assert_eq!(denied("team", "groups: 9", "group", "All"), ["deny AlterConfigs on Group a-x"]);
+    for (namespace, limits) in [("kafka", "topics: 9"), ("team", "users: 9"), ("team", "topics: 9, trustClients: true")]
+    {
+        assert_eq!(denied(namespace, limits, "topic", "All"), [""; 0], "{limits}");
+    }
+}
