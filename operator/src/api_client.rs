@@ -26,7 +26,7 @@ use tower::BoxError;
 pub(crate) use self::json::measure;
 use self::json::{ListPart, ListSplitter};
 use self::object::ManagedFields;
-pub(crate) use self::object::TOO_LARGE;
+pub(crate) use self::object::{MAX_MEMORY, TOO_LARGE};
 use crate::planted::{Planted, PlantedBug};
 
 /// The `limit` of a list whose caller reads all pages, as a watch does. Such a page has no managed fields, and has fewer objects
@@ -112,7 +112,7 @@ fn not_found() -> Result<Response<Body>, BoxError> {
 fn over_budget() -> Result<Read, BoxError> {
     let status = Status::failure("the operator cannot spare the memory for this response", "TooLarge");
     let body = serde_json::to_vec(&status.with_code(OVER_BUDGET.as_u16()))?;
-    Ok(Read::Complete(Response::builder().status(OVER_BUDGET).body(body.into())?))
+    Ok(Read::Complete { response: Response::builder().status(OVER_BUDGET).body(body.into())?, memory: 0 })
 }
 
 fn has_parameter(uri: &Uri, parameter: &str) -> bool {
@@ -148,7 +148,7 @@ async fn call(request: Request<Body>, inner: &Client, shared: &Shared) -> Result
     if !has_parameter(request.uri(), &full_page) {
         let reservation = request.extensions().get::<Reservation>().cloned();
         return match read(inner.send(request).await?, false, reservation, &shared.large_responses).await? {
-            Read::Complete(response) => Ok(response),
+            Read::Complete { response, .. } => Ok(response),
             Read::TooLarge { .. } => {
                 Err(format!("these objects would need more than {} MiB of memory", MAX_LIST_MEMORY >> 20).into())
             }
@@ -160,9 +160,11 @@ async fn call(request: Request<Body>, inner: &Client, shared: &Shared) -> Result
         let mut request = Request::from_parts(head.clone(), Body::empty());
         *request.uri_mut() = head.uri.to_string().replace(&full_page, &format!("limit={limit}")).parse()?;
         match read(inner.send(request).await?, true, None, &shared.large_responses).await? {
-            Read::Complete(response) => {
-                if 2 * limit < PAGE_SIZE as usize {
-                    shared.page_sizes.lock().insert(head.uri.path().to_owned(), 2 * limit);
+            Read::Complete { response, memory } => {
+                // A page that is too large is read twice, so the limit grows only if twice this page would fit.
+                let next = if 2 * memory <= MAX_PAGE_MEMORY { 2 * limit } else { limit };
+                if next < PAGE_SIZE as usize {
+                    shared.page_sizes.lock().insert(head.uri.path().to_owned(), next);
                 }
                 return Ok(response);
             }
@@ -175,7 +177,10 @@ async fn call(request: Request<Body>, inner: &Client, shared: &Shared) -> Result
 }
 
 enum Read {
-    Complete(Response<Body>),
+    Complete {
+        response: Response<Body>,
+        memory: usize,
+    },
     /// Only this number of objects at the beginning of the list, at least one, fits into memory.
     TooLarge {
         fitting: usize,
@@ -190,7 +195,7 @@ async fn read(
     large: &Semaphore,
 ) -> Result<Read, BoxError> {
     if !has_objects(&response) {
-        return Ok(Read::Complete(response));
+        return Ok(Read::Complete { response, memory: 0 });
     }
     let (head, mut body) = response.into_parts();
     let (max_memory, fields) =
@@ -231,7 +236,7 @@ async fn read(
     } else {
         output.append(&mut splitter.pending);
     }
-    Ok(Read::Complete(Response::from_parts(head, output.into())))
+    Ok(Read::Complete { response: Response::from_parts(head, output.into()), memory })
 }
 
 #[cfg(test)]

@@ -17,11 +17,12 @@ use kube::core::error_boundary::InvalidObject;
 use kube::runtime::watcher::Event;
 use odradek_crds::{Cluster, Connect, Connector, Group, Topic, User, names};
 use odradek_model::{DEAD_LETTER_TOPIC, TopicName};
+use odradek_plan::managed::settings::is_shortened;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::api_client::{TOO_LARGE, measure};
+use crate::api_client::{MAX_MEMORY, TOO_LARGE, measure};
 use crate::triggers::{NamespacedName, hash};
 
 /// Memory up to which a resource is ordinary. That is enough for a Connector with 20 tasks, or a Cluster with three brokers.
@@ -119,6 +120,8 @@ impl LargeResources {
         all.remove(&key);
         if let Ok(resource) = &mut object.0 {
             let memory = measure(&serde_json::to_vec(resource).expect("a resource is plain JSON")).memory;
+            // The reconciliation reads the whole resource.
+            let memory = if is_shortened(&*resource) { memory.max(MAX_MEMORY) } else { memory };
             let (excess, is_reduced) = (memory.saturating_sub(ORDINARY_MEMORY), resource.reduce());
             if excess == 0 {
                 return;

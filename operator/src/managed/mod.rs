@@ -16,6 +16,7 @@ use odradek_plan::failure::ValidationError;
 use odradek_plan::managed::limits;
 use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome};
 use odradek_plan::managed::resource::{ManagedResource, claim, cluster_key, is_same_object};
+use odradek_plan::managed::settings::is_shortened;
 use tracing::info;
 
 use crate::caches::Cache;
@@ -92,7 +93,10 @@ pub(crate) async fn reconcile<K: Reconcile>(
     // A mistake in the spec does not cancel the policy for an existing object.
     let may_have_object = valid.is_ok() || claim(resource) == Claim::Owner;
     let needs_finalizer = may_have_object && resource.fields().deletion_policy == DeletionPolicy::Delete;
-    resource_writes::sync_finalizer(resource, needs_finalizer, &context.client).await?;
+    // A shortened resource may lack the finalizers of others, which the write would remove.
+    if !is_shortened(resource) {
+        resource_writes::sync_finalizer(resource, needs_finalizer, &context.client).await?;
+    }
     let mut changes = Vec::new();
     let outcome = match (valid, reference::pause(resource.fields().paused, &key, cluster), cluster.reachable(&key)) {
         (Err(errors), _, _) => Outcome::Invalid(errors),

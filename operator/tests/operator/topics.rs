@@ -286,6 +286,10 @@ async fn deletion_follows_the_policy(test: &TestEnvironment) {
     let topic_object = wait(test, "goes", "Ready", "True/Reconciled").await;
     assert_eq!(test.api::<Topic>().get("goes").await.unwrap().finalizers(), [names::FINALIZER]);
     assert_eq!(topic_object.topic_name(), "goes");
+    let deep = (0..70).fold(json!(0), |inner, _| json!([inner]));
+    let too_large = Patch::Merge(json!({"spec": {"config": {"x": deep}}}));
+    test.api::<Topic>().patch("goes", &PatchParams::default(), &too_large).await.unwrap();
+    wait(test, "goes", "Stalled", "True/TooLarge").await;
     test.api::<Topic>().delete("goes", &DeleteParams::default()).await.unwrap();
     until_deleted(test, "goes").await;
     assert!(test.kafka.topic_of(&test.namespace, "c", "goes").is_none());

@@ -13,6 +13,7 @@ use crate::cluster::settings;
 use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
 use crate::managed::resource::{check_owner, cluster_key};
+use crate::managed::settings::invalid;
 
 /// A valid Group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +43,7 @@ pub fn validate(
     // First, since `claim` reads the reason of the first error from the status.
     let mut errors = Vec::from_iter(check_owner(group, siblings, cluster).err());
     let config = settings::group_settings(&group.spec.config).unwrap_or_else(|faults| {
-        errors.push(ValidationError { reason: "InvalidConfig", message: faults.join("; ") });
+        errors.push(invalid(group, &faults));
         BTreeMap::default()
     });
     if !errors.is_empty() {

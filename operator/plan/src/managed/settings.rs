@@ -3,8 +3,29 @@
 
 use std::collections::BTreeMap;
 
+use kube_core::{Resource, ResourceExt};
+
 use super::outcome::{KafkaChange, Outcome};
 use super::resource::ManagedResource;
+use crate::failure::ValidationError;
+
+/// The only setting and the only annotation of a resource that was too large to be read whole. No such setting exists, so the
+/// resource is invalid. Like any invalid resource, it keeps its object and can be deleted.
+pub const SHORTENED: &str = "odradek.dev/shortened";
+
+/// Whether the settings and a part of the metadata were dropped when the resource was read.
+pub fn is_shortened(resource: &impl Resource) -> bool {
+    resource.annotations().contains_key(SHORTENED)
+}
+
+/// The error for these faults of `spec.config`.
+pub(crate) fn invalid(resource: &impl Resource, faults: &[String]) -> ValidationError {
+    if is_shortened(resource) {
+        let message = "this resource is too large or too deeply nested for the operator; shorten its spec and metadata";
+        return ValidationError { reason: "TooLarge", message: message.into() };
+    }
+    ValidationError { reason: "InvalidConfig", message: faults.join("; ") }
+}
 
 /// The changes that lead to the wanted settings. `None` removes a setting.
 pub(crate) fn difference(

@@ -12,6 +12,7 @@ use crate::cluster::settings;
 use crate::failure::ValidationError;
 use crate::kafka::{ClusterKey, NewTopic};
 use crate::managed::resource::{check_owner, cluster_key};
+use crate::managed::settings::invalid;
 
 /// A valid Topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +49,7 @@ pub fn validate(
         }
     }
     let config = settings::topic_settings(&topic.spec.config).unwrap_or_else(|faults| {
-        errors.push(ValidationError { reason: "InvalidConfig", message: faults.join("; ") });
+        errors.push(invalid(topic, &faults));
         BTreeMap::default()
     });
     if !errors.is_empty() {
