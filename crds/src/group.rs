@@ -75,6 +75,11 @@ pub struct GroupStatus {
     #[schemars(length(max = 253))]
     pub group_name: Option<String>,
 
+    /// The operator's proof that this resource has taken over the group, and when. Unset in the Cluster's own namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub owner_signature: Option<String>,
+
     /// Ready, Reconciling and Stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::conditions")]

@@ -108,6 +108,11 @@ pub struct TopicStatus {
     #[schemars(length(max = 64))]
     pub topic_id: Option<String>,
 
+    /// The operator's proof that this resource has taken over the topic, and when. Unset in the Cluster's own namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub owner_signature: Option<String>,
+
     /// Actual number of partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<i32>,

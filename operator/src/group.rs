@@ -46,8 +46,16 @@ impl Reconcile for Group {
             .unwrap_or_else(|error| GroupOutcome::of_error(&error))
     }
 
-    async fn write_status(&self, outcome: &GroupOutcome, context: &Context) -> Result<bool, CallError> {
-        let status = status::status(self, outcome, &Context::now());
+    async fn write_status(
+        &self,
+        outcome: &GroupOutcome,
+        signature: Option<String>,
+        context: &Context,
+    ) -> Result<bool, CallError> {
+        let mut status = status::status(self, outcome, &Context::now());
+        if signature.is_some() && status.group_name.as_deref() == Some(self.group_name()) {
+            status.owner_signature = signature;
+        }
         resource_writes::update_status(self, self.status.as_ref(), &status, |of| &of.conditions, context).await
     }
 

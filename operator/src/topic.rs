@@ -48,8 +48,16 @@ impl Reconcile for Topic {
         apply_within_limits(self, valid, cluster, context, changes).await.unwrap_or_else(Into::into)
     }
 
-    async fn write_status(&self, outcome: &TopicOutcome, context: &Context) -> Result<bool, CallError> {
-        let status = status::status(self, outcome, &Context::now());
+    async fn write_status(
+        &self,
+        outcome: &TopicOutcome,
+        signature: Option<String>,
+        context: &Context,
+    ) -> Result<bool, CallError> {
+        let mut status = status::status(self, outcome, &Context::now());
+        if signature.is_some() && status.topic_id.is_some() {
+            status.owner_signature = signature;
+        }
         let changed =
             resource_writes::update_status(self, self.status.as_ref(), &status, |of| &of.conditions, context).await?;
         let known = self.status.as_ref().and_then(|status| status.topic_id.as_ref());

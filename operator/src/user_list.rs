@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads, writes and deletes the Secret with a Cluster's list of known users (`odradek_plan::user::known_users`).
+//! Reads, writes and deletes the Secret with a Cluster's list of known users (`odradek_plan::user::known_users`). The same
+//! Secret holds the key for the signatures of Topics and Groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::apply::ApplyError;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::context::known_users::ClusterUsers;
-use crate::live_cluster;
+use crate::{live_cluster, random};
 
 /// The known users of a Cluster. Reads its list, unless that has been done before.
 pub(crate) async fn load(key: &ClusterKey, context: &Context) -> Result<Arc<ClusterUsers>, CallError> {
@@ -61,6 +62,9 @@ async fn read_first(
 
 fn adopt(users: &ClusterUsers, live: Secret) -> ObjectMeta {
     users.add_read(known_users::listed(&live));
+    if let Some(found) = known_users::signing_key(&live) {
+        users.signing_key.get_or_init(|| found);
+    }
     live.metadata
 }
 
@@ -117,7 +121,8 @@ async fn put(
     let was_dirty = users.is_dirty.swap(false, Ordering::SeqCst);
     let (mut all, new) = (users.listed().unwrap_or_default(), users.waiting());
     all.extend(new.clone());
-    let secret = known_users::secret(metadata, all);
+    let signing_key = users.signing_key.get().copied().unwrap_or_else(random::bytes);
+    let secret = known_users::secret(metadata, all, &signing_key);
     let (name, api) = (secret.name_any(), secrets(key, context));
     let params = PostParams { field_manager: Some(OPERATOR.into()), ..PostParams::default() };
     let written = if secret.metadata.resource_version.is_some() {
@@ -128,6 +133,7 @@ async fn put(
     users.is_dirty.fetch_or(was_dirty && written.is_err(), Ordering::SeqCst);
     let written = written?;
     users.add_written(new);
+    users.signing_key.get_or_init(|| signing_key);
     Ok(written.metadata)
 }
 

@@ -2,11 +2,12 @@
 //! Caches each Cluster's list of known users, so that the list is read only once and is written only after changes.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use kube::api::ObjectMeta;
 use odradek_plan::kafka::ClusterKey;
+use odradek_plan::managed::signature::SigningKey;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedMutexGuard};
 
@@ -30,6 +31,8 @@ pub struct ClusterUsers {
     pub stored: tokio::sync::Mutex<Option<ObjectMeta>>,
     /// Whether the Secret lacks a change that no User waits for, such as a removal.
     pub is_dirty: AtomicBool,
+    /// The key in the Secret, once it was read or written.
+    pub signing_key: OnceLock<SigningKey>,
     /// One entry for each name whose lock is held or awaited.
     names: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }

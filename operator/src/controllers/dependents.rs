@@ -95,6 +95,7 @@ struct Rank {
     /// The name in Kafka.
     name: String,
     claim: Claim,
+    signature: Option<String>,
     uid: Option<String>,
 }
 
@@ -136,6 +137,7 @@ fn managed_rank<K: ManagedResource>(of: &K) -> Rank {
         cluster: resource::cluster_key(of),
         name: of.fields().name.into(),
         claim: resource::claim(of),
+        signature: of.fields().signature.map(str::to_owned),
         uid: of.uid(),
     }
 }
@@ -147,7 +149,13 @@ fn trigger_rivals<K: ManagedResource>(cache: &Cache<K>, changed: &BTreeMap<Strin
 /// Triggers the other Users with the same name, the Connect of a User, and the revocations once a User no longer needs its name.
 pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<User>>) + Send {
     use user::validate::{claim, cluster_key};
-    let rank = |of: &User| Rank { cluster: cluster_key(of), name: of.name_any(), claim: claim(of), uid: of.uid() };
+    let rank = |of: &User| Rank {
+        cluster: cluster_key(of),
+        name: of.name_any(),
+        claim: claim(of),
+        signature: None,
+        uid: of.uid(),
+    };
     let needs = |of: &User| hash(&(&of.metadata.uid, of.metadata.generation, user::status::is_blocked(of)));
     let (mut by_rank, mut by_needs) = (ChangeTracker::default(), ChangeTracker::default());
     move |event| {

@@ -2,8 +2,6 @@
 //! Reads the facts for `odradek_plan::managed::deletion` from the API server, and carries out its decision.
 
 use kube::ResourceExt;
-use kube::api::{Api, ListParams};
-use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
 use odradek_crds::{DeletionPolicy, names};
 use odradek_plan::cluster::reference::{ClusterState, DELETION_PAUSED};
@@ -14,9 +12,9 @@ use odradek_plan::managed::resource::{Fields, ManagedResource, cluster_key};
 use odradek_plan::summary::DELETION_FAILED;
 use tracing::info;
 
-use crate::api_client::PAGE_SIZE;
+use super::owner::{live_namesakes, verify};
 use crate::caches::Cache;
-use crate::calls::{CallError, with_timeout};
+use crate::calls::CallError;
 use crate::context::Context;
 use crate::planted::PlantedBug;
 use crate::{live_cluster, resource_writes};
@@ -109,7 +107,8 @@ async fn decide<K: ManagedResource, State>(
     if context.planted.has(PlantedBug::SuccessorIgnored) {
         namesakes.siblings.clear();
     }
-    let decision = deletion::decide(resource, &namesakes.siblings, &cluster);
+    let (verified, siblings) = verify(resource, &namesakes.siblings, &cluster, context).await?;
+    let decision = deletion::decide(&verified, &siblings, &cluster);
     if let Deletion::Delete(_) = decision
         && let Some(waiting) = namesakes.delay(resource, context.successor_wait, Context::now().0)
     {
@@ -122,45 +121,4 @@ async fn decide<K: ManagedResource, State>(
         return Ok(Deletion::Delete(id.to_owned()));
     }
     Ok(decision)
-}
-
-/// The other resources with the same name. The cache may lack one that was created with the same commit as this one was deleted.
-async fn live_namesakes<K: ManagedResource>(
-    resource: &K,
-    cluster: &ClusterState,
-    cache: &Cache<K>,
-    context: &Context,
-) -> Result<Namesakes<K>, CallError> {
-    let (mut namesakes, call) = (Namesakes::default(), format!("list {}s", K::KIND));
-    // The name of a group can have the special characters of a field selector.
-    let name = resource.fields().name.replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=");
-    for namespace in cache.namespaces() {
-        let api: Api<DeserializeGuard<K>> = match &namespace {
-            Some(namespace) => Api::namespaced(context.client.clone(), namespace),
-            None => Api::all(context.client.clone()),
-        };
-        for field in [K::NAME_FIELD, "metadata.name"] {
-            let mut params = ListParams::default().fields(&format!("{field}={name}")).limit(PAGE_SIZE);
-            loop {
-                let page = match with_timeout(call.clone(), api.list(&params)).await {
-                    Ok(page) => page,
-                    // The definition of an earlier version has no selectable field.
-                    Err(error) if error.code() == Some(400) && params.field_selector.take().is_some() => continue,
-                    // Another watched namespace is deleted, and the operator's permissions with it.
-                    Err(error)
-                        if error.code() == Some(403) && namespace.is_some() && namespace != resource.namespace() =>
-                    {
-                        break;
-                    }
-                    Err(error) => return Err(error),
-                };
-                for other in page.items {
-                    namesakes.add(other, resource, cluster);
-                }
-                let Some(token) = page.metadata.continue_.filter(|token| !token.is_empty()) else { break };
-                params.continue_token = Some(token);
-            }
-        }
-    }
-    Ok(namesakes)
 }

@@ -2,6 +2,7 @@
 //! Reconciles a `Topic` or a `Group`: validate -> compare with Kafka -> change -> status.
 
 mod deletion;
+mod owner;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use odradek_plan::managed::limits;
 use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome};
 use odradek_plan::managed::resource::{ManagedResource, claim, cluster_key, is_same_object};
 use odradek_plan::managed::settings::is_shortened;
+use odradek_plan::managed::signature::takes_over;
 use tracing::info;
 
 use crate::caches::Cache;
@@ -55,10 +57,12 @@ pub(crate) trait Reconcile: ManagedResource {
         changes: &mut Vec<KafkaChange>,
     ) -> impl Future<Output = Outcome<Self::State>> + Send;
 
-    /// Writes the status and publishes events if it has changed; true if so.
+    /// Writes the status and publishes events if it has changed; true if so. A new `signature` is written only once the
+    /// resource has an object.
     fn write_status(
         &self,
         outcome: &Outcome<Self::State>,
+        signature: Option<String>,
         context: &Context,
     ) -> impl Future<Output = Result<bool, CallError>> + Send;
 
@@ -84,12 +88,12 @@ pub(crate) async fn reconcile<K: Reconcile>(
         return Ok(Action::requeue(CACHE_RETRY));
     }
     if resource.meta().deletion_timestamp.is_some() {
-        return match deletion::finalize(resource, K::cache(context), context).await? {
-            Some(waiting) => update_status(resource, &waiting, context).await,
+        return match Box::pin(deletion::finalize(resource, K::cache(context), context)).await? {
+            Some(waiting) => update_status(resource, &waiting, None, context).await,
             None => Ok(Action::await_change()),
         };
     }
-    let valid = resource.validate(&siblings, cluster);
+    let (valid, signature) = Box::pin(validate_and_sign(resource, &siblings, cluster, context)).await?;
     // A mistake in the spec does not cancel the policy for an existing object.
     let may_have_object = valid.is_ok() || claim(resource) == Claim::Owner;
     let needs_finalizer = may_have_object && resource.fields().deletion_policy == DeletionPolicy::Delete;
@@ -112,7 +116,27 @@ pub(crate) async fn reconcile<K: Reconcile>(
             context.publish_event(&resource.object_ref(&()), None, EventType::Normal, reason, "Reconcile", note).await;
         }
     }
-    update_status(resource, &outcome, context).await
+    update_status(resource, &outcome, signature, context).await
+}
+
+type Validation<K> = Result<<K as Reconcile>::Valid, Vec<ValidationError>>;
+
+/// Validates a resource. Also returns a new signature if the resource takes over its object.
+async fn validate_and_sign<K: Reconcile>(
+    resource: &K,
+    siblings: &[Arc<K>],
+    cluster: &ClusterState,
+    context: &Context,
+) -> Result<(Validation<K>, Option<String>), CallError> {
+    let (resource, siblings) = owner::verify(resource, siblings, cluster, context).await?;
+    let mut signature = None;
+    if takes_over(&resource, &siblings, cluster) {
+        if let Some(conflict) = owner::unreadable_conflict(&resource, cluster, K::cache(context), context).await? {
+            return Ok((Err(vec![conflict]), None));
+        }
+        signature = owner::sign(&resource, &siblings, context).await?;
+    }
+    Ok((resource.validate(&siblings, cluster), signature))
 }
 
 /// Those of the objects in Kafka that count towards the limits of a resource's namespace.
@@ -130,10 +154,11 @@ pub(crate) fn counted<K: Reconcile>(
 async fn update_status<K: Reconcile>(
     resource: &K,
     outcome: &Outcome<K::State>,
+    signature: Option<String>,
     context: &Context,
 ) -> Result<Action, ReconcileError> {
     let (kind, namespace, name) = (K::KIND.name(), resource.namespace().unwrap_or_default(), resource.name_any());
-    let changed = resource.write_status(outcome, context).await?;
+    let changed = resource.write_status(outcome, signature, context).await?;
     let interval = match outcome {
         Outcome::Applied(state) => K::interval(state),
         Outcome::Invalid(errors) if errors.iter().all(|error| error.reason != K::CONFLICT) => Some(RESYNC),

@@ -52,6 +52,7 @@ async fn other_namespaces_use_a_cluster_within_their_prefixes() {
     scenario!(a_new_limit_reaches_paused_users_and_refuses_only_growth(&kafka, &teams[0]));
     scenario!(limits_hold_against_a_tenant_who_wants_more(&kafka, &teams[1]));
     scenario!(attacks_are_refused(&kafka, &teams));
+    scenario!(a_forged_status_moves_no_topic(&kafka, &teams));
     scenario!(access_ends_with_its_entry(&kafka, &teams[0]));
     scenario!(the_list_of_users_lives_as_long_as_the_data(&kafka, &teams[0]));
     controllers.abort();
@@ -180,6 +181,24 @@ async fn attacks_are_refused(kafka: &TestEnvironment, [team, rival]: &[TestEnvir
     until_deleted(rival, "team-shop").await;
     let known = kafka.kafka.user_of("kafka", "c", "team-shop").unwrap();
     assert_eq!((known.acls.len(), known.passwords.len()), (1, 0));
+}
+
+async fn a_forged_status_moves_no_topic(kafka: &TestEnvironment, [forger, owner]: &[TestEnvironment; 2]) {
+    let (name, params, topics) = ("team-shared", PatchParams::default(), forger.api::<Topic>());
+    // The forger's Topic is the older one, and waits under another name.
+    forger.create::<Topic>(&(topic(name) + "  topicName: parked\n  deletionPolicy: Delete\n")).await;
+    owner.create::<Topic>(&topic(name)).await;
+    topic_is(owner, name, "True/Reconciled").await;
+    until_cached(owner, &kafka.context.topics, name).await;
+    topics.patch(name, &params, &Patch::Merge(json!({"spec": {"topicName": name}}))).await.unwrap();
+    topic_is(forger, name, "True/TopicConflict").await;
+
+    let copied = json!({"status": owner.api::<Topic>().get(name).await.unwrap().status});
+    topics.patch_status(name, &params, &Patch::Merge(copied)).await.unwrap();
+    topics.patch(name, &params, &Patch::Merge(json!({"spec": {"config": {"retention.ms": 1}}}))).await.unwrap();
+    topic_is(forger, name, "True/TopicConflict").await;
+    topic_is(owner, name, "True/Reconciled").await;
+    assert!(kafka.kafka.topic_of("kafka", "c", name).unwrap().config.is_empty());
 }
 
 async fn access_ends_with_its_entry(kafka: &TestEnvironment, team: &TestEnvironment) {

@@ -38,6 +38,7 @@ pub fn status(group: &Group, outcome: &GroupOutcome, now: &Time) -> GroupStatus 
     GroupStatus {
         observed_generation: generation,
         group_name: applied.or(previous.group_name),
+        owner_signature: previous.owner_signature,
         conditions: conditions::merge(&previous.conditions, new_conditions, generation, now),
     }
 }

@@ -12,6 +12,7 @@ use super::outcome::{Outcome, POSSIBLE_SUCCESSOR};
 use super::resource::{ManagedResource, check_access, check_owner, claim, cluster_key, is_same_object};
 use crate::cluster::reference::{self, Claim, ClusterState, DELETION_PAUSED};
 use crate::conditions;
+use crate::failure::ValidationError;
 
 /// How long a deletion waits for a resource that may be a successor with a mistake. Anybody can create such a resource, so the
 /// wait has to end.
@@ -110,6 +111,13 @@ impl<K: ManagedResource> Namesakes<K> {
             Err(_) if remains && is_admitted => self.unreadable = Some(described),
             Ok(_) | Err(_) => {}
         }
+    }
+
+    /// The error for a resource that would take over the object, if an unreadable resource may be the owner.
+    pub fn unreadable_conflict(&self) -> Option<ValidationError> {
+        let (other, noun) = (self.unreadable.as_ref()?, K::OBJECT.description());
+        let message = format!("the operator cannot read {other}, which may manage this {noun}; correct or delete it");
+        Some(ValidationError { reason: K::CONFLICT, message })
     }
 
     /// The status while a deletion that is otherwise due has to wait; `wait` is [`SUCCESSOR_WAIT`].

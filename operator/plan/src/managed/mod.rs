@@ -6,3 +6,4 @@ pub mod limits;
 pub mod outcome;
 pub mod resource;
 pub mod settings;
+pub mod signature;

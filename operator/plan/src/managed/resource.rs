@@ -31,6 +31,9 @@ pub trait ManagedResource:
 
     fn fields(&self) -> Fields<'_>;
 
+    /// Removes [`Fields::signature`] from this copy of the resource.
+    fn remove_signature(&mut self);
+
     /// Whether this id belongs to the object that the spec names. A tenant may be able to write any id into the status, whereas
     /// the Cluster has admitted the name.
     ///
@@ -54,6 +57,8 @@ pub struct Fields<'a> {
     pub deletion_policy: DeletionPolicy,
     /// The topic id or the group id in the status; `None` if the resource has never managed the object.
     pub id: Option<&'a str>,
+    /// `status.ownerSignature`.
+    pub signature: Option<&'a str>,
     pub observed_generation: Option<i64>,
     pub conditions: &'a [Condition],
 }
@@ -64,6 +69,12 @@ impl ManagedResource for Topic {
     const NAME_FIELD: &'static str = "spec.topicName";
     const CONFLICT: &'static str = "TopicConflict";
 
+    fn remove_signature(&mut self) {
+        if let Some(status) = &mut self.status {
+            status.owner_signature = None;
+        }
+    }
+
     fn fields(&self) -> Fields<'_> {
         let status = self.status.as_ref();
         Fields {
@@ -72,6 +83,7 @@ impl ManagedResource for Topic {
             paused: self.spec.paused,
             deletion_policy: self.deletion_policy(),
             id: status.and_then(|status| status.topic_id.as_deref()),
+            signature: status.and_then(|status| status.owner_signature.as_deref()),
             observed_generation: status.and_then(|status| status.observed_generation),
             conditions: status.map_or(&[], |status| &status.conditions),
         }
@@ -92,6 +104,12 @@ impl ManagedResource for Group {
     const NAME_FIELD: &'static str = "spec.groupName";
     const CONFLICT: &'static str = "GroupConflict";
 
+    fn remove_signature(&mut self) {
+        if let Some(status) = &mut self.status {
+            status.owner_signature = None;
+        }
+    }
+
     fn fields(&self) -> Fields<'_> {
         let status = self.status.as_ref();
         Fields {
@@ -102,6 +120,7 @@ impl ManagedResource for Group {
             // Access and conflicts are checked for the name in the spec. The status has another one after a restore under a
             // new name, or after an edit during the first reconciliation.
             id: status.and_then(|status| status.group_name.as_deref()).filter(|name| *name == self.group_name()),
+            signature: status.and_then(|status| status.owner_signature.as_deref()),
             observed_generation: status.and_then(|status| status.observed_generation),
             conditions: status.map_or(&[], |status| &status.conditions),
         }
@@ -116,7 +135,8 @@ impl ManagedResource for Group {
     }
 }
 
-/// Checks whether the resource may manage the object of its name. `siblings` are the other resources for that object.
+/// Checks whether the resource may manage the object of its name. `siblings` are the other resources for that object. The
+/// caller has removed all forged signatures.
 pub(crate) fn check_owner<K: ManagedResource>(
     resource: &K,
     siblings: &[Arc<K>],
@@ -125,7 +145,13 @@ pub(crate) fn check_owner<K: ManagedResource>(
     check_access(resource, cluster)?;
     // A resource that the Cluster does not admit must not keep the object from others.
     let admitted = siblings.iter().filter(|other| check_access(other.as_ref(), cluster).is_ok());
-    let Some(owner) = reference::other_owner(resource, admitted, claim) else { return Ok(()) };
+    // What a tenant cannot forge decides between namespaces. Within a namespace, the statuses decide.
+    let proven = admitted.clone().map(Arc::as_ref).chain([resource]).filter(|of| precedence(*of).is_some());
+    let latest = proven.max_by_key(|of| (precedence(*of), of.namespace()));
+    let is_neighbour = |other: &K| other.meta().namespace == resource.meta().namespace;
+    let rivals = admitted.filter(|other| latest.is_none() || is_neighbour(other.as_ref()));
+    let by_status = reference::other_owner(resource, rivals, claim).map(Arc::as_ref);
+    let Some(owner) = latest.filter(|latest| !is_neighbour(latest)).or(by_status) else { return Ok(()) };
     let (noun, Fields { name, cluster_ref, .. }) = (K::OBJECT.description(), resource.fields());
     Err(ValidationError {
         reason: K::CONFLICT,
@@ -133,9 +159,29 @@ pub(crate) fn check_owner<K: ManagedResource>(
             "{noun} {name} of Cluster {} is managed by {} {}; delete one of the two, which keeps the {noun} for the other",
             cluster_ref.name,
             K::KIND,
-            reference::name_from(owner.as_ref(), resource)
+            reference::name_from(owner, resource)
         ),
     })
+}
+
+/// Ranks the resources that have provably managed their object, the last one highest. That is the time in the signature. No tenant
+/// writes in the Cluster's own namespace, so an owner there needs no signature, and outranks all others.
+pub(super) fn precedence<K: ManagedResource>(resource: &K) -> Option<i64> {
+    match (claim(resource), is_of_tenant(resource)) {
+        (Claim::Owner, false) => Some(i64::MAX),
+        (Claim::Owner | Claim::FormerOwner, true) => signed_at(resource),
+        _ => None,
+    }
+}
+
+/// The time in the signature, in milliseconds.
+pub(super) fn signed_at<K: ManagedResource>(resource: &K) -> Option<i64> {
+    resource.fields().signature?.split_once('.')?.0.parse().ok()
+}
+
+/// Whether the resource is in another namespace than its Cluster.
+pub fn is_of_tenant<K: ManagedResource>(resource: &K) -> bool {
+    cluster_key(resource).namespace != resource.namespace().unwrap_or_default()
 }
 
 /// The claim of a resource, from its status.

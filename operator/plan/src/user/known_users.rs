@@ -29,6 +29,7 @@ use crate::OPERATOR;
 use crate::cluster::reference::{self, ClusterState, LIMIT_EXCEEDED, NameKind};
 use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
+use crate::managed::signature::SigningKey;
 use crate::ownership::OwnershipError;
 
 /// The bytes of names and namespaces that the list can hold, which is enough for 10,000 users with names of 60 characters. An
@@ -37,6 +38,9 @@ const CAPACITY: usize = 700_000;
 
 /// Type of the Secret. Unlike an owner reference, it survives a backup.
 const TYPE: &str = "odradek.dev/known-users";
+
+/// The entry of the Secret with the key that signs the statuses of Topics and Groups. No User has a capital letter in its name.
+const SIGNING_KEY: &str = "SigningKey";
 
 /// The metadata of a new Secret. The Cluster owns the Secret only if the data ends with the Cluster's pods.
 pub fn metadata(cluster: &Cluster) -> ObjectMeta {
@@ -51,10 +55,11 @@ pub fn metadata(cluster: &Cluster) -> ObjectMeta {
 }
 
 /// The Secret that lists these users with their namespaces.
-pub fn secret(mut metadata: ObjectMeta, users: BTreeMap<String, String>) -> Secret {
+pub fn secret(mut metadata: ObjectMeta, users: BTreeMap<String, String>, signing_key: &SigningKey) -> Secret {
     // One empty entry clears the managed fields. They would repeat each name, in each write and in each watch of metadata.
     metadata.managed_fields = Some(vec![ManagedFieldsEntry::default()]);
     let entries = users.into_iter().map(|(username, namespace)| (key(&username), ByteString(namespace.into_bytes())));
+    let entries = entries.chain([(SIGNING_KEY.to_owned(), ByteString(signing_key.to_vec()))]);
     Secret { metadata, type_: Some(TYPE.into()), data: Some(entries.collect()), ..Secret::default() }
 }
 
@@ -77,9 +82,14 @@ fn key(username: &str) -> String {
 
 /// The listed users with their namespaces.
 pub fn listed(secret: &Secret) -> BTreeMap<String, String> {
-    let entries = secret.data.iter().flatten();
+    let entries = secret.data.iter().flatten().filter(|(key, _)| key.as_str() != SIGNING_KEY);
     let namespace = |value: &ByteString| String::from_utf8_lossy(&value.0).into_owned();
     entries.map(|(key, value)| (key.replace('_', "="), namespace(value))).collect()
+}
+
+/// The key that is stored beside the list.
+pub fn signing_key(secret: &Secret) -> Option<SigningKey> {
+    secret.data.as_ref()?.get(SIGNING_KEY)?.0.as_slice().try_into().ok()
 }
 
 /// The name of the User resources for a user.
@@ -214,7 +224,8 @@ mod tests {
     #[test]
     fn the_secret_lists_users_by_its_keys() {
         let users = [("CN=shop", "shop"), ("a.b", "shop")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let secret = secret(ObjectMeta::default(), users.clone().into());
+        let secret = secret(ObjectMeta::default(), users.clone().into(), &[7; 32]);
+        assert_eq!(signing_key(&secret), Some([7; 32]));
         assert!(secret.data.as_ref().unwrap().contains_key("CN_shop"));
         assert_eq!(listed(&secret), users.into());
         assert!(check_type(&secret).is_ok() && check_type(&Secret::default()).is_err());
