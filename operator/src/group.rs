@@ -14,6 +14,7 @@ use odradek_plan::kafka::{KafkaError, KafkaFuture};
 use odradek_plan::managed::limits;
 use odradek_plan::managed::outcome::KafkaChange;
 use odradek_plan::managed::resource::ManagedResource;
+use odradek_plan::pause::Observation;
 
 use crate::caches::Cache;
 use crate::calls::CallError;
@@ -44,6 +45,10 @@ impl Reconcile for Group {
         apply_within_limit(self, &valid, cluster, context, changes)
             .await
             .unwrap_or_else(|error| GroupOutcome::of_error(&error))
+    }
+
+    async fn observe(&self, valid: &ValidatedGroup, context: &Context) -> Observation {
+        reconcile::observe(self, valid, &*context.kafka).await.unwrap_or(Observation::Failed)
     }
 
     async fn write_status(

@@ -12,6 +12,7 @@ use odradek_plan::failure::{PhaseFailure, ValidationError};
 use odradek_plan::kafka::{KafkaError, KafkaFuture};
 use odradek_plan::managed;
 use odradek_plan::managed::outcome::KafkaChange;
+use odradek_plan::pause::Observation;
 use odradek_plan::topic::status::{self, TopicOutcome, TopicState};
 use odradek_plan::topic::validate::{self, ValidatedTopic};
 use odradek_plan::topic::{limits, reconcile};
@@ -46,6 +47,10 @@ impl Reconcile for Topic {
         changes: &mut Vec<KafkaChange>,
     ) -> TopicOutcome {
         apply_within_limits(self, valid, cluster, context, changes).await.unwrap_or_else(Into::into)
+    }
+
+    async fn observe(&self, valid: &ValidatedTopic, context: &Context) -> Observation {
+        reconcile::observe(valid, &*context.kafka).await.unwrap_or(Observation::Failed)
     }
 
     async fn write_status(

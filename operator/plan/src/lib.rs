@@ -20,6 +20,7 @@ pub mod group;
 pub mod kafka;
 pub mod managed;
 pub mod ownership;
+pub mod pause;
 pub mod placement;
 pub mod quantity;
 pub mod request_history;

@@ -19,6 +19,7 @@ use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome};
 use odradek_plan::managed::resource::{ManagedResource, claim, cluster_key, is_same_object};
 use odradek_plan::managed::settings::is_shortened;
 use odradek_plan::managed::signature::takes_over;
+use odradek_plan::pause::Observation;
 use tracing::info;
 
 use crate::caches::Cache;
@@ -56,6 +57,9 @@ pub(crate) trait Reconcile: ManagedResource {
         context: &Context,
         changes: &mut Vec<KafkaChange>,
     ) -> impl Future<Output = Outcome<Self::State>> + Send;
+
+    /// Checks whether the object of a paused resource works.
+    fn observe(&self, valid: &Self::Valid, context: &Context) -> impl Future<Output = Observation> + Send;
 
     /// Writes the status and publishes events if it has changed; true if so. A new `signature` is written only once the
     /// resource has an object.
@@ -104,7 +108,8 @@ pub(crate) async fn reconcile<K: Reconcile>(
     let mut changes = Vec::new();
     let outcome = match (valid, reference::pause(resource.fields().paused, &key, cluster), cluster.reachable(&key)) {
         (Err(errors), _, _) => Outcome::Invalid(errors),
-        (Ok(_), Some(reason), _) => Outcome::Paused(reason),
+        (Ok(valid), Some(reason), Ok(_)) => Outcome::Paused(reason, resource.observe(&valid, context).await),
+        (Ok(_), Some(reason), Err(cause)) => Outcome::Paused(reason, Observation::of_unreachable(cause)),
         (Ok(_), None, Err((reason, message))) => Outcome::WaitingForCluster { reason, message },
         (Ok(valid), None, Ok(reachable)) => resource.apply(valid, reachable, context, &mut changes).await,
     };
@@ -162,8 +167,8 @@ async fn update_status<K: Reconcile>(
     let interval = match outcome {
         Outcome::Applied(state) => K::interval(state),
         Outcome::Invalid(errors) if errors.iter().all(|error| error.reason != K::CONFLICT) => Some(RESYNC),
-        Outcome::Invalid(_) | Outcome::WaitingForCluster { .. } | Outcome::Paused(_) => Some(BLOCKED_RESYNC),
-        Outcome::Retrying { .. } | Outcome::Rejected { .. } => None,
+        Outcome::Retrying { .. } | Outcome::Rejected { .. } | Outcome::Paused(_, Observation::Failed) => None,
+        Outcome::Invalid(_) | Outcome::WaitingForCluster { .. } | Outcome::Paused(..) => Some(BLOCKED_RESYNC),
     };
     if changed || interval.is_some() {
         context.backoff.reset(kind, &namespace, &name);

@@ -26,6 +26,7 @@ use odradek_plan::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, ClusterState
 use odradek_plan::failure::{ValidationError, WRITE_CONFLICT};
 use odradek_plan::kafka::KafkaError;
 use odradek_plan::kafka::users::UserView;
+use odradek_plan::pause::Observation;
 use odradek_plan::user::client_files::{self, Login, Proof};
 use odradek_plan::user::credential::Credential;
 use odradek_plan::user::known_users::{is_needed, usernames};
@@ -110,10 +111,10 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
         Ok(valid) => {
             let pause = reference::pause(user.spec.paused, &valid.cluster, cluster);
             match (pause, cluster.reachable(&valid.cluster)) {
-                (Some(reason), _) => {
-                    let renewed = renew_certificates(&user, cluster, context).await;
-                    renewed.err().unwrap_or(UserOutcome::Paused(reason))
-                }
+                (Some(reason), _) => match Box::pin(observe(&user, &valid, cluster, context)).await {
+                    Ok(found) => UserOutcome::Paused(reason, found),
+                    Err(outcome) => outcome,
+                },
                 // Before the first change in Kafka, so that no deletion leaves access behind.
                 (None, Ok(reachable)) => match known_users::record(&user, &user.username(), cluster, context).await {
                     Ok(()) => manage(&mut user, &valid, reachable, context).await.unwrap_or_else(|outcome| outcome),
@@ -259,14 +260,36 @@ async fn manage(
     Ok(UserOutcome::Managed { secret, certificate_expires_at, obstacles, is_limited })
 }
 
+/// Renews the certificates of a paused User, and checks whether the user works.
+async fn observe(
+    user: &User,
+    valid: &ValidatedUser,
+    state: &ClusterState,
+    context: &Context,
+) -> Result<Observation, UserOutcome> {
+    let secret = renew_certificates(user, state, context).await?;
+    let cluster = match state.reachable(&valid.cluster) {
+        Ok(cluster) => cluster,
+        Err(cause) => return Ok(Observation::of_unreachable(cause)),
+    };
+    let view = context.kafka.user(&valid.cluster, &valid.desired.name).await;
+    Ok(view
+        .map_or(Observation::Failed, |view| plan::observe(&valid.desired, &view, secret.as_ref(), &cluster.listeners)))
+}
+
 /// Renews the certificates in the Secret of a paused or invalid User, its own and those that it trusts, and reports a missing Secret.
-async fn renew_certificates(user: &User, cluster: &ClusterState, context: &Context) -> Result<(), UserOutcome> {
-    let ClusterState::Exists(cluster) = cluster else { return Ok(()) };
+/// Returns the Secret as it was before.
+async fn renew_certificates(
+    user: &User,
+    cluster: &ClusterState,
+    context: &Context,
+) -> Result<Option<Secret>, UserOutcome> {
+    let ClusterState::Exists(cluster) = cluster else { return Ok(None) };
     if user.spec.authentication.type_ == AuthenticationType::OAuth {
-        return Ok(());
+        return Ok(None);
     }
     let Some(live) = own_secret::read(user, context).await? else {
-        let Some(name) = user.status.as_ref().and_then(|status| status.secret.as_ref()) else { return Ok(()) };
+        let Some(name) = user.status.as_ref().and_then(|status| status.secret.as_ref()) else { return Ok(None) };
         let message = format!(
             "Secret {name} was deleted; restore it, or end the pause so that the operator creates a new Secret"
         );
@@ -280,7 +303,8 @@ async fn renew_certificates(user: &User, cluster: &ClusterState, context: &Conte
     let (password, present) = (text_of(&live, client_files::PASSWORD), text_of(&live, client_files::CERTIFICATE));
     if let (Some(mechanism), Some(password)) = (validate::mechanism(user), &password) {
         let proof = Proof::Password(password, mechanism);
-        if lacks_authority(&proof) {
+        // An edited password must not reach the other files, since the brokers do not have it.
+        if lacks_authority(&proof) && !client_files::is_edited(&live, password) {
             let mut kept = live.annotations().clone();
             let own = [names::SALT_ANNOTATION, names::ROTATE_ANNOTATION, names::EARLIER_REQUESTS_ANNOTATION];
             kept.retain(|key, _| own.contains(&key.as_str()));
@@ -294,7 +318,7 @@ async fn renew_certificates(user: &User, cluster: &ClusterState, context: &Conte
             write_secret(user, proof, signed.annotations(), cluster, Some(&live), context).await?;
         }
     }
-    Ok(())
+    Ok(Some(live))
 }
 
 /// Changes what differs in Kafka. Returns what the brokers had before.
@@ -368,15 +392,20 @@ async fn update_status(user: &User, outcome: &UserOutcome, context: &Context) ->
     let status = status::status(user, outcome, &Context::now());
     let changed =
         resource_writes::update_status(user, user.status.as_ref(), &status, |of| &of.conditions, context).await?;
-    let is_retrying = matches!(outcome, UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. });
+    let is_retrying = matches!(
+        outcome,
+        UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. } | UserOutcome::Paused(_, Observation::Failed)
+    );
     if changed || !is_retrying {
         context.backoff.reset(KIND, &namespace, &name);
     }
     Ok(Action::requeue(match outcome {
-        UserOutcome::Managed { .. } | UserOutcome::Paused(_) => RESYNC,
         UserOutcome::Invalid(_) | UserOutcome::Revoked(_) | UserOutcome::WaitingForCluster { .. } => BLOCKED_RESYNC,
         // The first broker with an authorizer denies everything until then.
         UserOutcome::Retrying { reason: WAITING_FOR_AUTHORIZER, .. } => MIN_INTERVAL,
-        UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. } => context.backoff.next(KIND, &namespace, &name),
+        UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. } | UserOutcome::Paused(_, Observation::Failed) => {
+            context.backoff.next(KIND, &namespace, &name)
+        }
+        UserOutcome::Managed { .. } | UserOutcome::Paused(..) => RESYNC,
     }))
 }

@@ -14,13 +14,13 @@ use odradek_crds::{Cluster, Topic, names};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_harness::eventually_async;
 use odradek_operator::controllers::{self, Scope};
-use odradek_plan::kafka::TopicView;
+use odradek_plan::kafka::{Kafka as _, TopicView};
 use odradek_plan::managed::resource::is_reconciled;
 use serde_json::json;
 
 use crate::scenario::scenario;
 use crate::support::{
-    PATIENCE, TestEnvironment, assert_idle, cluster_condition, condition, install_definitions, small_cluster,
+    PATIENCE, TestEnvironment, assert_idle, cluster_condition, condition, install_definitions, key, small_cluster,
     topic_condition, until, until_all, until_cached,
 };
 
@@ -60,6 +60,16 @@ async fn a_paused_topic_is_not_changed(test: &TestEnvironment) {
     topics.patch("paused", &PatchParams::default(), &Patch::Merge(&edit)).await.unwrap();
     let paused = wait(test, "paused", "Paused", "True/SpecPaused").await;
     assert_eq!((topic_condition(&paused, "Ready").as_str(), partitions()), ("True/Reconciled", 1));
+
+    // The topic is lost, and returns.
+    let view = test.kafka.topic_of(&test.namespace, "c", "paused").unwrap();
+    test.kafka.delete_topic(&key(&test.namespace, "c"), &view.id).await.unwrap();
+    for expected in ["False/MissingInKafka", "True/Reconciled"] {
+        let look = Patch::Merge(json!({"metadata": {"annotations": {"example.com/look": expected}}}));
+        topics.patch("paused", &PatchParams::default(), &look).await.unwrap();
+        wait(test, "paused", "Ready", expected).await;
+        test.kafka.put_topic(&test.namespace, "c", "paused", view.clone());
+    }
 
     // Then its Cluster is paused.
     clusters.patch("c", &PatchParams::default(), &Patch::Merge(&json!({"spec": {"paused": true}}))).await.unwrap();

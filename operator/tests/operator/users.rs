@@ -263,6 +263,12 @@ async fn a_paused_user_trusts_a_new_cluster_ca(test: &TestEnvironment) {
     })
     .await;
     assert_eq!(in_kafka(test, "resting").unwrap().password(), password(test, "resting").await);
+    let original = password(test, "resting").await;
+    for (password, expected) in [("edited", "False/SecretOutdated"), (original.as_str(), "True/Reconciled")] {
+        let patch = Patch::Merge(json!({"stringData": {"password": password}}));
+        test.api::<Secret>().patch("resting", &PatchParams::default(), &patch).await.unwrap();
+        wait(test, "resting", ("Ready", expected)).await;
+    }
     delete(test, "resting", "resting").await;
 }
 

@@ -17,6 +17,8 @@ use crate::kafka::ClusterKey;
 pub const CLUSTER_NOT_AVAILABLE: &str = "ClusterNotAvailable";
 /// Reason while the Cluster does not exist.
 pub(crate) const CLUSTER_NOT_FOUND: &str = "ClusterNotFound";
+/// Reason while the Cluster is being deleted.
+pub(crate) const CLUSTER_DELETING: &str = "ClusterDeleting";
 
 /// Reason if a resource asks for more than the limits of its namespace.
 pub(crate) const LIMIT_EXCEEDED: &str = "LimitExceeded";
@@ -103,7 +105,7 @@ impl ClusterState {
             Self::NotFound => {
                 Err((CLUSTER_NOT_FOUND, format!("Cluster {name} does not exist in namespace {namespace}; create it")))
             }
-            Self::Deleting => Err(("ClusterDeleting", format!("Cluster {name} is being deleted"))),
+            Self::Deleting => Err((CLUSTER_DELETING, format!("Cluster {name} is being deleted"))),
             Self::Exists(cluster) if !cluster.has_ready_broker => {
                 Err((CLUSTER_NOT_AVAILABLE, format!("no broker of Cluster {name} is ready; see its conditions")))
             }

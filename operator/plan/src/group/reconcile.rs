@@ -12,6 +12,7 @@ use crate::kafka::{Kafka, KafkaError};
 use crate::managed::outcome::KafkaChange;
 use crate::managed::resource::ManagedResource;
 use crate::managed::settings;
+use crate::pause::Observation;
 
 /// Changes the settings that differ from the spec. `changes` gets what has changed, also if a later step fails.
 pub async fn reconcile(
@@ -21,6 +22,22 @@ pub async fn reconcile(
     changes: &mut Vec<KafkaChange>,
 ) -> GroupOutcome {
     apply(group, valid, kafka, changes).await.unwrap_or_else(|error| GroupOutcome::of_error(&error))
+}
+
+/// Checks whether the group of a paused Group has its settings, with any values, and whether its dead letter topic exists.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached or reject a request.
+pub async fn observe(group: &Group, valid: &ValidatedGroup, kafka: &dyn Kafka) -> Result<Observation, KafkaError> {
+    let current = kafka.group_settings(&valid.cluster, group.group_name()).await?;
+    if let Some(name) = valid.config.keys().find(|name| !current.contains_key(*name)) {
+        return Ok(Observation::missing(&format!("setting {name}")));
+    }
+    let topic = current.get(DEAD_LETTER_TOPIC).map_or("", String::as_str);
+    if !topic.is_empty() && kafka.topic(&valid.cluster, topic).await?.is_none() {
+        return Ok(Observation::missing(&format!("dead letter topic {topic}")));
+    }
+    Ok(Observation::Works)
 }
 
 async fn apply(

@@ -29,7 +29,7 @@ pub fn status(group: &Group, outcome: &GroupOutcome, now: &Time) -> GroupStatus 
         return previous;
     }
     let partly = |message: &str| format!("{message}; the other settings are applied");
-    let new_conditions = outcome.conditions(&previous.conditions, |state| match state {
+    let new_conditions = outcome.conditions(group, |state| match state {
         GroupState::Complete => summary::reconciled("the settings of the group match the spec"),
         GroupState::DeadLetterTopicMissing(message) => summary::reconciling("DeadLetterTopicMissing", &partly(message)),
         GroupState::DeadLetterTopicRefused(message) => summary::stalled("DeadLetterTopicRefused", &partly(message)),

@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The outcome of the reconciliation of a Topic or Group, and its conditions. Does no I/O.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-
 use super::resource::{ManagedResource, is_reconciled};
 use crate::cluster::reference::CLUSTER_NOT_AVAILABLE;
 use crate::conditions::{self, NewCondition, new_condition};
 use crate::failure::ValidationError;
 use crate::kafka::KafkaError;
+use crate::pause::Observation;
 use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
 
 /// A change that was made in Kafka.
@@ -45,7 +44,7 @@ pub enum Outcome<State> {
         message: String,
     },
     /// The operator changes nothing; with the reason.
-    Paused(String),
+    Paused(String, Observation),
     /// The spec is invalid.
     Invalid(Vec<ValidationError>),
     /// The object stays as it is until the user changes something in Kafka or in the spec.
@@ -76,15 +75,16 @@ impl<State> Outcome<State> {
 
     pub(crate) fn conditions(
         &self,
-        previous: &[Condition],
+        resource: &impl ManagedResource,
         of_state: impl FnOnce(&State) -> Vec<NewCondition>,
     ) -> Vec<NewCondition> {
+        let previous = resource.fields().conditions;
         let mut new = match self {
             Self::Applied(state) => of_state(state),
             Self::WaitingForCluster { reason, message } | Self::Retrying { reason, message } => {
                 summary::reconciling(reason, message)
             }
-            Self::Paused(reason) => summary::paused(previous, reason),
+            Self::Paused(reason, found) => found.conditions(previous, resource.fields().id.is_some(), reason),
             Self::Invalid(errors) => summary::refused(errors),
             Self::Rejected { reason, message } => summary::stalled(reason, message),
         };

@@ -11,6 +11,7 @@ use crate::cluster::reference::ReferencedCluster;
 use crate::kafka::{Kafka, KafkaError, TopicView};
 use crate::managed::outcome::{CREATED, KafkaChange};
 use crate::managed::settings;
+use crate::pause::Observation;
 
 /// Creates the topic, or brings the existing one in line with the spec. `changes` gets what has changed, also if a
 /// later step fails.
@@ -49,6 +50,16 @@ pub async fn reconcile_described(
         return Ok(settings::not_listed(topic, &unlisted));
     }
     update(topic, valid, view, kafka, changes).await
+}
+
+/// Checks whether the topic of a paused Topic exists.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached or reject a request.
+pub async fn observe(valid: &ValidatedTopic, kafka: &dyn Kafka) -> Result<Observation, KafkaError> {
+    let name = &valid.new.name;
+    let exists = kafka.topic(&valid.cluster, name).await?.is_some();
+    Ok(if exists { Observation::Works } else { Observation::missing(&format!("topic {name}")) })
 }
 
 async fn create(

@@ -80,7 +80,7 @@ pub fn status(topic: &Topic, outcome: &TopicOutcome, now: &Time) -> TopicStatus 
         status.partitions = Some(view.partitions);
         status.replicas = Some(view.replicas);
     }
-    let mut new_conditions = outcome.conditions(&previous.conditions, |state| match state {
+    let mut new_conditions = outcome.conditions(topic, |state| match state {
         TopicState::Managed { remaining, .. } if !remaining.is_empty() => {
             summary::stalled("ChangeNotSupported", &remaining.join("; "))
         }

@@ -137,6 +137,19 @@ pub fn has_other_authority(secret: &Secret, listener: &ClientListener) -> bool {
     is_same && (differs(CA, listener.ca.as_ref()) || differs(REGISTRY_CA, of_registry) || differs(PROXY_CA, of_proxy))
 }
 
+/// Whether the Secret has the address, the protocol and the login for one of these listeners. The brokers do not reveal a
+/// password, but one that was edited in the Secret differs from the one in the other files.
+pub(super) fn fits_listener(secret: &Secret, login: &Login<'_>, listeners: &[ClientListener]) -> bool {
+    let present = text_of(secret, LIBRDKAFKA);
+    let mut accepting = listeners.iter().filter(|listener| login.proof.is_accepted(listener.authentication));
+    accepting.any(|listener| files(login, Some(listener)).get(LIBRDKAFKA) == present.as_ref())
+}
+
+/// Whether this password of the Secret differs from the one with which the operator has written the other files.
+pub fn is_edited(secret: &Secret, password: &str) -> bool {
+    text_of(secret, JAAS_CONFIG).is_some_and(|config| !config.ends_with(&format!(" password=\"{password}\";")))
+}
+
 /// The files by name. Without a listener, they have only the name of the user and its proof. `type` and `provider` are
 /// those of the Service Binding Specification for Kubernetes.
 pub fn files(login: &Login<'_>, listener: Option<&ClientListener>) -> BTreeMap<&'static str, String> {

@@ -3,12 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::api::core::v1::Secret;
+use odradek_security::acl::Permission;
+
 use super::acls;
-use super::client_files::Proof;
+use super::client_files::{self, CERTIFICATE, KEY, Login, PASSWORD, Proof};
 use super::credential::Credential;
 use super::validate::DesiredUser;
+use crate::certificates::Identity;
+use crate::cluster::certificates::text_of;
+use crate::cluster::client_access::ClientListener;
 use crate::failure::ValidationError;
 use crate::kafka::users::{ScramPassword, UserChanges, UserView};
+use crate::pause::{Observation, SECRET_OUTDATED};
 
 /// The changes after which the brokers have exactly the desired user. The password is always set, since brokers do not
 /// reveal it. A [`DesiredUser`] with only a name revokes all access.
@@ -34,6 +41,37 @@ pub fn changes(desired: &DesiredUser, view: &UserView, credential: Option<&Crede
         deleted_acls: present.difference(&wanted).cloned().collect(),
         quotas,
     }
+}
+
+/// Checks whether a paused User can log in with its Secret, if it has one, and has the permissions of its spec.
+pub fn observe(
+    desired: &DesiredUser,
+    view: &UserView,
+    secret: Option<&Secret>,
+    listeners: &[ClientListener],
+) -> Observation {
+    if desired.mechanism.is_some_and(|mechanism| !view.mechanisms.contains(&mechanism)) {
+        return Observation::missing("the password");
+    }
+    let missing = changes(desired, view, None).created_acls;
+    if let Some(acl) = missing.iter().find(|acl| acl.permission == Permission::Allow) {
+        return Observation::missing(&format!("the ACL \"{}\"", acls::describe(acl)));
+    }
+    let Some(secret) = secret else { return Observation::Works };
+    let password = text_of(secret, PASSWORD);
+    let identity =
+        text_of(secret, CERTIFICATE).zip(text_of(secret, KEY)).map(|(certificate, key)| Identity { certificate, key });
+    let proof = match desired.mechanism {
+        Some(mechanism) => password.as_deref().map(|password| Proof::Password(password, mechanism)),
+        None => identity.as_ref().map(Proof::Certificate),
+    };
+    if proof
+        .is_some_and(|proof| client_files::fits_listener(secret, &Login { username: &desired.name, proof }, listeners))
+    {
+        return Observation::Works;
+    }
+    let message = "the Secret was edited, or no longer fits a listener of the Cluster; end the pause to update it";
+    Observation::Broken(SECRET_OUTDATED, message.into())
 }
 
 /// Describes the changes in one line, without secrets. Empty if the brokers had all before, as far as they reveal it.
@@ -185,5 +223,14 @@ mod tests {
         assert_eq!(no_authorization(&desired(), false).unwrap().reason, "NoAuthorization");
         let without_acls = DesiredUser { acls: BTreeSet::new(), ..desired() };
         assert_eq!(no_authorization(&without_acls, false), None);
+    }
+
+    #[test]
+    fn a_paused_user_needs_its_password_and_its_permissions_but_not_its_quotas() {
+        let works = |view: &UserView| observe(&desired(), view, None, &[]) == Observation::Works;
+        let complete = UserView { mechanisms: [Sha512].into(), acls: Some(desired().acls), ..UserView::default() };
+        assert!(works(&complete));
+        assert!(!works(&UserView { mechanisms: [Sha256].into(), ..complete.clone() }));
+        assert!(!works(&UserView { acls: Some(BTreeSet::new()), ..complete }));
     }
 }

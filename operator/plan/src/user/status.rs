@@ -9,6 +9,7 @@ use crate::cluster::reference::{CLUSTER_NOT_AVAILABLE, CLUSTER_NOT_FOUND};
 use crate::conditions;
 use crate::failure::ValidationError;
 use crate::kafka::KafkaError;
+use crate::pause::Observation;
 use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
 
 /// Reason if another User has the same name in the same Cluster.
@@ -43,7 +44,7 @@ pub enum UserOutcome {
         message: String,
     },
     /// The operator changes nothing; with the reason.
-    Paused(String),
+    Paused(String, Observation),
     /// The spec is invalid. What the brokers have stays as it is.
     Invalid(Vec<ValidationError>),
     /// The Cluster does not admit the User any more, and its access was revoked.
@@ -105,7 +106,9 @@ pub fn status(user: &User, outcome: &UserOutcome, now: &Time) -> UserStatus {
         UserOutcome::WaitingForCluster { reason, message } | UserOutcome::Retrying { reason, message } => {
             summary::reconciling(reason, message)
         }
-        UserOutcome::Paused(reason) => summary::paused(&previous.conditions, reason),
+        UserOutcome::Paused(reason, found) => {
+            found.conditions(&previous.conditions, previous.username.is_some(), reason)
+        }
         UserOutcome::Invalid(errors) | UserOutcome::Revoked(errors) => summary::refused(errors),
         UserOutcome::Rejected { reason, message } => summary::stalled(reason, message),
     };
