@@ -7,6 +7,7 @@ pub mod known_users;
 pub mod rollout_slots;
 pub mod stalled_clusters;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use odradek_plan::OPERATOR;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::kafka::Kafka;
 use odradek_plan::managed::deletion::SUCCESSOR_WAIT;
+use parking_lot::Mutex;
 use tracing::warn;
 
 use self::certificate_checks::CertificateChecks;
@@ -33,6 +35,7 @@ use crate::connect_workers::ConnectWorkers;
 use crate::http::Health;
 use crate::metrics::{Metrics, Resources};
 use crate::planted::Planted;
+use crate::triggers::NamespacedName;
 
 /// Shared by all reconciliations.
 pub struct Context {
@@ -70,6 +73,8 @@ pub struct Context {
     pub grants: Grants,
     /// The users that the brokers may know.
     pub known_users: KnownUsers,
+    /// The Secrets that Users are creating, until the watch reports them. That event needs no second reconciliation.
+    pub expected_secrets: Mutex<HashSet<NamespacedName>>,
     /// What was found out about the certificates of Clusters.
     pub certificate_checks: CertificateChecks,
     /// How long a deletion waits for a possible successor. Only tests shorten it.
@@ -111,6 +116,7 @@ impl Context {
             connect_workers: ConnectWorkers::default(),
             grants: Grants::default(),
             known_users: KnownUsers::default(),
+            expected_secrets: Mutex::default(),
             certificate_checks: CertificateChecks::default(),
             successor_wait: SUCCESSOR_WAIT,
             planted: Planted::default(),

@@ -250,6 +250,7 @@ async fn work<K: Cached>(
         let worker = match workers.take(
             &object.namespace().unwrap_or_default(),
             store.large.weight(&NamespacedName::of(&*object)),
+            store.resources.len(),
             Instant::now(),
         ) {
             Ok(worker) => worker,

@@ -24,17 +24,18 @@ const TARGET_FIELDS: [&str; 3] = ["clusterRef", "topicName", "groupName"];
 /// How often a status is written while others change the resource. After that, the next reconciliation tries again.
 const STATUS_ATTEMPTS: u32 = 4;
 
-/// Adds or removes the operator's finalizer, if that changes anything. A deleted resource needs none.
+/// Adds or removes the operator's finalizer, if that changes anything. A deleted resource needs none. Returns the
+/// resource version afterwards.
 ///
 /// # Errors
 /// Fails if the API server does not respond or rejects the patch, for example because the resource has changed
 /// meanwhile.
-pub async fn sync_finalizer<K>(resource: &K, wanted: bool, client: &Client) -> Result<(), CallError>
+pub async fn sync_finalizer<K>(resource: &K, wanted: bool, client: &Client) -> Result<Option<String>, CallError>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
 {
     if wanted == resource.finalizers().iter().any(|finalizer| finalizer == names::FINALIZER) {
-        return Ok(());
+        return Ok(resource.resource_version());
     }
     let patch = finalizers_patch(resource.finalizers(), resource.resource_version().as_deref(), wanted);
     let name = resource.name_any();
@@ -43,7 +44,8 @@ where
         api(resource, client).patch(&name, &PatchParams::default(), &Patch::Merge(&patch)),
     )
     .await;
-    is_written(written).map(drop)
+    let version = written.as_ref().unwrap_or(resource).resource_version();
+    is_written(written).map(|_| version)
 }
 
 /// Writes the whole status; false if the resource has been deleted, or now refers to something else in Kafka.

@@ -33,7 +33,8 @@ const PODS_AT_ONCE: u32 = 200;
 /// meanwhile.
 pub async fn sync_finalizer(cluster: &Cluster, context: &Context) -> Result<(), ReconcileError> {
     let wanted = cluster.deletion_policy() == DeletionPolicy::Delete;
-    Ok(resource_writes::sync_finalizer(cluster, wanted, &context.client).await?)
+    resource_writes::sync_finalizer(cluster, wanted, &context.client).await?;
+    Ok(())
 }
 
 /// Deletes the data if the policy is `Delete`, then removes the finalizer. Reports in the status what it waits for.

@@ -156,7 +156,7 @@ pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGu
         signature: None,
         uid: of.uid(),
     };
-    let needs = |of: &User| hash(&(&of.metadata.uid, of.metadata.generation, user::status::is_blocked(of)));
+    let needs = |of: &User| (hash(&(&of.metadata.uid, of.metadata.generation)), user::status::is_blocked(of));
     let (mut by_rank, mut by_needs) = (ChangeTracker::default(), ChangeTracker::default());
     move |event| {
         if let Event::Apply(user) | Event::Delete(user) = event
@@ -169,8 +169,13 @@ pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGu
             let ranks = |other: &User| changed.get(other.metadata.name.as_ref()?);
             context.users.trigger(|other| ranks(other).is_some_and(|ranks| has_rival(ranks, &rank(other))));
         }
-        if by_needs.changes(event, |user| user.0.as_ref().ok().map(needs)).iter().any(|change| change.before.is_some())
-        {
+        let changes = by_needs.changes(event, |user| user.0.as_ref().ok().map(needs));
+        let may_release_name = changes.iter().any(|change| match (change.before, change.after) {
+            // The end of a problem releases no name.
+            (Some(Some((before, _))), Some(Some((after, false)))) => before != after,
+            (before, _) => before.is_some(),
+        });
+        if may_release_name {
             context.known_users.deletion.notify_one();
         }
     }
@@ -214,6 +219,7 @@ pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Con
         _ if context.planted.has(PlantedBug::SecretsNotWatched) => return,
         Event::Init | Event::InitApply(_) => return,
         Event::InitDone => {
+            context.expected_secrets.lock().clear();
             check_certificates(context, |_| true);
             context.connects.trigger(|_| true);
             return context.users.trigger(|_| true);
@@ -231,11 +237,13 @@ pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Con
         [authority.secret, authority.published].contains(name)
     });
     let signers: Vec<ClusterKey> = signers.map(|cluster| key(&cluster)).collect();
+    let is_expected =
+        matches!(event, Event::Apply(_)) && context.expected_secrets.lock().remove(&NamespacedName::of(secret));
     context.users.trigger(|user| {
+        let own = user.metadata.name.as_ref().filter(|_| !is_expected);
         let authentication = &user.spec.authentication;
         let password = authentication.password.as_ref().map(|source| &source.secret_key_ref.name);
-        let is_named =
-            [user.metadata.name.as_ref(), password].contains(&Some(name)) && user.metadata.namespace == *namespace;
+        let is_named = [own, password].contains(&Some(name)) && user.metadata.namespace == *namespace;
         if is_named {
             context.users.mark_changed(NamespacedName::of(user));
         }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Interval at which the waiting resources of one namespace ask again, one after another. So at most 400 of them ask each second,
+/// Interval at which the waiting resources of one namespace ask again, one after another. So about 400 of them ask each second,
 /// however many are waiting.
 const RETRY_INTERVAL: Duration = Duration::from_micros(2500);
 
@@ -43,11 +43,23 @@ impl Workers {
     }
 
     /// Takes a worker, or returns when to ask again. The worker counts `weight` times towards the share of its own namespace.
-    pub(super) fn take(&self, namespace: &str, weight: usize, now: Instant) -> Result<Worker, Duration> {
+    /// `resources` is the number of resources that could be waiting.
+    pub(super) fn take(
+        &self,
+        namespace: &str,
+        weight: usize,
+        resources: usize,
+        now: Instant,
+    ) -> Result<Worker, Duration> {
         let State { free, namespaces } = &mut *self.0.lock();
         namespaces.retain(|_, usage| usage.weight > 0 || usage.last_retry > now);
         let usage = namespaces.entry(namespace.to_owned()).or_insert(Usage { weight: 0, last_retry: now });
         if usage.weight >= *free {
+            // A trigger makes waiting resources ask before their turn. If they always joined the end of the queue, the workers
+            // would be idle during the turns that they have left.
+            if usage.last_retry >= now + RETRY_INTERVAL * resources as u32 {
+                usage.last_retry = now;
+            }
             usage.last_retry = usage.last_retry.max(now) + RETRY_INTERVAL;
             return Err(usage.last_retry - now);
         }
@@ -72,13 +84,21 @@ mod tests {
     #[test]
     fn each_busy_namespace_leaves_workers_for_the_next_one() {
         let (workers, now) = (Workers::new(32), Instant::now());
-        let take_all =
-            |namespace, weight| std::iter::from_fn(|| workers.take(namespace, weight, now).ok()).collect::<Vec<_>>();
+        let take_all = |namespace, weight| {
+            std::iter::from_fn(|| workers.take(namespace, weight, 100, now).ok()).collect::<Vec<_>>()
+        };
         let taken = ["a", "b", "c"].map(|namespace| take_all(namespace, 1));
         assert_eq!(taken.each_ref().map(Vec::len), [16, 8, 4]);
-        assert_eq!(workers.take("a", 1, now).err(), Some(2 * RETRY_INTERVAL));
+        assert_eq!(workers.take("a", 1, 100, now).err(), Some(2 * RETRY_INTERVAL));
         drop(taken);
         let heavy = take_all("a", 20);
         assert_eq!((heavy.len(), take_all("b", 1).len()), (2, 15));
+    }
+
+    #[test]
+    fn repeated_triggers_do_not_lengthen_the_queue() {
+        let (workers, now) = (Workers::new(0), Instant::now());
+        let longest = (0..500).filter_map(|_| workers.take("a", 1, 100, now).err()).max();
+        assert_eq!(longest, Some(100 * RETRY_INTERVAL));
     }
 }

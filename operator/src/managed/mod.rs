@@ -84,9 +84,10 @@ pub(crate) async fn reconcile<K: Reconcile>(
     let siblings = K::cache(context).select(|other| is_same_object(cached, other) && other.uid() != cached.uid());
     // Reads the resource again, since the cached one may lack the id that the previous reconciliation has written.
     let api: Api<K> = Api::namespaced(context.client.clone(), &cached.namespace().unwrap_or_default());
-    let Some(resource) = &with_timeout(format!("get {} {name}", K::KIND), api.get_opt(&name)).await? else {
+    let Some(mut live) = with_timeout(format!("get {} {name}", K::KIND), api.get_opt(&name)).await? else {
         return Ok(Action::await_change());
     };
+    let resource = &live;
     if resource.uid() != cached.uid() || !is_same_object(resource, cached) {
         // `siblings` and `cluster` belong to the cached one.
         return Ok(Action::requeue(CACHE_RETRY));
@@ -103,8 +104,11 @@ pub(crate) async fn reconcile<K: Reconcile>(
     let needs_finalizer = may_have_object && resource.fields().deletion_policy == DeletionPolicy::Delete;
     // A shortened resource may lack the finalizers of others, which the write would remove.
     if !is_shortened(resource) {
-        resource_writes::sync_finalizer(resource, needs_finalizer, &context.client).await?;
+        let version = resource_writes::sync_finalizer(resource, needs_finalizer, &context.client).await?;
+        // Otherwise the write of the status would conflict with that of the finalizer.
+        live.meta_mut().resource_version = version;
     }
+    let resource = &live;
     let mut changes = Vec::new();
     let outcome = match (valid, reference::pause(resource.fields().paused, &key, cluster), cluster.reachable(&key)) {
         (Err(errors), _, _) => Outcome::Invalid(errors),

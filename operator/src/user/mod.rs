@@ -40,6 +40,7 @@ use crate::backoff::{CONFLICT_RETRY, MIN_INTERVAL};
 use crate::calls::with_timeout;
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
+use crate::triggers::NamespacedName;
 use crate::{live_cluster, random, resource_writes};
 
 /// Name of the kind in logs and metrics.
@@ -361,7 +362,13 @@ async fn write_secret(
     let new = &secret::build(user, annotations, &files, live, &random::bytes()).map_err(|error| {
         UserOutcome::Rejected { reason: "InvalidAuthority", message: format!("cannot build the key store: {error}") }
     })?;
+    if live.is_none() {
+        context.expected_secrets.lock().insert(NamespacedName::of(user));
+    }
     let written = Box::pin(apply(&context.client, new, &secret::ownership(user), live)).await;
+    if !matches!(written, Ok((ApplyOutcome::Created, _))) {
+        context.expected_secrets.lock().remove(&NamespacedName::of(user));
+    }
     let (outcome, written) = written.map_err(|error| own_secret::outcome_of(&phase_failure(&error)))?;
     own_secret::remove_obsolete_files(&written, new, context).await?;
     if outcome == ApplyOutcome::Unchanged {

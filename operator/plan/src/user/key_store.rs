@@ -7,6 +7,10 @@ use rcgen::KeyPair;
 
 use crate::certificates::{Certificate, CertificateError, Identity};
 
+/// The default of OpenSSL, and a fifth of the library's. More iterations only slow down the guessing of a password, and this one
+/// is random.
+const ITERATIONS: u32 = 2048;
+
 /// Builds the file. `authorities` are in PEM.
 ///
 /// # Errors
@@ -33,5 +37,5 @@ pub fn build(
         let chain = PrivateKeyChain::new("user", key, read(&identity.certificate)?);
         store.add_entry("user", KeyStoreEntry::PrivateKeyChain(chain));
     }
-    store.writer(password).write().map_err(failed)
+    store.writer(password).encryption_iterations(ITERATIONS).mac_iterations(ITERATIONS).write().map_err(failed)
 }
