@@ -198,9 +198,9 @@ SCENARIOS_WITH_GOALS = default_clients_hardly_notice_killed_brokers a_repeatedly
 	the_status_says_what_is_lost failing_clusters_delay_no_other
 
 .PHONY: check-speed
-check-speed: setup-e2e images ## The goals for speed and memory that `make test-all` and `make e2e` do not enforce; needs an idle machine.
-	$(BUILD) cargo_test_optimised --test assembly --test server -- --ignored --nocapture --test-threads=1
-	$(BUILD) use_programs dist && for scenario in $(SCENARIOS_WITH_GOALS); do \
+check-speed: setup-e2e images ## The goals for speed and memory that `make test-all` and `make e2e` do not enforce; needs an idle machine; ARGS=scenario.
+	$(if $(ARGS),,$(BUILD) cargo_test_optimised --test assembly --test server -- --ignored --nocapture --test-threads=1)
+	$(BUILD) use_programs dist && for scenario in $(or $(ARGS),$(SCENARIOS_WITH_GOALS)); do \
 		ODRADEK_CHECK_GOALS=1 cargo_test --test scenarios -- $$scenario; \
 	done
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One operator with the memory limit of the chart manages a healthy Cluster with thousands of Topics and Users beside many
-//! Clusters that cannot be scheduled. These do not delay the healthy one.
+//! Clusters that cannot be scheduled. These do not delay the healthy one, and a hostile tenant does not delay another tenant.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use odradek_e2e::cluster::Cluster;
 use odradek_e2e::goals;
 use odradek_e2e::product::{self, OPERATOR_NAMESPACE};
 use odradek_e2e::wait::until;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const NAMESPACE: &str = "many";
 const HEALTHY: &str = "healthy";
@@ -26,8 +26,15 @@ const NEW_TOPIC_GOAL: Duration = Duration::from_secs(2);
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
 /// The limit in the chart's values.
 const MAX_MEMORY_KIB: u64 = 128 * 1024;
+/// Memory until all Topics and Users are ready: 100 MB.
+const MEMORY_GOAL_KIB: u64 = 100_000_000 / 1024;
+const HOSTILE: &str = "many-hostile";
+const TENANT: &str = "many-tenant";
+/// Time until a tenant's new Topic is ready, whatever another tenant does.
+const TENANT_GOAL: Duration = Duration::from_secs(5);
 
-pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result<()> {
+/// Creates the Topics and Users, and then their Cluster. Returns the time from then until all are ready.
+async fn create_resources(cluster: &Cluster) -> Result<Duration> {
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
     let begun = Instant::now();
     let mut manifests = String::new();
@@ -48,9 +55,60 @@ pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result
     cluster.apply(&product::cluster_manifest(NAMESPACE, HEALTHY, 1).replace("listeners:", listener)).await?;
     wait_for_all(cluster, "True").await?;
     println!("  all are ready {:.0?} after the creation of their Cluster", begun.elapsed());
-    goals::check("the time until all resources are ready", begun.elapsed(), ALL_READY_GOAL)?;
-    count_writes(cluster).await?;
+    Ok(begun.elapsed())
+}
 
+pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result<()> {
+    let all_ready = create_resources(cluster).await?;
+    let memory = operator_memory_kib(cluster).await?;
+    println!("  the operator has used at most {} MB", memory * 1024 / 1_000_000);
+    count_writes(cluster).await?;
+    let slowest = attack(cluster).await?;
+    println!("  beside a hostile tenant, the slowest new Topic was ready after {slowest:.1?}");
+    check_memory(cluster).await?;
+    goals::check("the time until all resources are ready", all_ready, ALL_READY_GOAL)?;
+    goals::check("the operator's memory in KiB before the attack", memory, MEMORY_GOAL_KIB)?;
+    goals::check("the time for another tenant's Topic", slowest, TENANT_GOAL)?;
+    add_failing_clusters(cluster).await
+}
+
+/// Floods the operator from one namespace, restarts it, and deletes the Users. Returns the longest time that a Topic of another
+/// namespace needs after one of these steps.
+async fn attack(cluster: &Cluster) -> Result<Duration> {
+    let mut access = Vec::new();
+    for namespace in [HOSTILE, TENANT] {
+        cluster.apply(&product::namespace_manifest(namespace)).await?;
+        access.push(json!({
+            "namespaces": {"from": "Names", "names": [namespace]},
+            "prefixes": {"topics": [namespace], "users": [namespace]},
+            "limits": {"topics": 100},
+        }));
+    }
+    let patch = json!({"spec": {"access": access}}).to_string();
+    cluster.kubectl(["patch", "clusters.odradek.dev", HEALTHY, "-n", NAMESPACE, "--type=merge", "-p", &patch]).await?;
+    let (mut flood, large) = (String::new(), format!("  config: {{x: {}}}\n", "x".repeat(530_000)));
+    for number in 0..400 {
+        let (name, config) = (format!("{HOSTILE}-{number}"), if number < 60 { large.as_str() } else { "" });
+        writeln!(flood, "{}{config}---", product::topic_manifest(HOSTILE, &name, HEALTHY, 1))?;
+        writeln!(flood, "{}---", product::user_manifest(HOSTILE, &name, HEALTHY, "scram-sha-512"))?;
+    }
+    apply_all(cluster, &with_cluster_namespace(&flood)).await?;
+    let after_flood = time_for_a_new_topic(cluster, TENANT, &format!("{TENANT}-after-flood")).await?;
+    product::restart_operator(cluster).await?;
+    let after_restart = time_for_a_new_topic(cluster, TENANT, &format!("{TENANT}-after-restart")).await?;
+    let users = format!("/apis/odradek.dev/v1alpha1/namespaces/{HOSTILE}/users");
+    cluster.kubectl(["delete", "--raw", &users]).await?;
+    let after_deletions = time_for_a_new_topic(cluster, TENANT, &format!("{TENANT}-after-deletions")).await?;
+    // The later phases have stricter goals.
+    cluster.kubectl(["delete", "--raw", &users.replace("/users", "/topics")]).await?;
+    Ok(after_flood.max(after_restart).max(after_deletions))
+}
+
+fn with_cluster_namespace(manifests: &str) -> String {
+    manifests.replace("clusterRef: {", &format!("clusterRef: {{namespace: {NAMESPACE}, "))
+}
+
+async fn add_failing_clusters(cluster: &Cluster) -> Result<()> {
     let begun = Instant::now();
     let mut manifests = String::new();
     for number in 0..FAILING {
@@ -62,7 +120,7 @@ pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result
     println!("  {FAILING} Clusters that cannot be scheduled have their status after {:.0?}", begun.elapsed());
 
     for number in 0..5 {
-        let took = time_for_a_new_topic(cluster, &format!("new-{number}")).await?;
+        let took = time_for_a_new_topic(cluster, NAMESPACE, &format!("new-{number}")).await?;
         goals::check("the time for a new Topic", took, NEW_TOPIC_GOAL)?;
     }
     check_memory(cluster).await?;
@@ -70,7 +128,11 @@ pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result
     // A new operator checks all resources, and a new one must not wait for that.
     product::restart_operator(cluster).await?;
     println!("  after a restart of the operator:");
-    goals::check("the time for a new Topic", time_for_a_new_topic(cluster, "after-restart").await?, NEW_TOPIC_GOAL)?;
+    goals::check(
+        "the time for a new Topic",
+        time_for_a_new_topic(cluster, NAMESPACE, "after-restart").await?,
+        NEW_TOPIC_GOAL,
+    )?;
     check_memory(cluster).await
 }
 
@@ -123,11 +185,11 @@ async fn count_writes(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn time_for_a_new_topic(cluster: &Cluster, name: &str) -> Result<Duration> {
+async fn time_for_a_new_topic(cluster: &Cluster, namespace: &str, name: &str) -> Result<Duration> {
     let begun = Instant::now();
-    cluster.apply(&product::topic_manifest(NAMESPACE, name, HEALTHY, 1)).await?;
-    product::wait_for_condition(cluster, NAMESPACE, "topics.odradek.dev", name, "Ready", "True").await?;
-    println!("  a new Topic is ready after {:.1} s", begun.elapsed().as_secs_f64());
+    cluster.apply(&with_cluster_namespace(&product::topic_manifest(namespace, name, HEALTHY, 1))).await?;
+    product::wait_for_condition(cluster, namespace, "topics.odradek.dev", name, "Ready", "True").await?;
+    println!("  the new Topic {name} is ready after {:.1} s", begun.elapsed().as_secs_f64());
     Ok(begun.elapsed())
 }
 
