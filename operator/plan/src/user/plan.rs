@@ -30,15 +30,20 @@ pub fn changes(desired: &DesiredUser, view: &UserView, credential: Option<&Crede
         .map(|(key, value)| (*key, Some(*value)))
         .collect();
     quotas.extend(view.quotas.keys().filter(|key| !desired.quotas.contains_key(*key)).map(|key| (*key, None)));
+    // Many ACLs need several requests. Between them, no permission may exist without the denial that restricts it.
+    let mut created_acls: Vec<_> = wanted.difference(&present).cloned().collect();
+    created_acls.sort_by_key(|acl| acl.permission == Permission::Allow);
+    let mut deleted_acls: Vec<_> = present.difference(&wanted).cloned().collect();
+    deleted_acls.sort_by_key(|acl| acl.permission == Permission::Deny);
     UserChanges {
-        created_acls: wanted.difference(&present).cloned().collect(),
+        created_acls,
         password: desired.mechanism.zip(credential).map(|(mechanism, credential)| ScramPassword {
             mechanism,
             password: credential.password.clone(),
             salt: credential.salt.clone().into_bytes(),
         }),
         deleted_mechanisms: view.mechanisms.iter().copied().filter(|one| Some(*one) != desired.mechanism).collect(),
-        deleted_acls: present.difference(&wanted).cloned().collect(),
+        deleted_acls,
         quotas,
     }
 }
