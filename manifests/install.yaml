@@ -110,6 +110,11 @@ spec:
                           format: int32
                           minimum: 0
                           type: integer
+                        trustClients:
+                          description: |-
+                            If true, the ACLs of Users may let clients create topics, add partitions and change the settings of groups, although
+                            clients can exceed the limits in this way. By default, the operator denies the operations that could exceed a limit.
+                          type: boolean
                         users:
                           description: Maximum number of Users. Each of them has its own quotas.
                           format: int32
@@ -2390,6 +2395,12 @@ spec:
                       description: Name of the listener.
                       maxLength: 11
                       type: string
+                    securityHash:
+                      description: >-
+                        Hash of the listener's encryption and authentication in the spec that this
+                        status describes.
+                      maxLength: 16
+                      type: string
                   required:
                   - bootstrapServers
                   - name
@@ -2426,6 +2437,12 @@ spec:
                     description: Number of bytes to copy when the moves began.
                     format: int64
                     type: integer
+                  earlierRequests:
+                    description: >-
+                      Hashes of earlier values of the annotation odradek.dev/rebalance. A return to
+                      one of them moves nothing.
+                    maxLength: 1024
+                    type: string
                   estimatedSeconds:
                     description: Estimated seconds remaining at the current speed.
                     format: int64
@@ -2801,6 +2818,12 @@ spec:
                 description: Generation of the spec that this status describes.
                 format: int64
                 type: integer
+              ownerSignature:
+                description: >-
+                  The operator's proof that this resource has taken over the topic, and when.
+                  Unset in the Cluster's own namespace.
+                maxLength: 64
+                type: string
               partitions:
                 description: Actual number of partitions.
                 format: int32
@@ -3003,6 +3026,12 @@ spec:
                 description: Generation of the spec that this status describes.
                 format: int64
                 type: integer
+              ownerSignature:
+                description: >-
+                  The operator's proof that this resource has taken over the group, and when.
+                  Unset in the Cluster's own namespace.
+                maxLength: 64
+                type: string
             type: object
         required:
         - spec

@@ -175,6 +175,12 @@ spec:
                 description: Generation of the spec that this status describes.
                 format: int64
                 type: integer
+              ownerSignature:
+                description: >-
+                  The operator's proof that this resource has taken over the topic, and when.
+                  Unset in the Cluster's own namespace.
+                maxLength: 64
+                type: string
               partitions:
                 description: Actual number of partitions.
                 format: int32

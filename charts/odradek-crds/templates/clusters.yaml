@@ -110,6 +110,11 @@ spec:
                           format: int32
                           minimum: 0
                           type: integer
+                        trustClients:
+                          description: |-
+                            If true, the ACLs of Users may let clients create topics, add partitions and change the settings of groups, although
+                            clients can exceed the limits in this way. By default, the operator denies the operations that could exceed a limit.
+                          type: boolean
                         users:
                           description: Maximum number of Users. Each of them has its own quotas.
                           format: int32
@@ -2390,6 +2395,12 @@ spec:
                       description: Name of the listener.
                       maxLength: 11
                       type: string
+                    securityHash:
+                      description: >-
+                        Hash of the listener's encryption and authentication in the spec that this
+                        status describes.
+                      maxLength: 16
+                      type: string
                   required:
                   - bootstrapServers
                   - name
@@ -2426,6 +2437,12 @@ spec:
                     description: Number of bytes to copy when the moves began.
                     format: int64
                     type: integer
+                  earlierRequests:
+                    description: >-
+                      Hashes of earlier values of the annotation odradek.dev/rebalance. A return to
+                      one of them moves nothing.
+                    maxLength: 1024
+                    type: string
                   estimatedSeconds:
                     description: Estimated seconds remaining at the current speed.
                     format: int64

@@ -156,6 +156,12 @@ spec:
                 description: Generation of the spec that this status describes.
                 format: int64
                 type: integer
+              ownerSignature:
+                description: >-
+                  The operator's proof that this resource has taken over the group, and when.
+                  Unset in the Cluster's own namespace.
+                maxLength: 64
+                type: string
             type: object
         required:
         - spec
