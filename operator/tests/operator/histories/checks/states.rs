@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Checks that the status of a Cluster, Topic, Group or User tells the truth.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+
+use super::limits;
+use crate::histories::features::Feature;
+use crate::histories::resources::{
+    CLUSTER, GROUP_SETTING, Kind, TOPIC_SETTING, describe, is_deleted, is_true, items, name, state, text,
+};
+use crate::histories::snapshot::{Snapshot, WORKING, subject};
+
+pub(super) fn check_cluster(now: &Snapshot) -> Result<()> {
+    let cluster = &now.resources.cluster;
+    let expected = match &cluster["spec"] {
+        spec if spec["paused"] == true => "Paused",
+        spec if spec["template"].is_object() => "PodRefused",
+        _ => "Ready",
+    };
+    ensure!(state(cluster) == expected, "expected {expected}: {}", describe(cluster));
+    ensure!(expected != "PodRefused" || describe(cluster).contains("PodSecurity"), "no cause: {}", describe(cluster));
+    let of_service: BTreeSet<_> =
+        items(&now.bootstrap_service["spec"]["ports"]).map(|port| port["port"].as_i64()).collect();
+    let ports = items(&now.broker.pod["spec"]["containers"][0]["ports"]).filter(|port| port["name"] != "http-9404");
+    let of_pod: BTreeSet<_> = ports.map(|port| port["containerPort"].as_i64()).collect();
+    let fits = if expected == "Ready" { of_service == of_pod } else { of_service.is_superset(&of_pod) };
+    ensure!(fits, "the Service has the ports {of_service:?}, the pod {of_pod:?}");
+    let is_applied = now.broker.for_passwords.is_some() == now.resources.accepts_passwords();
+    ensure!(expected != "Ready" || is_applied, "the Cluster is ready, but its broker has other listeners");
+    Ok(())
+}
+
+/// The states that are true for a resource, apart from a conflict. They follow from the specs and from the broker.
+fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
+    let (spec, resources) = (&member["spec"], &now.resources);
+    let is_parked = spec["clusterRef"]["name"] != CLUSTER;
+    let has_password = spec["authentication"]["type"] == "scram-sha-512";
+    let applied = match () {
+        () if is_deleted(member) && resources.is_paused(member) => return vec!["DeletionPaused"],
+        () if is_deleted(member) => return Vec::new(),
+        () if !is_parked && !resources.is_admitted(member) => return vec!["NamespaceNotAllowed"],
+        () if !spec["config"]["unknown"].is_null() => return vec!["InvalidConfig"],
+        () if is_parked => return vec![if spec["paused"] == true { "Paused" } else { "ClusterNotFound" }],
+        () if resources.is_paused(member) => {
+            let is_missing = !member["status"]["secret"].is_null() && now.secret(member, name(member)).is_none();
+            // A new certificate is written also during a pause.
+            let refused = spec["template"].is_object().then_some("Rejected");
+            return refused.into_iter().chain([if is_missing { "SecretMissing" } else { "Paused" }]).collect();
+        }
+        () if spec["template"].is_object() => "Rejected",
+        () if has_password && !resources.accepts_passwords() => "NoListener",
+        () if member["kind"] == "User" && resources.cluster["spec"]["authorization"].is_null() => "NoAuthorization",
+        () => "Ready",
+    };
+    let mut states = vec![applied];
+    states.extend(limits::lacks_room(now, member).then_some("LimitExceeded"));
+    if WORKING.contains(&applied) {
+        // A history is shorter than the five minutes in which a new CA reaches the brokers.
+        let step = text(&resources.cluster["metadata"]["annotations"]["odradek.dev/replace-clients-ca"]);
+        states.extend((!step.is_empty() && spec["authentication"]["type"] == "tls").then_some("WaitingForTrust"));
+    }
+    let is_held_up = now.namespaces.has(Feature::Listeners) && state(&resources.cluster) != "Ready";
+    states.extend((has_password && is_held_up).then_some("WaitingForListener"));
+    states
+}
+
+pub(super) fn check_member(now: &Snapshot, member: &Value) -> Result<()> {
+    let found = state(member);
+    let is_rival = |other: &&Value| {
+        subject(other) == subject(member)
+            && other["spec"]["clusterRef"] == member["spec"]["clusterRef"]
+            && state(other) != "NamespaceNotAllowed"
+    };
+    let owners =
+        now.resources.members.iter().filter(is_rival).filter(|other| !state(other).ends_with("Conflict")).count();
+    ensure!(owners == 1 || found == "NamespaceNotAllowed", "{owners} owners");
+    let expected = true_states(now, member);
+    let may_conflict = !is_deleted(member) && expected != ["NamespaceNotAllowed"];
+    ensure!(expected.contains(&found) || may_conflict && found.ends_with("Conflict"), "expected {expected:?}");
+    let (kind, name) = subject(member);
+    if kind != Kind::User && is_true(member, "Ready") {
+        let value = &now.kafka.get(kind, name).context("it is ready, but missing in Kafka")?.setting;
+        let setting = if kind == Kind::Topic { TOPIC_SETTING } else { GROUP_SETTING };
+        ensure!(found == "Paused" || member["spec"]["config"][setting] == **value, "Kafka has {setting}={value}");
+    }
+    Ok(())
+}

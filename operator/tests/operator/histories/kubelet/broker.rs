@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Runs the broker of a pod in this process. It does not use the API server, so this module writes its Leases for it.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, ensure};
+use odradek_assembly::config::{Config, Coordination};
+use odradek_assembly::{HostResources, RunningBroker};
+use odradek_crds::names;
+use serde_json::{Value, json};
+
+use super::volumes::Sandbox;
+use crate::histories::inventory;
+use crate::histories::resources::{CLAIM, CLUSTER, Kind, Namespace, Namespaces, items, text, uid};
+
+/// Annotation of a restored claim with the directory of its original.
+pub(in crate::histories) const DIRECTORY: &str = "example.com/directory";
+/// Annotation of a restored claim whose volume cannot be used yet.
+pub(in crate::histories) const RESTORING: &str = "example.com/restoring";
+const VOTERS: &str = "odradek.dev/voters";
+
+pub(super) struct Broker {
+    running: RunningBroker,
+    pub(super) info: BrokerInfo,
+}
+
+/// How a broker really runs. Its Cluster may already have another spec.
+#[derive(Clone)]
+pub(in crate::histories) struct BrokerInfo {
+    pub(in crate::histories) pod: Value,
+    /// The address of the listener with passwords, if there is one.
+    pub(in crate::histories) for_passwords: Option<String>,
+    pub(in crate::histories) for_certificates: String,
+}
+
+impl Broker {
+    pub(super) async fn start(
+        sandbox: &Sandbox,
+        data: PathBuf,
+        namespaces: &Namespaces,
+        place: Namespace,
+    ) -> Result<Self> {
+        let is_new = !data.exists();
+        let mut config =
+            Config::load(sandbox.localize("/etc/odradek/broker.yaml").as_ref(), env!("CARGO_PKG_VERSION"))?;
+        (config.data_folder, config.coordination) = (data, Coordination::SingleBroker);
+        (config.discovery, config.cluster_secret_file, config.http) = (None, None, None);
+        for listener in &mut config.listeners {
+            listener.advertised = None;
+        }
+        let with_passwords = config.listeners.iter().find(|listener| listener.sasl.is_some());
+        let info = BrokerInfo {
+            pod: sandbox.pod.clone(),
+            for_passwords: with_passwords.map(|listener| listener.bind[0].to_string()),
+            for_certificates: format!("{}:9094", sandbox.address),
+        };
+        let voters = json!({"metadata": {"annotations": {VOTERS: format!("0:{}", uid(&sandbox.pod))}}});
+        namespaces.of(Kind::Lease, place).patch(&names::controller_lease(CLUSTER), voters).await?;
+        let running = Box::pin(odradek_assembly::start(config, HostResources::default())).await?;
+        if is_new && place == Namespace::Home {
+            inventory::create_by_hand(namespaces).await.unwrap();
+        }
+        Ok(Self { running, info })
+    }
+
+    pub(super) async fn stop(self) {
+        self.running.shutdown().await;
+    }
+}
+
+/// Returns the name of the directory with the broker's data, or fails if the broker cannot start yet.
+pub(super) async fn attach_volume(pod: &Value, namespaces: &Namespaces, place: Namespace) -> Result<String> {
+    if items(&pod["spec"]["volumes"]).any(|volume| volume["persistentVolumeClaim"].is_object()) {
+        let claims = namespaces.of(Kind::PersistentVolumeClaim, place);
+        let claim = claims.get(CLAIM).await?.context("no claim")?;
+        ensure!(claim["metadata"]["annotations"][RESTORING].is_null(), "the volume is being restored");
+        claims.patch_status(CLAIM, json!({"status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}})).await?;
+        return Ok(directory(&claim).to_owned());
+    }
+    // A real broker with an empty directory waits for the former voters, until the operator resets the controller Lease.
+    let leases = namespaces.of(Kind::Lease, place);
+    let own = json!({"odradek.dev/directory-id": uid(pod), "odradek.dev/pod-uid": uid(pod)});
+    leases.patch(&names::broker_lease(CLUSTER, 0), json!({"metadata": {"annotations": own}})).await?;
+    let controller = leases.get(&names::controller_lease(CLUSTER)).await?.context("no controller Lease")?;
+    let voters = text(&controller["metadata"]["annotations"][VOTERS]);
+    ensure!(voters.is_empty() || voters.ends_with(uid(pod)), "the controller Lease names a voter whose data is lost");
+    Ok(uid(pod).to_owned())
+}
+
+/// The name of the directory that stands for the volume of a claim.
+pub(in crate::histories) fn directory(claim: &Value) -> &str {
+    claim["metadata"]["annotations"][DIRECTORY].as_str().unwrap_or(uid(claim))
+}

@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The specs and patches that the people in a history write.
+
+use serde_json::{Value, json};
+
+use super::actions::{ClusterEdit, Edit, ListenerEdit, Login, Spec};
+use super::features::Feature;
+use super::resources::{
+    CHOSEN, CLUSTER, CONNECT, GROUP_SETTING, Kind, LINES, Namespace, Namespaces, ROOT, Slot, TOPIC_SETTING, items,
+};
+
+pub(super) fn cluster(namespaces: &Namespaces, place: Namespace) -> Value {
+    let has = |feature| place == Namespace::Home && namespaces.has(feature);
+    let storage = if has(Feature::Ephemeral) {
+        json!({"type": "ephemeral"})
+    } else {
+        json!({"type": "persistent-claim", "volumes": [{"id": 0, "size": "1Gi"}]})
+    };
+    let service = |feature| has(feature).then(|| json!({"replicas": 1, "tls": false}));
+    json!({"spec": {
+        "replicas": 1, "deletionPolicy": "Delete", "storage": storage,
+        "config": {
+            "group.initial.rebalance.delay.ms": 0, "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1,
+        },
+        "listeners": listeners(ListenerEdit::Port(9093), &Value::Null),
+        "authorization": authorization(place), "access": access(namespaces),
+        "schemaRegistry": service(Feature::Registry), "restProxy": service(Feature::Proxy),
+    }})
+}
+
+pub(super) fn cluster_patch(namespaces: &Namespaces, place: Namespace, present: &Value, edit: ClusterEdit) -> Value {
+    let spec = match edit {
+        ClusterEdit::Repair => json!({
+            "paused": null, "template": null, "access": access(namespaces),
+            "listeners": listeners(ListenerEdit::Port(port(present)), present),
+        }),
+        ClusterEdit::Pause => json!({"paused": true}),
+        ClusterEdit::ExcludeTenants => json!({"access": null}),
+        ClusterEdit::RefusedVolume => {
+            json!({"template": {"pod": {"volumes": [{"name": "logs", "hostPath": {"path": "/"}}]}}})
+        }
+        ClusterEdit::Authorization(is_on) => json!({"authorization": is_on.then(|| authorization(place))}),
+        ClusterEdit::Listener(edit) => json!({"listeners": listeners(edit, present)}),
+    };
+    json!({"spec": spec})
+}
+
+fn port(cluster: &Value) -> i64 {
+    let listener = items(&cluster["spec"]["listeners"]).find(|listener| listener["name"] == "scram");
+    listener.and_then(|listener| listener["port"].as_i64()).unwrap_or(9093)
+}
+
+fn listeners(edit: ListenerEdit, present: &Value) -> Vec<Value> {
+    let listener = |name: &str, port: i64, login: Option<&str>| {
+        let mut listener = json!({"name": name, "port": port, "type": "internal", "tls": login == Some("tls")});
+        listener["authentication"] = json!(login.map(|login| json!({"type": login})));
+        listener
+    };
+    let mut all = vec![listener("admin", 9092, None), listener("mtls", 9094, Some("tls"))];
+    all.extend(match edit {
+        ListenerEdit::Port(port) => Some(listener("scram", port, Some("scram-sha-512"))),
+        ListenerEdit::Certificates => Some(listener("scram", port(present), Some("tls"))),
+        ListenerEdit::NoLogin => Some(listener("scram", port(present), None)),
+        ListenerEdit::Remove => None,
+    });
+    all
+}
+
+fn authorization(place: Namespace) -> Value {
+    let mut super_users = vec!["User:ANONYMOUS"];
+    super_users.extend((place == Namespace::Home).then_some(ROOT));
+    json!({"type": "simple", "superUsers": super_users})
+}
+
+fn access(namespaces: &Namespaces) -> Value {
+    let rule = |admitted: &[Namespace], prefix: &str, limits: Value| {
+        let names: Vec<String> = admitted.iter().map(|namespace| namespaces.name(*namespace)).collect();
+        let prefixes = json!({"topics": [prefix], "groups": [prefix], "users": [prefix]});
+        json!({"namespaces": {"from": "Names", "names": names}, "prefixes": prefixes, "limits": limits})
+    };
+    let limited = |tenant: Namespace, limits| rule(&[tenant], tenant.prefix(), limits);
+    json!([
+        rule(&[Namespace::Home, Namespace::Tenant], "a-", json!({"topics": 30, "users": 30})),
+        rule(&[Namespace::Tenant], "e-", Value::Null),
+        rule(&[Namespace::Tenant], "h-", json!({"partitions": 10, "groups": 5, "users": 10})),
+        limited(Namespace::Shop, json!({"topics": 2, "groups": 1, "users": 2})),
+        limited(Namespace::Bank, json!({"partitions": 3, "groups": 2, "users": 1})),
+    ])
+}
+
+/// A new Topic, Group or User. `counter` makes its setting differ from all earlier ones.
+pub(super) fn member(namespaces: &Namespaces, slot: Slot, spec: Spec, counter: u64) -> Value {
+    let mut member = member_patch(namespaces, slot, Edit::Change(spec), counter);
+    let cluster = if spec.is_parked { "mistyped" } else { CLUSTER };
+    member["spec"]["clusterRef"] = json!({"name": cluster, "namespace": namespaces.name(spec.cluster)});
+    if let Some(field) = slot.kind.name_field().filter(|_| spec.subject != slot.number) {
+        member["spec"][field] = json!(Slot { number: spec.subject, ..slot }.name());
+    }
+    if slot.kind == Kind::Topic && slot.namespace == Namespace::Bank {
+        member["spec"]["partitions"] = json!(spec.subject + 1);
+    }
+    member
+}
+
+pub(super) fn member_patch(namespaces: &Namespaces, slot: Slot, edit: Edit, counter: u64) -> Value {
+    let spec = match (edit, slot.kind) {
+        (Edit::Rotate, _) => return rotation(counter),
+        (Edit::Pause, _) => json!({"paused": true}),
+        (Edit::Retarget(cluster), _) => json!({"clusterRef": {"namespace": namespaces.name(cluster)}}),
+        (Edit::Repair, Kind::User) => json!({"paused": null, "clusterRef": {"name": CLUSTER}, "template": null}),
+        (Edit::Repair, _) => json!({"paused": null, "clusterRef": {"name": CLUSTER}, "config": {"unknown": null}}),
+        (Edit::Invalidate, Kind::User) => {
+            json!({"template": {"secret": {"metadata": {"labels": {"team": "not a label"}}}}})
+        }
+        (Edit::Invalidate, _) => json!({"config": {"unknown": "1"}}),
+        (Edit::Change(spec), Kind::User) => {
+            let chosen = json!({"secretKeyRef": {"name": CHOSEN, "key": "password"}});
+            json!({
+                "authentication": {
+                    "type": if spec.login == Login::Certificate { "tls" } else { "scram-sha-512" },
+                    "password": (spec.login == Login::ChosenPassword).then_some(chosen),
+                },
+                "authorization": {"type": "simple", "acls": [may_read(Slot { number: spec.subject, ..slot }.name())]},
+            })
+        }
+        (Edit::Change(spec), kind) => {
+            let (setting, base) =
+                if kind == Kind::Topic { (TOPIC_SETTING, 86_400_000) } else { (GROUP_SETTING, 46_000) };
+            json!({
+                "deletionPolicy": if spec.deletes { "Delete" } else { "Retain" },
+                "config": {setting: (base + counter).to_string()},
+            })
+        }
+    };
+    json!({"spec": spec})
+}
+
+pub(super) fn rotation(counter: u64) -> Value {
+    json!({"metadata": {"annotations": {"odradek.dev/rotate": counter.to_string()}}})
+}
+
+fn may_read(topic: &str) -> Value {
+    json!({"resource": {"type": "topic", "name": topic}, "operations": ["Read"]})
+}
+
+pub(super) fn connect(namespaces: &Namespaces) -> Value {
+    json!({"spec": {
+        "clusterRef": {"name": CLUSTER, "namespace": namespaces.name(Namespace::Home)},
+        "replicas": i32::from(namespaces.has(Feature::Worker)),
+        "groupId": CONNECT,
+        "acls": [may_read(LINES)],
+        "logging": {"level": "warn"},
+        "config": {
+            "plugin.discovery": "service_load", "offset.flush.interval.ms": 500,
+            "offset.storage.partitions": 1, "status.storage.partitions": 1,
+            "value.converter": "org.apache.kafka.connect.storage.StringConverter",
+        },
+    }})
+}
+
+/// A Connector that copies the topic [`LINES`] to a file.
+pub(super) fn sink(file: &str, state: &str) -> Value {
+    json!({"spec": {
+        "connectRef": {"name": CONNECT}, "class": "FileStreamSink", "state": state, "paused": null,
+        "config": {"topics": LINES, "file": file},
+    }})
+}
