@@ -104,7 +104,7 @@ e2e-kind: setup-clients e2e-images ## The scenarios that kind can serve; lists t
 		--config 'target."cfg(unix)".runner = ["$(CURDIR)/tools/kind/as-root"]' -- $(ARGS)
 
 .PHONY: check-operator
-check-operator: setup-test-all ## 200 random histories of changes, deletions and restores against the operator; finds its planted bugs; SEEDS=0..20.
+check-operator: setup-test-all ## 200 random histories against the operator, and 200 with a hostile tenant; finds its planted bugs; SEEDS=3,20..30.
 	tools/checks/run operator $(ARGS)
 
 .PHONY: check-outages

@@ -1,21 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random histories of what people and GitOps tools do. The reconcilers, the API server with its garbage collector and StatefulSet
-//! controller, and the broker are real; only the kubelet is ours. Each history has a Cluster with one broker, and two namespaces.
+//! Random histories of what people and GitOps tools do. The reconcilers, the API server with its controllers, the brokers, the HTTP
+//! services and the workers are real; only the kubelet is ours. See "Histories of the operator" in docs/design/testing.md.
 //!
-//! `ODRADEK_OPERATOR_SEEDS=0..200` chooses the histories. A seed gives the same actions, but not the same timing. With that
-//! variable, the first history that fails is shortened. `ODRADEK_BUG` chooses planted bugs by parts of their names, with commas.
+//! `ODRADEK_OPERATOR_SEEDS=3,17,20..30` chooses the histories. A seed gives the same actions, but not the same timing. With
+//! `ODRADEK_SHORTEN=1`, the first history that fails is shortened. `ODRADEK_BUG` chooses planted bugs by parts of their names, with
+//! commas.
 
 mod actions;
 mod checks;
 mod extremes;
+mod features;
+mod generator;
 mod hostile_process;
+mod inventory;
 mod kubelet;
+mod leaks;
 mod logins;
 mod operator;
 mod resources;
+mod searches;
+mod snapshot;
+mod specs;
 mod world;
 
-use std::ops::Range;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -23,50 +31,74 @@ use anyhow::{Context as _, Result};
 use futures::{StreamExt as _, stream};
 use kube::Client;
 use odradek_e2e::control_plane::{ControlPlane, ControlPlaneOptions};
+use odradek_harness::ports;
 use odradek_operator::planted::PlantedBug;
+use tokio::sync::Semaphore;
 
 use self::actions::Action;
+use self::features::Feature;
+use self::generator::{History, generate};
+use self::resources::Namespaces;
+use self::searches::{SEARCHES, Search};
 use self::world::World;
 use crate::support::install_definitions;
 
-const ACTIONS: usize = 30;
+const STEPS: usize = 20;
+/// The steps of the histories in `make test-all`.
+const SHORT_STEPS: usize = 8;
 /// Histories that run at the same time. They mostly wait, and this many keep two cores busy.
-const CONCURRENT: usize = 6;
-/// The histories of `make test-all`.
-const SHORT_SEEDS: Range<u64> = 0..4;
+const CONCURRENT: usize = 8;
+/// Histories that share an API server. Starting another one is cheaper than deleting their objects.
+const BATCH: usize = 100;
 /// A failing run may take the timeout of the checks, so shortening could take hours.
 const SHORTENING_TIME: Duration = Duration::from_mins(10);
 
-fn chosen_seeds() -> Option<Range<u64>> {
-    let text = std::env::var("ODRADEK_OPERATOR_SEEDS").ok()?;
-    let (first, end) = text.split_once("..").expect("a range, such as 0..200");
-    Some(first.parse().unwrap()..end.parse().unwrap())
+fn chosen_seeds() -> Option<Vec<u64>> {
+    std::env::var("ODRADEK_OPERATOR_SEEDS").ok().as_deref().map(parse_seeds)
+}
+
+fn parse_seeds(text: &str) -> Vec<u64> {
+    let number = |text: &str| text.trim().parse::<u64>().expect("seeds such as 3,17,20..30");
+    let seeds = |part: &str| match part.split_once("..") {
+        Some((first, end)) => (number(first)..number(end)).collect(),
+        None => vec![number(part)],
+    };
+    text.split(',').flat_map(seeds).collect()
 }
 
 async fn start_kubernetes() -> (ControlPlane, Client) {
     let mut options = ControlPlaneOptions::default().with_garbage_collection();
-    options
-        .controllers
-        .extend(["statefulset-controller", "persistentvolumeclaim-protection-controller"].map(str::to_owned));
+    let controllers = ["statefulset", "deployment", "replicaset", "persistentvolumeclaim-protection"];
+    options.controllers.extend(controllers.map(|name| format!("{name}-controller")));
     let plane = ControlPlane::start_with(options).await.unwrap();
     let client = plane.client().await.unwrap();
     install_definitions(&client).await;
     (plane, client)
 }
 
-async fn run(client: &Client, actions: &[Action], bug: Option<PlantedBug>) -> Result<()> {
+struct Outcome {
+    result: Result<()>,
+    races: usize,
+    logs: String,
+}
+
+async fn run(client: &Client, history: &History, bug: Option<PlantedBug>) -> Outcome {
+    /// The start is the busiest part of a history, so this also lowers the concurrency on a busy machine.
+    static STARTS: Semaphore = Semaphore::const_new(3);
     static RUNS: AtomicU32 = AtomicU32::new(0);
-    let mut world = World::create(client, RUNS.fetch_add(1, Ordering::Relaxed), bug).await?;
+    let (run, [subnet]) = (RUNS.fetch_add(1, Ordering::Relaxed), ports::free().unwrap());
+    let mut world = World::new(Namespaces { client: client.clone(), run, features: history.features.clone(), subnet });
     let result = Box::pin(async {
-        world.settle().await.context("before the first action")?;
-        for (number, action) in actions.iter().chain([&Action::Settle]).enumerate() {
+        let starting = STARTS.acquire().await?;
+        world.start(bug).await.context("before the first action")?;
+        drop(starting);
+        for (number, action) in history.actions.iter().chain([&Action::Settle]).enumerate() {
             world.perform(action).await.with_context(|| format!("action {number}, {action:?}"))?;
         }
-        Ok(())
+        world.check_leaks()
     })
     .await;
-    world.stop().await;
-    result
+    Outcome { result, races: world.races, logs: world.stop().await }
 }
 
 /// Removes ever smaller parts of a history as long as it still fails.
@@ -90,29 +122,55 @@ fn print(actions: &[Action]) {
     }
 }
 
+/// How many of the histories have each feature: without the hostile tenant, and with it.
+fn count_features(seeds: &[u64]) -> BTreeMap<Feature, [usize; 2]> {
+    let mut counts = BTreeMap::<Feature, [usize; 2]>::new();
+    for History { features, .. } in seeds.iter().map(|seed| generate(*seed, 0)) {
+        for feature in &features {
+            counts.entry(*feature).or_default()[usize::from(features.contains(&Feature::Hostile))] += 1;
+        }
+    }
+    counts
+}
+
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an API server: make test-all"]
+#[ignore = "needs an API server and Java: make test-all"]
 async fn random_histories_are_clean() {
-    let (_plane, client) = start_kubernetes().await;
-    let seeds = chosen_seeds().unwrap_or(SHORT_SEEDS);
-    let runs = stream::iter(seeds.clone()).map(async |seed| {
-        let (actions, begun) = (actions::generate(seed, ACTIONS), Instant::now());
-        let Err(error) = run(&client, &actions, None).await else {
-            println!("seed {seed} is clean ({:.0?})", begun.elapsed());
-            return None;
-        };
-        println!("seed {seed} failed: {error:#}");
-        print(&actions);
-        Some(seed)
-    });
-    let failed: Vec<u64> = runs.buffer_unordered(CONCURRENT).filter_map(std::future::ready).collect().await;
-    println!("{} histories of {ACTIONS} actions, {} failed", seeds.count(), failed.len());
-    if let Some(seed) = failed.first().filter(|_| chosen_seeds().is_some()) {
+    let short = ((0..features::FIRST.len() as u64).collect(), SHORT_STEPS);
+    let (seeds, steps) = chosen_seeds().map_or(short, |seeds| (seeds, STEPS));
+    let (mut failed, mut races) = (Vec::new(), 0);
+    for batch in seeds.chunks(BATCH) {
+        let (_plane, client) = start_kubernetes().await;
+        let runs = stream::iter(batch).map(async |seed| {
+            let (history, begun) = (generate(*seed, steps), Instant::now());
+            (*seed, run(&client, &history, None).await, history, begun.elapsed())
+        });
+        let mut runs = runs.buffer_unordered(CONCURRENT);
+        while let Some((seed, outcome, History { features, actions }, time)) = runs.next().await {
+            races += outcome.races;
+            let Err(error) = outcome.result else {
+                println!("seed {seed} is clean ({time:.0?}) {features:?}");
+                continue;
+            };
+            println!("seed {seed} failed {features:?}: {error:#}");
+            print(&actions);
+            println!("{}", outcome.logs);
+            failed.push(seed);
+        }
+    }
+    println!("{:<16} without and with the hostile tenant", "histories with");
+    for (feature, [without, with]) in count_features(&seeds) {
+        println!("{:<16} {without:>7} {with:>8}", format!("{feature:?}"));
+    }
+    println!("{races} actions arrived during a reconciliation");
+    println!("{} histories of {steps} steps, {} failed", seeds.len(), failed.len());
+    if let Some(seed) = failed.first().filter(|_| std::env::var_os("ODRADEK_SHORTEN").is_some()) {
         println!("shortening seed {seed}");
-        print(
-            &shorten(actions::generate(*seed, ACTIONS), async |actions| run(&client, actions, None).await.is_err())
-                .await,
-        );
+        let ((_plane, client), History { features, actions }) = (start_kubernetes().await, generate(*seed, steps));
+        let fails = async |actions: &[Action]| {
+            run(&client, &History { features: features.clone(), actions: actions.to_vec() }, None).await.result.is_err()
+        };
+        print(&shorten(actions, fails).await);
     }
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }
@@ -120,41 +178,47 @@ async fn random_histories_are_clean() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes; make check-operator runs it"]
 async fn each_planted_bug_is_found() {
-    let (_plane, client) = start_kubernetes().await;
-    let searches = [
-        // The operator no longer sees the tenant's resources, and gives their names to others.
-        (PlantedBug::ObjectsParsedTogether, "2 owners"),
-        (PlantedBug::UsernameInStatusTrusted, "cannot log in"),
-        (PlantedBug::TopicIdInStatusTrusted, "although nobody asked"),
-        (PlantedBug::SuccessorIgnored, "although nobody asked"),
-        (PlantedBug::DeletedDuringPause, "although nobody asked"),
-        (PlantedBug::SecretsNotWatched, "Secret"),
-        (PlantedBug::ClientsCaDroppedAtOnce, "has locked out"),
-        (PlantedBug::NoDryRun, "no broker runs"),
-        (PlantedBug::RestoredClaimRecreated, "the restored claim was deleted"),
-        (PlantedBug::EarlierRotationsForgotten, "the revert has changed the password"),
-    ];
     let chosen = std::env::var("ODRADEK_BUG").unwrap_or_default();
-    let is_chosen = |(bug, _): &(PlantedBug, &str)| chosen.split(',').any(|part| format!("{bug:?}").contains(part));
-    assert!(searches.iter().any(is_chosen), "no planted bug matches {chosen}");
-    futures::future::join_all(searches.into_iter().filter(is_chosen).map(async |(bug, symptom)| {
-        for seed in chosen_seeds().unwrap_or(0..200) {
-            if let Err(error) = run(&client, &actions::generate(seed, ACTIONS), Some(bug)).await {
-                println!("{bug:?}: seed {seed} fails: {error:#}");
-                if format!("{error:#}").contains(symptom) {
-                    return;
+    let is_chosen = |search: &&Search| chosen.split(',').any(|part| format!("{:?}", search.bug).contains(part));
+    let searches: Vec<&Search> = SEARCHES.iter().filter(is_chosen).collect();
+    assert!(!searches.is_empty(), "no planted bug matches {chosen}");
+    let (_plane, client) = start_kubernetes().await;
+    let missed = futures::future::join_all(searches.into_iter().map(async |search| {
+        let bug = search.bug;
+        for (seed, history) in search.candidates(STEPS) {
+            match run(&client, &history, Some(bug)).await.result.map_err(|error| format!("{error:#}")) {
+                Ok(()) => println!("{bug:?}: seed {seed} does not show it"),
+                Err(error) if error.contains(search.symptom) => {
+                    println!("{bug:?}: seed {seed} finds it: {error}");
+                    return None;
                 }
+                Err(error) => println!("{bug:?}: seed {seed} fails in another way: {error}"),
             }
         }
-        panic!("{bug:?} was not found");
-    }))
-    .await;
+        Some(bug)
+    }));
+    let missed: Vec<PlantedBug> = missed.await.into_iter().flatten().collect();
+    assert!(missed.is_empty(), "not found: {missed:?}");
+}
+
+#[test]
+fn the_seeds_cover_all_features_and_planted_bugs() {
+    assert_eq!(parse_seeds("3,17,20..22"), [3, 17, 20, 21]);
+    let [short, long] = ["0..4", "0..400"].map(|seeds| count_features(&parse_seeds(seeds)));
+    assert!(short.keys().eq(long.keys()));
+    for (feature, counts) in long {
+        let lowest = if feature == Feature::Hostile { [0, 200] } else { [20, 20] };
+        assert!(counts[0] >= lowest[0] && counts[1] >= lowest[1], "{feature:?}: {counts:?}");
+    }
+    for search in &SEARCHES {
+        assert!(search.candidates(STEPS).len() >= 3, "too few histories can show {:?}", search.bug);
+    }
 }
 
 #[tokio::test]
 async fn a_history_is_shortened_to_the_actions_that_it_needs() {
     let needed = [Action::DelayWatches { ms: 1 }, Action::DelayWatches { ms: 2 }];
-    let mut actions = actions::generate(0, ACTIONS);
+    let mut actions = generate(0, STEPS).actions;
     actions.insert(3, needed[0]);
     actions.insert(20, needed[1]);
     assert_eq!(shorten(actions, async |actions| needed.iter().all(|action| actions.contains(action))).await, needed);

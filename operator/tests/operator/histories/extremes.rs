@@ -11,7 +11,7 @@ use kube::Client;
 use odradek_crds::Kind;
 use serde_json::{Value, json};
 
-use super::resources::{CLUSTER, HOSTILE, items, text};
+use super::resources::{CLUSTER, CONNECT, HOSTILE, items, text};
 
 /// Stand for values that are too expensive to keep as trees. [`send`] replaces them.
 pub(super) const DEEP: &str = "@deep@";
@@ -136,8 +136,11 @@ impl Extreme {
         let spec = match self.kind {
             Kind::Topic => json!({"clusterRef": cluster, "partitions": 1}),
             Kind::User => json!({"clusterRef": cluster, "authentication": {"type": "scram-sha-512"}}),
-            Kind::Connect => json!({"clusterRef": cluster, "replicas": 0}),
-            Kind::Connector => json!({"connectRef": {"name": "missing"}, "class": "Sink"}),
+            Kind::Connect => {
+                let within_limits = json!({"offset.storage.partitions": 1, "status.storage.partitions": 1});
+                json!({"clusterRef": cluster, "replicas": 0, "groupId": name, "config": within_limits})
+            }
+            Kind::Connector => json!({"connectRef": {"name": CONNECT}, "class": "Sink"}),
             Kind::Group | Kind::Cluster => json!({"clusterRef": cluster}),
         };
         let metadata = json!({"name": name, "labels": {HOSTILE: ""}});

@@ -1,139 +1,195 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs a real broker in this process for the pod of a history, with its config, its certificates, and a folder for each claim.
+//! Runs the pods of one namespace: a real broker in this process, and HTTP services and workers as processes. Each pod gets the
+//! files of its spec, and its real ports on a loopback address of its own.
+
+mod broker;
+mod programs;
+pub(super) mod volumes;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use odradek_assembly::config::{Config, Coordination};
-use odradek_assembly::{HostResources, RunningBroker};
+use anyhow::{Context as _, Result};
+use futures::StreamExt as _;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube::core::PartialObjectMeta;
+use kube::runtime::{WatchStreamExt as _, watcher};
 use serde_json::{Value, json};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::Mutex;
 
-use super::resources::{CLAIM, Kind, Namespaces, file, is_deleted, items, text, uid};
+use self::broker::Broker;
+pub(super) use self::broker::{BrokerInfo, DIRECTORY, RESTORING, directory};
+use self::programs::Program;
+use self::volumes::Sandbox;
+use super::resources::{Kind, Namespace, Namespaces, POD, PROXY, REGISTRY, WORKERS, is_deleted, name, uid};
 
-pub(super) const POD: &str = "c-0-0";
-/// Annotation of a restored claim with the directory of its original.
-pub(super) const DIRECTORY: &str = "example.com/directory";
-/// Annotation of a restored claim that cannot be bound yet.
-pub(super) const RESTORING: &str = "example.com/restoring";
-const INTERVAL: Duration = Duration::from_millis(300);
+/// Interval of the probes, and of new attempts to start a pod. A pod that runs causes no requests to the API server.
+const INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Kubelet {
     namespaces: Namespaces,
+    namespace: Namespace,
+    node: Mutex<Node>,
     folder: tempfile::TempDir,
-    /// The pod, and its broker.
-    running: Mutex<Option<(Value, RunningBroker)>>,
-    /// By the name of the listener in lower case.
-    addresses: watch::Sender<BTreeMap<String, String>>,
+}
+
+#[derive(Default)]
+struct Node {
+    /// The pods that the API server has listed last.
+    pods: Vec<Value>,
+    /// By the uid of the pod.
+    containers: BTreeMap<String, Container>,
+    started_programs: u8,
+}
+
+struct Container {
+    sandbox: Sandbox,
+    workload: Workload,
+    is_ready: bool,
+}
+
+enum Workload {
+    Broker(Box<Broker>),
+    Program(Program),
+}
+
+/// The pod of an HTTP service or a worker.
+pub(super) struct Endpoint {
+    pub(super) pod: String,
+    pub(super) address: Ipv4Addr,
 }
 
 impl Kubelet {
-    pub(super) fn new(namespaces: Namespaces) -> Result<Self> {
-        Ok(Self {
-            namespaces,
-            folder: tempfile::tempdir()?,
-            running: Mutex::default(),
-            addresses: watch::Sender::default(),
-        })
+    pub(super) fn new(namespaces: Namespaces, namespace: Namespace) -> Result<Self> {
+        Ok(Self { namespaces, namespace, node: Mutex::default(), folder: tempfile::tempdir()? })
     }
 
-    pub(super) fn address(&self, listener: &str) -> Result<String> {
-        self.addresses.borrow().get(listener).cloned().context("no broker runs")
+    /// The path of a file that outlasts the pods.
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
     }
 
     /// Never returns. A round that fails is repeated, and [`Self::sync`] tells the checks why.
     pub(super) async fn run(&self) {
+        let (client, namespace) = (self.namespaces.client.clone(), self.namespaces.name(self.namespace));
+        let pods = Api::<PartialObjectMeta<Pod>>::namespaced(client, &namespace);
+        let mut changes = watcher(pods, watcher::Config::default()).default_backoff().ready_chunks(100).boxed();
         loop {
-            drop(Box::pin(self.follow_pod()).await);
-            tokio::time::sleep(INTERVAL).await;
+            let has_changed = tokio::time::timeout(INTERVAL, changes.next()).await.is_ok();
+            drop(Box::pin(self.follow_pods(has_changed)).await);
         }
     }
 
-    /// Takes a round now, and also updates the certificates of the running broker.
-    pub(super) async fn sync(&self) -> Result<()> {
-        Box::pin(self.follow_pod()).await?;
-        let running = self.running.lock().await;
-        self.mount_certificates(&running.as_ref().context("no broker runs")?.0).await
+    /// Updates the mounted Secrets, and takes a round now.
+    pub(super) async fn sync(&self, secrets: &[Value]) -> Result<()> {
+        for container in self.node.lock().await.containers.values() {
+            // As in Kubernetes, a running pod keeps the files of a deleted Secret.
+            drop(container.sandbox.mount(secrets, &self.namespaces));
+        }
+        Box::pin(self.follow_pods(true)).await
     }
 
-    pub(super) async fn stop(&self) {
-        if let Some((_, broker)) = self.running.lock().await.take() {
-            broker.shutdown().await;
-        }
+    pub(super) async fn broker(&self) -> Result<BrokerInfo> {
+        let info = |container: &Container| match &container.workload {
+            Workload::Broker(broker) => Some(broker.info.clone()),
+            Workload::Program(_) => None,
+        };
+        self.node.lock().await.containers.values().find_map(info).context("no broker runs")
     }
 
-    async fn follow_pod(&self) -> Result<()> {
-        let mut running = self.running.lock().await;
-        let pods = self.namespaces.home(Kind::Pod);
-        let pod = pods.get(POD).await?.filter(|pod| !is_deleted(pod));
-        if let Some((_, broker)) = running.take_if(|(started, _)| pod.as_ref().map(uid) != Some(uid(started))) {
-            self.addresses.send_replace(BTreeMap::new());
-            broker.shutdown().await;
-        }
-        let Some(pod) = pod.filter(|pod| pod["status"]["phase"] != "Running") else { return Ok(()) };
-        if running.is_none() {
-            *running = Some((pod.clone(), self.start(&pod).await?));
-        }
-        let container = json!({"name": "kafka", "ready": true, "restartCount": 0, "image": "i", "imageID": "i", "state": {"running": {}}});
-        let status = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}], "containerStatuses": [container]});
-        pods.patch_status(POD, json!({"metadata": {"uid": uid(&pod)}, "status": status})).await.map(drop)
+    /// The ready pods of a Deployment or StatefulSet.
+    pub(super) async fn endpoints(&self, owner: &str) -> Vec<Endpoint> {
+        let node = self.node.lock().await;
+        let ready = node.containers.values().filter(|container| container.is_ready).map(|container| &container.sandbox);
+        let own = ready.filter(|sandbox| name(&sandbox.pod).starts_with(owner));
+        own.map(|sandbox| Endpoint { pod: name(&sandbox.pod).to_owned(), address: sandbox.address }).collect()
     }
 
-    async fn start(&self, pod: &Value) -> Result<RunningBroker> {
-        let unbound = self.namespaces.home(Kind::PersistentVolumeClaim).get(CLAIM).await?.context("no claim")?;
-        ensure!(unbound["metadata"]["annotations"][RESTORING].is_null(), "the volume is being restored");
-        let bound = json!({"status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}});
-        let claim =
-            self.namespaces.home(Kind::PersistentVolumeClaim).patch_status(CLAIM, bound).await?.context("no claim")?;
-        let name = text(&volume(pod, "config")["configMap"]["name"]);
-        let config_map = self.namespaces.home(Kind::ConfigMap).get(name).await?.context("no ConfigMap")?;
-        self.mount_certificates(pod).await?;
-        let mut config = Config::parse(text(&config_map["data"]["broker.yaml"]))?;
-        config.data_folder = self.folder.path().join(directory(&claim));
-        config.coordination = Coordination::SingleBroker;
-        (config.discovery, config.cluster_secret_file, config.http) = (None, None, None);
-        for listener in &mut config.listeners {
-            (listener.bind, listener.advertised) = (vec!["127.0.0.1:0".parse()?], None);
-            let Some(tls) = &mut listener.tls else { continue };
-            let trusted = tls.client_ca.iter_mut().chain(&mut tls.operator_keys);
-            for path in [&mut tls.certificate, &mut tls.key].into_iter().chain(trusted) {
-                *path = self.folder.path().join(path.file_name().unwrap());
+    /// Stops all pods, and returns the ends of the logs of their processes.
+    pub(super) async fn stop(&self) -> Vec<String> {
+        let mut logs = Vec::new();
+        for container in std::mem::take(&mut self.node.lock().await.containers).into_values() {
+            match container.workload {
+                Workload::Broker(broker) => broker.stop().await,
+                Workload::Program(program) => logs.push(program.log_tail()),
             }
         }
-        let names: Vec<String> = config.listeners.iter().map(|listener| listener.name.clone()).collect();
-        let broker = Box::pin(odradek_assembly::start(config, HostResources::default())).await?;
-        let address = |name: &String| (name.to_lowercase(), broker.address(name).unwrap().to_string());
-        self.addresses.send_replace(names.iter().map(address).collect());
-        Ok(broker)
+        logs
     }
 
-    async fn mount_certificates(&self, pod: &Value) -> Result<()> {
-        let sources: Vec<&Value> = items(&volume(pod, "certificates")["projected"]["sources"]).collect();
-        for source in sources {
-            let name = text(&source["secret"]["name"]);
-            let secret =
-                self.namespaces.home(Kind::Secret).get(name).await?.with_context(|| format!("cannot mount {name}"))?;
-            for item in items(&source["secret"]["items"]) {
-                replace(&self.folder.path().join(text(&item["path"])), &file(&secret, text(&item["key"])))?;
+    async fn follow_pods(&self, has_changed: bool) -> Result<()> {
+        let node = &mut *self.node.lock().await;
+        if has_changed {
+            // The workers of the hostile tenant stay pending.
+            let is_known = |pod: &Value| [POD, REGISTRY, PROXY, WORKERS].iter().any(|own| name(pod).starts_with(own));
+            node.pods = self.namespaces.of(Kind::Pod, self.namespace).list().await?;
+            node.pods.retain(|pod| is_known(pod) && !is_deleted(pod));
+        }
+        for (id, container) in std::mem::take(&mut node.containers) {
+            if node.pods.iter().any(|pod| uid(pod) == id) {
+                node.containers.insert(id, container);
+            } else if let Workload::Broker(broker) = container.workload {
+                broker.stop().await;
             }
+        }
+        let mut result = Ok(());
+        for index in 0..node.pods.len() {
+            result = result.and(self.follow_pod(node, index).await);
+        }
+        result
+    }
+
+    async fn follow_pod(&self, node: &mut Node, index: usize) -> Result<()> {
+        let pod = &node.pods[index];
+        if !node.containers.contains_key(uid(pod)) {
+            let started = Box::pin(self.start(pod, &mut node.started_programs)).await;
+            node.containers.insert(uid(pod).to_owned(), started.with_context(|| format!("pod {}", name(pod)))?);
+        }
+        let container = node.containers.get_mut(uid(pod)).unwrap();
+        let is_ready = match &mut container.workload {
+            Workload::Broker(_) => true,
+            Workload::Program(program) => program.probe(&container.sandbox).await?,
+        };
+        if is_ready != container.is_ready {
+            let status = json!({
+                "phase": "Running", "podIP": container.sandbox.address,
+                "conditions": [{
+                    "type": "Ready", "status": if is_ready { "True" } else { "False" },
+                    // A Deployment would otherwise wait for its `minReadySeconds`.
+                    "lastTransitionTime": pod["metadata"]["creationTimestamp"],
+                }],
+                "containerStatuses": [{
+                    "name": pod["spec"]["containers"][0]["name"], "ready": is_ready, "restartCount": 0,
+                    "image": "i", "imageID": "i", "state": {"running": {}},
+                }],
+            });
+            let patch = json!({"metadata": {"uid": uid(pod)}, "status": status});
+            self.namespaces.of(Kind::Pod, self.namespace).patch_status(name(pod), patch).await?;
+            container.is_ready = is_ready;
         }
         Ok(())
     }
-}
 
-/// The name of the directory that stands for the volume of a claim.
-pub(super) fn directory(claim: &Value) -> &str {
-    claim["metadata"]["annotations"][DIRECTORY].as_str().unwrap_or(uid(claim))
-}
-
-fn volume<'a>(pod: &'a Value, name: &str) -> &'a Value {
-    items(&pod["spec"]["volumes"]).find(|volume| volume["name"] == name).unwrap()
-}
-
-fn replace(path: &Path, content: &str) -> std::io::Result<()> {
-    let new = path.with_extension("new");
-    std::fs::write(&new, content)?;
-    std::fs::rename(new, path)
+    async fn start(&self, pod: &Value, started_programs: &mut u8) -> Result<Container> {
+        let (namespaces, namespace) = (&self.namespaces, self.namespace);
+        let is_broker = name(pod) == POD;
+        let volume = if is_broker { Some(broker::attach_volume(pod, namespaces, namespace).await?) } else { None };
+        let sandbox = Sandbox {
+            pod: pod.clone(),
+            root: self.path(&format!("pod-{}", uid(pod))).display().to_string(),
+            address: namespaces.address(namespace, if is_broker { 0 } else { *started_programs + 1 }),
+            config_maps: namespaces.of(Kind::ConfigMap, namespace).list().await?,
+        };
+        sandbox.mount(&namespaces.of(Kind::Secret, namespace).list().await?, namespaces)?;
+        let workload = if let Some(volume) = volume {
+            Workload::Broker(Box::new(Broker::start(&sandbox, self.path(&volume), namespaces, namespace).await?))
+        } else {
+            *started_programs += 1;
+            Workload::Program(Program::start(&sandbox)?)
+        };
+        Ok(Container { sandbox, workload, is_ready: false })
+    }
 }

@@ -1,66 +1,83 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Clients of the broker: with the Secret of a User, and without an account on the listener for the checks.
+//! Logs in to brokers and HTTP services with the files of a User's Secret.
 
-use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use odradek_client::{Client, ClientConfig, Error, Sasl, ScramMechanism, Tls};
-use odradek_model::{TopicId, TopicName};
+use odradek_harness::http::{self, Response};
+use odradek_model::TopicName;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
 
-use super::kubelet::Kubelet;
-use super::resources::{TOPICS, file};
+use super::resources::file;
 
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+const HTTP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A topic in Kafka.
-pub(super) struct KafkaTopic {
-    pub(super) id: String,
-    pub(super) retention_ms: String,
+/// What a client knows. The fields that do not apply to it are empty.
+#[derive(Clone, Default)]
+pub(super) struct Credential {
+    pub(super) username: String,
+    pub(super) password: String,
+    pub(super) certificate: String,
+    pub(super) key: String,
+    pub(super) ca: String,
+    pub(super) bootstrap: String,
 }
 
-/// The topics by name.
-pub(super) async fn topics(kubelet: &Kubelet) -> Result<BTreeMap<String, KafkaTopic>> {
-    let mut client = Client::connect(ClientConfig::plaintext(vec![kubelet.address("admin")?])).await?;
-    let mut topics = BTreeMap::new();
-    for topic in client.metadata(None).await?.topics {
-        let name = topic.name.context("a topic without a name")?.to_string();
-        let configs = client.topic_settings(&TopicName::new(&name)?).await?;
-        let retention =
-            configs.into_iter().find(|config| &*config.name == "retention.ms").and_then(|config| config.value);
-        topics.insert(
-            name,
-            KafkaTopic {
-                id: TopicId(topic.topic_id).to_string(),
-                retention_ms: retention.unwrap_or_default().to_string(),
-            },
-        );
+impl Credential {
+    pub(super) fn of_secret(secret: &Value) -> Self {
+        Self::of_files(|name| file(secret, name))
     }
-    Ok(topics)
-}
 
-/// Logs in with the Secret of a User. Returns the topics that it may use.
-pub(super) async fn permitted_topics(secret: &Value, kubelet: &Kubelet) -> Result<Vec<String>> {
-    let (password, certificate) = (file(secret, "password"), file(secret, "user.crt"));
-    let mut config =
-        ClientConfig::plaintext(vec![kubelet.address(if certificate.is_empty() { "scram" } else { "mtls" })?]);
-    if certificate.is_empty() {
-        config.sasl = Some(Sasl::scram(ScramMechanism::Sha512, file(secret, "username"), password));
-    } else {
-        let chain = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<_, _>>()?;
-        let key = PrivateKeyDer::from_pem_slice(file(secret, "user.key").as_bytes())?;
-        config.tls =
-            Some(Tls::from_pem(file(secret, "ca.crt").as_bytes())?.without_name_check().with_identity(chain, key)?);
+    pub(super) fn of_files(read: impl Fn(&str) -> String) -> Self {
+        let [username, password, certificate, key, ca, bootstrap] =
+            ["username", "password", "user.crt", "user.key", "ca.crt", "bootstrap-servers"].map(read);
+        Self { username, password, certificate, key, ca, bootstrap }
     }
-    let names = TOPICS.map(|name| TopicName::new(name).unwrap());
-    let topics = Client::connect(config).await?.metadata(Some(&names)).await?.topics.into_iter();
-    let permitted = topics.filter(|topic| topic.error_code != TOPIC_AUTHORIZATION_FAILED);
-    Ok(permitted.filter_map(|topic| Some(topic.name?.to_string())).collect())
+
+    /// The name of its User.
+    pub(super) fn user(&self) -> &str {
+        self.username.trim_start_matches("CN=")
+    }
+
+    /// Logs in at this address, and returns those of the topics that the client may use.
+    pub(super) async fn permitted_topics(&self, address: &str, topics: &[&str]) -> Result<Vec<String>> {
+        let mut config = ClientConfig::plaintext(vec![address.to_owned()]);
+        if !self.certificate.is_empty() {
+            let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect::<Result<_, _>>()?;
+            let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes())?;
+            config.tls = Some(Tls::from_pem(self.ca.as_bytes())?.without_name_check().with_identity(chain, key)?);
+        } else if !self.password.is_empty() {
+            config.sasl = Some(Sasl::scram(ScramMechanism::Sha512, self.username.clone(), self.password.clone()));
+        }
+        let names: Vec<_> = topics.iter().map(|name| TopicName::new(name).unwrap()).collect();
+        let topics = Client::connect(config).await?.metadata(Some(&names)).await?.topics.into_iter();
+        let permitted = topics.filter(|topic| topic.error_code != TOPIC_AUTHORIZATION_FAILED);
+        Ok(permitted.filter_map(|topic| Some(topic.name?.to_string())).collect())
+    }
 }
 
-/// Whether [`permitted_topics`] has failed since the broker refuses the login.
+/// Whether [`Credential::permitted_topics`] has failed since the broker refuses the login.
 pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Error::Security { .. }))
+}
+
+/// Sends an HTTP request such as `GET /`.
+pub(super) async fn call(
+    server: (Ipv4Addr, u16),
+    request: &str,
+    login: Option<&Credential>,
+    json: &str,
+) -> Result<Response> {
+    let (server, request, json) = (SocketAddr::from(server).to_string(), request.to_owned(), json.to_owned());
+    let login = login.map(|login| http::basic_login(&login.username, &login.password));
+    tokio::task::spawn_blocking(move || {
+        let headers: Vec<&str> = login.as_deref().into_iter().chain(["Content-Type: application/json"]).collect();
+        http::read(http::send(&server, HTTP_TIMEOUT, &request, &headers, &json)?)
+    })
+    .await?
 }

@@ -1,100 +1,192 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The Cluster, the operator and the kubelet of one history. Performs its actions.
+//! The Clusters, the operator and the kubelets of one history. Performs its actions.
 
 mod attacks;
+mod connect;
 mod earlier_states;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use kube::Client;
 use kube::api::DeleteParams;
-use odradek_harness::eventually_async;
 use odradek_operator::planted::PlantedBug;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::actions::{self, Action, Cascade, ClusterEdit, Edit, Login, Spec};
-use super::checks::{Expectations, Snapshot};
-use super::kubelet::{Kubelet, POD};
-use super::operator::{self, Connection, WriteFault};
+use super::actions::{self, Action, Cascade, ClusterEdit, ConnectAction, Edit, Spec};
+use super::checks::connect::Deliveries;
+use super::checks::{Expectations, services};
+use super::features::Feature;
+use super::kubelet::Kubelet;
+use super::leaks::Leaks;
+use super::operator::{self, Connection, Effect};
 use super::resources::{
-    CHOSEN, CLAIM, CLUSTER, Kind, Namespace, Namespaces, Objects, Slot, describe, file, state, uid,
+    CHOSEN, CLAIM, CLUSTER, CONNECT, Kind, Namespace, Namespaces, Objects, POD, Slot, WORKERS, describe, file,
+    is_member_name, name, state, uid, unless_invalid,
 };
-use crate::support::{TestEnvironment, create_namespace, nodes};
+use super::snapshot::Snapshot;
+use super::specs;
+use crate::support::create_namespace;
 
 /// Shorter than the periodic checks of Topics and Users, so that a missing trigger fails. The garbage collector needs up to 30 s
 /// to discover new kinds, and a back-off takes up to 60 s.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(100);
-/// The operator has written nothing for this long before a check, and nothing during it. A refused write is retried after 2 s.
+/// The operator has been idle for this long before a check, and writes nothing while the check reads.
 const QUIET_TIME: Duration = Duration::from_millis(600);
 
 pub(super) struct World {
     namespaces: Namespaces,
-    kubelet: Arc<Kubelet>,
+    kubelets: BTreeMap<Namespace, Arc<Kubelet>>,
     connection: Arc<Connection>,
     tasks: JoinSet<()>,
-    expected: Expectations,
+    /// By the namespace of the Cluster.
+    expected: BTreeMap<Namespace, Expectations>,
+    deliveries: Deliveries,
+    leaks: Leaks,
     /// Makes passwords, requests and configs differ from all earlier ones.
     counter: u64,
+    /// Number of actions that have really arrived during a reconciliation.
+    pub(super) races: usize,
 }
 
 impl World {
-    pub(super) async fn create(client: &Client, run: u32, bug: Option<PlantedBug>) -> Result<Self> {
-        let namespaces = Namespaces { client: client.clone(), run };
-        for namespace in [Namespace::Home, Namespace::Tenant] {
-            create_namespace(client, &namespaces.name(namespace)).await;
-            let chosen = json!({"stringData": {"password": namespaces.name(namespace)}});
-            namespaces.of(Kind::Secret, namespace).create(CHOSEN, &chosen).await?;
+    pub(super) fn new(namespaces: Namespaces) -> Self {
+        Self {
+            namespaces,
+            kubelets: BTreeMap::new(),
+            connection: Arc::default(),
+            tasks: JoinSet::new(),
+            expected: BTreeMap::new(),
+            deliveries: Deliveries::default(),
+            leaks: Leaks::watch(),
+            counter: 0,
+            races: 0,
         }
-        let storage = json!({"type": "persistent-claim", "volumes": [{"id": 0, "size": "1Gi"}]});
-        let spec = json!({
-            "replicas": 1, "deletionPolicy": "Delete", "storage": storage,
-            "listeners": listeners(9093), "authorization": authorization(), "access": access(),
-        });
-        namespaces.home(Kind::Cluster).create(CLUSTER, &json!({"spec": spec})).await?;
-        let (kubelet, connection) = (Arc::new(Kubelet::new(namespaces.clone())?), Arc::<Connection>::default());
-        let (mut tasks, node) = (JoinSet::new(), Arc::clone(&kubelet));
-        tasks.spawn(async move { node.run().await });
-        tasks.spawn(operator::run(namespaces.clone(), Arc::clone(&kubelet), Arc::clone(&connection), bug));
-        let mut world = Self { namespaces, kubelet, connection, tasks, expected: Expectations::default(), counter: 0 };
-        for (slot, spec) in actions::initial() {
-            world.create_member(slot, &world.member(slot, spec)).await?;
-        }
-        eventually_async(SETTLE_TIMEOUT, async || world.kubelet.sync().await).await?;
-        nodes::form_cluster(&TestEnvironment::of_existing(client, &world.namespaces.name(Namespace::Home)), CLUSTER)
-            .await;
-        Ok(world)
     }
 
-    /// Stops operator and broker. The objects stay, since deleting a namespace costs the API server more than a history.
-    pub(super) async fn stop(mut self) {
+    /// Creates the first resources, starts the operator, and waits until everything works.
+    pub(super) async fn start(&mut self, bug: Option<PlantedBug>) -> Result<()> {
+        let namespaces = self.namespaces.clone();
+        for place in namespaces.all() {
+            create_namespace(&namespaces.client, &namespaces.name(place)).await;
+            let chosen = json!({"stringData": {"password": format!("password-of-{place:?}")}});
+            self.secrets(place).create(CHOSEN, &chosen).await?;
+            let has = |feature| place == Namespace::Tenant && namespaces.has(feature);
+            let has_cluster = place == Namespace::Home || has(Feature::SecondCluster);
+            if has_cluster {
+                let cluster =
+                    namespaces.of(Kind::Cluster, place).create(CLUSTER, &specs::cluster(&namespaces, place)).await?;
+                self.expected.entry(place).or_default().resources.cluster = cluster.context("no Cluster")?;
+            }
+            if has_cluster || has(Feature::Connect) {
+                let kubelet = Arc::new(Kubelet::new(namespaces.clone(), place)?);
+                self.kubelets.insert(place, Arc::clone(&kubelet));
+                self.tasks.spawn(async move { kubelet.run().await });
+            }
+            if has(Feature::Connect) {
+                namespaces.of(Kind::Connect, place).create(CONNECT, &specs::connect(&namespaces)).await?;
+                self.change_connect(ConnectAction::ApplySink(0, "Running")).await?;
+            }
+        }
+        self.tasks.spawn(operator::run(namespaces.clone(), Arc::clone(&self.connection), bug));
+        for (slot, spec) in actions::initial(&namespaces.features) {
+            self.create(slot, spec).await?;
+        }
+        if namespaces.has(Feature::Worker) {
+            // On a busy machine, the start of a JVM needs a timeout of its own.
+            let kubelet = &self.kubelets[&Namespace::Tenant];
+            retry(async || self.kubelets[&Namespace::Home].broker().await).await?;
+            retry(async || kubelet.endpoints(WORKERS).await.pop().context("no worker is ready")).await?;
+        }
+        self.settle().await
+    }
+
+    pub(super) fn check_leaks(&self) -> Result<()> {
+        self.leaks.check(&self.connection.events.lock().unwrap(), &self.namespaces)
+    }
+
+    /// Stops the operator and the pods, and returns the ends of their logs. The objects stay, since deleting a namespace costs the
+    /// API server more than a history.
+    pub(super) async fn stop(mut self) -> String {
         self.tasks.shutdown().await;
-        self.kubelet.stop().await;
+        let mut logs = self.leaks.log_lines(&self.namespaces);
+        logs.drain(..logs.len().saturating_sub(30));
+        for kubelet in self.kubelets.values() {
+            logs.extend(kubelet.stop().await);
+        }
+        logs.join("\n")
     }
 
     /// Waits until the operator is idle and all checks pass.
-    pub(super) async fn settle(&mut self) -> Result<()> {
-        self.connection.wait_for_watches().await;
-        let last_write = || self.connection.last_write.lock().unwrap().clone();
-        let outcome = eventually_async(SETTLE_TIMEOUT, async || {
+    async fn settle(&mut self) -> Result<()> {
+        let connection = Arc::clone(&self.connection);
+        connection.release_write();
+        connection.wait_for_watches().await;
+        self.deliveries.needs_record = true;
+        let last_write = || connection.last_write.lock().unwrap().clone();
+        let outcome = retry(async || {
+            connection.wait_until_idle(QUIET_TIME).await;
             let before = last_write();
-            tokio::time::sleep(QUIET_TIME).await;
-            ensure!(last_write() == before, "the operator still writes: {:?}", last_write());
-            let now = Snapshot::read(&self.namespaces, &self.kubelet).await?;
-            if let Err(lost) = self.expected.check_data(&now) {
-                return Ok(Err(lost));
+            let now = self.read().await?;
+            if let Err(harm) = self.check_no_harm(&now).await {
+                return Ok(Err(harm));
             }
-            self.expected.check_converged(&now, &self.kubelet).await?;
             ensure!(last_write() == before, "the operator still writes: {:?}", last_write());
+            self.check_converged(&now).await?;
             Ok(Ok(now))
         });
-        let now = Box::pin(outcome).await??;
-        self.expected.rebase(now);
+        for now in Box::pin(outcome).await?? {
+            self.expected.get_mut(&now.place).unwrap().rebase(now);
+        }
         Ok(())
+    }
+
+    /// A snapshot of each Cluster, beginning with the first.
+    async fn read(&mut self) -> Result<Vec<Snapshot>> {
+        let (mut members, mut secrets, mut snapshots) = (Vec::new(), Vec::new(), Vec::new());
+        for namespace in self.namespaces.all() {
+            for kind in Kind::of_members(&self.namespaces.features) {
+                members.extend(self.namespaces.of(kind, namespace).list().await?);
+            }
+            secrets.extend(self.secrets(namespace).list().await?);
+        }
+        self.leaks.note(members.iter().chain(&secrets));
+        members.retain(|member| is_member_name(name(member)));
+        let secrets: Arc<[Value]> = secrets.into();
+        for (place, kubelet) in &self.kubelets {
+            kubelet.sync(&secrets).await?;
+            if self.expected.contains_key(place) {
+                snapshots
+                    .push(Snapshot::read(&self.namespaces, *place, kubelet, &members, Arc::clone(&secrets)).await?);
+            }
+        }
+        self.leaks.note(snapshots.iter().map(|now| &now.resources.cluster));
+        Ok(snapshots)
+    }
+
+    /// The checks that must never fail, not even for a moment.
+    async fn check_no_harm(&self, snapshots: &[Snapshot]) -> Result<()> {
+        snapshots.iter().try_for_each(|now| self.expected[&now.place].check_data(now))?;
+        if self.namespaces.has(Feature::Worker) {
+            self.deliveries.check_no_repetition(&self.kubelets[&Namespace::Tenant])?;
+        }
+        services::check_closed(&self.kubelets[&Namespace::Home]).await
+    }
+
+    async fn check_converged(&mut self, snapshots: &[Snapshot]) -> Result<()> {
+        for now in snapshots {
+            self.expected[&now.place]
+                .check_converged(now)
+                .await
+                .with_context(|| format!("Cluster in {:?}", now.place))?;
+        }
+        if self.namespaces.has(Feature::Connect) {
+            self.deliveries.check(&snapshots[0], &self.kubelets[&Namespace::Tenant]).await?;
+        }
+        services::check(&snapshots[0], &self.expected[&Namespace::Home].clients, &self.kubelets[&Namespace::Home]).await
     }
 
     pub(super) async fn perform(&mut self, action: &Action) -> Result<()> {
@@ -102,15 +194,12 @@ impl World {
         let password = json!({"stringData": {"password": format!("password-{}", self.counter)}});
         match *action {
             Action::Settle => self.settle().await?,
-            Action::Create(slot, spec) => drop(self.create_member(slot, &self.member(slot, spec)).await?),
-            Action::Edit(slot, edit) => {
-                let patched = self.objects(slot).patch(slot.name(), self.patch(slot.kind, edit)).await?;
-                self.record(patched);
-            }
+            Action::Create(slot, spec) => self.create(slot, spec).await?,
+            Action::Edit(slot, edit) => self.edit(slot, edit).await?,
             Action::Move { from, to } => {
                 let Some(mut copy) = self.objects(from).get(from.name()).await? else { return Ok(()) };
-                if from.kind == Kind::Topic && copy["spec"]["topicName"].is_null() {
-                    copy["spec"]["topicName"] = json!(from.name());
+                if let Some(field) = from.kind.name_field().filter(|field| copy["spec"][field].is_null()) {
+                    copy["spec"][field] = json!(from.name());
                 }
                 if self.create_member(to, &copy).await? {
                     self.delete_member(from, Cascade::Background).await?;
@@ -123,45 +212,47 @@ impl World {
             }
             Action::RestoreUser(slot) => Box::pin(self.restore_user(slot)).await?,
             Action::DeleteSecret(slot) => {
+                self.allow_new_credentials(slot.name());
                 self.secrets(slot.namespace).delete(slot.name(), &DeleteParams::default()).await?;
             }
             Action::EditSecret(slot) => {
+                self.allow_new_credentials(slot.name());
                 let secrets = self.secrets(slot.namespace);
                 if secrets.get(slot.name()).await?.is_some_and(|secret| !file(&secret, "password").is_empty()) {
                     secrets.patch(slot.name(), password).await?;
                 }
             }
-            Action::ChangeChosenPassword(namespace) => drop(self.secrets(namespace).patch(CHOSEN, password).await?),
-            Action::EditCluster(edit) => self.edit_cluster(edit).await?,
-            Action::ReplaceCa { name, steps } => {
-                for step in &["publish", "use", "finish"][..steps] {
-                    let before = self.ready_members();
-                    self.annotate_cluster(&format!("odradek.dev/replace-{name}-ca"), step).await?;
-                    self.settle().await?;
-                    let lost = &before - &self.ready_members();
-                    ensure!(*step != "finish" || lost.is_empty(), "the replacement has locked out {lost:?}");
+            Action::ChangeChosenPassword(namespace) => {
+                self.allow_new_credentials(namespace.prefix());
+                self.secrets(namespace).patch(CHOSEN, password).await?;
+            }
+            Action::EditCluster(place, edit) => self.edit_cluster_in(place, edit).await?,
+            Action::Connect(action) => Box::pin(self.change_connect(action)).await?,
+            Action::RotateAccount(namespace, user) => {
+                self.namespaces.of(Kind::User, namespace).patch(user, specs::rotation(self.counter)).await?;
+            }
+            Action::Evict(namespace, owner) => {
+                for endpoint in self.kubelets[&namespace].endpoints(owner).await {
+                    self.namespaces.of(Kind::Pod, namespace).delete(&endpoint.pod, &DeleteParams::default()).await?;
                 }
             }
+            Action::ReplaceCa { name, steps } => Box::pin(self.replace_ca(name, steps)).await?,
+            Action::RestoreAuthorities => Box::pin(self.restore_authorities()).await?,
             Action::RestoreCluster(cascade) => Box::pin(self.restore_cluster(cascade)).await?,
-            Action::RestoreClaim { source, keeps_cluster } => {
-                Box::pin(self.restore_claim(source, keeps_cluster)).await?;
+            Action::RestoreClaim { source, is_bound, keeps_cluster } => {
+                Box::pin(self.restore_claim(source, is_bound, keeps_cluster)).await?;
             }
             Action::RevertRotation(slot) => Box::pin(self.revert_rotation(slot)).await?,
             Action::Attack(attack) => Box::pin(self.attack(attack)).await?,
             Action::RevertRestart => Box::pin(self.revert_restart()).await?,
-            Action::DeleteOwned(kind, name) => {
-                // Nothing replaces the object during a pause, and only the spec could describe the next StatefulSet.
-                if kind != Kind::Pod {
-                    self.edit_cluster(ClusterEdit::Repair).await?;
-                }
-                self.settle().await?;
-                self.namespaces.home(kind).delete(name, &DeleteParams::default()).await?;
-                self.settle().await?;
+            Action::DeleteOwned(kind, name) => Box::pin(self.delete_owned(kind, name)).await?,
+            Action::KillOperator { write, is_applied } => {
+                self.connection.disturb_write(write, is_applied, Effect::Kill)
             }
-            Action::KillOperator { write, is_applied } | Action::FailWrite { write, is_applied } => {
-                let kills = matches!(action, Action::KillOperator { .. });
-                *self.connection.fault.lock().unwrap() = Some(WriteFault { after: write, is_applied, kills });
-            }
+            Action::FailWrite { write, is_applied } => self.connection.disturb_write(write, is_applied, Effect::Error),
+            Action::HoldWrite { write } => self.connection.disturb_write(write, false, Effect::Hold),
+            Action::AwaitHeldWrite => self.races += usize::from(self.connection.await_held_write().await),
+            Action::ReleaseWrite => self.connection.release_write(),
             Action::DelayWatches { ms } => {
                 *self.connection.delayed_until.lock().unwrap() = Some(Instant::now() + Duration::from_millis(ms));
             }
@@ -169,8 +260,41 @@ impl World {
         Ok(())
     }
 
-    fn ready_members(&self) -> BTreeSet<String> {
-        self.expected.resources.members.iter().filter(|member| state(member) == "Ready").map(describe).collect()
+    /// The expectations for the first Cluster.
+    fn home(&mut self) -> &mut Expectations {
+        self.expected.get_mut(&Namespace::Home).unwrap()
+    }
+
+    async fn delete_owned(&mut self, kind: Kind, name: &str) -> Result<()> {
+        // Nothing replaces the object during a pause, and only the spec could describe the next StatefulSet.
+        if kind != Kind::Pod || self.namespaces.has(Feature::Ephemeral) {
+            self.edit_cluster(ClusterEdit::Repair).await?;
+        }
+        self.settle().await?;
+        let (pods, former) = (self.namespaces.home(Kind::Pod), self.kubelets[&Namespace::Home].broker().await?.pod);
+        self.namespaces.home(kind).delete(name, &DeleteParams::default()).await?;
+        if kind != Kind::Service {
+            self.home().may_restart = true;
+            let is_new = |pod: &Value| uid(pod) != uid(&former);
+            retry(async || pods.get(POD).await?.filter(is_new).context("the broker has no new pod")).await?;
+        }
+        self.settle().await
+    }
+
+    async fn replace_ca(&mut self, name: &str, steps: usize) -> Result<()> {
+        self.allow_new_credentials("");
+        for step in &["publish", "use", "finish"][..steps] {
+            let before = self.ready_members();
+            self.annotate_cluster(&format!("odradek.dev/replace-{name}-ca"), step).await?;
+            self.settle().await?;
+            let lost = &before - &self.ready_members();
+            ensure!(*step != "finish" || lost.is_empty(), "the replacement has locked out {lost:?}");
+        }
+        Ok(())
+    }
+
+    fn ready_members(&mut self) -> BTreeSet<String> {
+        self.home().resources.members.iter().filter(|member| state(member) == "Ready").map(describe).collect()
     }
 
     fn objects(&self, slot: Slot) -> Objects {
@@ -181,49 +305,37 @@ impl World {
         self.namespaces.of(Kind::Secret, namespace)
     }
 
-    fn member(&self, slot: Slot, spec: Spec) -> Value {
-        let mut member = self.patch(slot.kind, Edit::Change(spec));
-        let cluster = if spec.is_parked { "mistyped" } else { CLUSTER };
-        member["spec"]["clusterRef"] = json!({"name": cluster, "namespace": self.namespaces.name(Namespace::Home)});
-        if slot.kind == Kind::Topic && spec.topic != slot.name() {
-            member["spec"]["topicName"] = json!(spec.topic);
+    /// Tells the checks that the Users with this prefix may get other credentials.
+    fn allow_new_credentials(&mut self, prefix: &str) {
+        for expected in self.expected.values_mut() {
+            expected.clients.allow_changes(|_, user| user.starts_with(prefix));
         }
-        member
     }
 
-    fn patch(&self, kind: Kind, edit: Edit) -> Value {
-        let spec = match (edit, kind) {
-            (Edit::Rotate, _) => {
-                return json!({"metadata": {"annotations": {"odradek.dev/rotate": self.counter.to_string()}}});
-            }
-            (Edit::Pause, _) => json!({"paused": true}),
-            (Edit::Repair, Kind::Topic) => {
-                json!({"paused": null, "clusterRef": {"name": CLUSTER}, "config": {"unknown": null}})
-            }
-            (Edit::Repair, _) => json!({"paused": null, "clusterRef": {"name": CLUSTER}, "template": null}),
-            (Edit::Invalidate, Kind::Topic) => json!({"config": {"unknown": "1"}}),
-            (Edit::Invalidate, _) => json!({"template": {"secret": {"metadata": {"labels": {"team": "not a label"}}}}}),
-            (Edit::Change(spec), Kind::Topic) => json!({
-                "deletionPolicy": if spec.deletes { "Delete" } else { "Retain" },
-                "config": {"retention.ms": (86_400_000 + self.counter).to_string()},
-            }),
-            (Edit::Change(spec), _) => json!({
-                "authentication": {
-                    "type": if spec.login == Login::Certificate { "tls" } else { "scram-sha-512" },
-                    "password": (spec.login == Login::ChosenPassword).then(|| json!({"secretKeyRef": {"name": CHOSEN, "key": "password"}})),
-                },
-                "authorization": {"type": "simple", "acls": [{"resource": {"type": "topic", "name": spec.topic}, "operations": ["Read"]}]},
-            }),
-        };
-        json!({"spec": spec})
-    }
-
-    /// Tells the checks about a Topic or User that an action has written.
+    /// Tells the checks about a Topic, Group or User that an action has written.
     fn record(&mut self, member: Option<Value>) {
         let Some(member) = member else { return };
-        self.expected.resources.members.retain(|other| uid(other) != uid(&member));
-        self.expected.resources.members.push(member);
-        self.expected.update();
+        for expected in self.expected.values_mut() {
+            expected.resources.members.retain(|other| uid(other) != uid(&member));
+            if expected.resources.includes(&member) {
+                expected.resources.members.push(member.clone());
+            }
+            expected.update();
+        }
+    }
+
+    async fn create(&mut self, slot: Slot, spec: Spec) -> Result<()> {
+        self.create_member(slot, &specs::member(&self.namespaces, slot, spec, self.counter)).await.map(drop)
+    }
+
+    async fn edit(&mut self, slot: Slot, edit: Edit) -> Result<()> {
+        if slot.kind == Kind::User && matches!(edit, Edit::Rotate | Edit::Change(_)) {
+            self.allow_new_credentials(slot.name());
+        }
+        let patch = specs::member_patch(&self.namespaces, slot, edit, self.counter);
+        let patched = self.objects(slot).patch(slot.name(), patch).await;
+        self.record(if matches!(edit, Edit::Retarget(_)) { unless_invalid(patched) } else { patched }?);
+        Ok(())
     }
 
     /// Returns false if the slot is taken.
@@ -241,29 +353,30 @@ impl World {
         Ok(Some(member))
     }
 
-    async fn patch_cluster(&mut self, patch: Value) -> Result<()> {
-        self.expected.resources.cluster =
-            self.namespaces.home(Kind::Cluster).patch(CLUSTER, patch).await?.context("no Cluster")?;
-        self.expected.update();
+    async fn patch_cluster(&mut self, place: Namespace, patch: Value) -> Result<()> {
+        let patched = self.namespaces.of(Kind::Cluster, place).patch(CLUSTER, patch).await?.context("no Cluster")?;
+        let expected = self.expected.get_mut(&place).unwrap();
+        expected.may_restart |= patched["spec"] != expected.resources.cluster["spec"];
+        expected.resources.cluster = patched;
+        expected.update();
         Ok(())
     }
 
     async fn annotate_cluster(&mut self, annotation: &str, value: &str) -> Result<()> {
-        self.patch_cluster(json!({"metadata": {"annotations": {annotation: value}}})).await
+        self.patch_cluster(Namespace::Home, json!({"metadata": {"annotations": {annotation: value}}})).await
     }
 
     async fn edit_cluster(&mut self, edit: ClusterEdit) -> Result<()> {
-        let spec = match edit {
-            ClusterEdit::Repair => json!({"paused": null, "template": null, "access": access()}),
-            ClusterEdit::Pause => json!({"paused": true}),
-            ClusterEdit::ExcludeTenant => json!({"access": null}),
-            ClusterEdit::RefusedVolume => {
-                json!({"template": {"pod": {"volumes": [{"name": "logs", "hostPath": {"path": "/"}}]}}})
-            }
-            ClusterEdit::Authorization(is_on) => json!({"authorization": is_on.then(authorization)}),
-            ClusterEdit::Port(port) => json!({"listeners": listeners(port)}),
-        };
-        self.patch_cluster(json!({"spec": spec})).await
+        self.edit_cluster_in(Namespace::Home, edit).await
+    }
+
+    async fn edit_cluster_in(&mut self, place: Namespace, edit: ClusterEdit) -> Result<()> {
+        if edit == ClusterEdit::Pause && self.namespaces.has(Feature::Ephemeral) {
+            // A broker that has lost its data needs the operator to start again, and the checks need a broker.
+            self.settle().await?;
+        }
+        let patch = specs::cluster_patch(&self.namespaces, place, &self.expected[&place].resources.cluster, edit);
+        self.patch_cluster(place, patch).await
     }
 
     async fn restore_user(&mut self, slot: Slot) -> Result<()> {
@@ -289,13 +402,13 @@ impl World {
         // It has no effect, since the broker is ready.
         self.annotate_cluster("odradek.dev/release-volume", &format!("0 {}", self.counter)).await?;
         self.settle().await?;
-        let (backup, clusters) = (self.expected.resources.cluster.clone(), self.namespaces.home(Kind::Cluster));
+        let (backup, clusters) = (self.home().resources.cluster.clone(), self.namespaces.home(Kind::Cluster));
         if cascade == Cascade::Orphan {
             clusters.delete(CLUSTER, &delete_params(cascade)).await?;
         } else {
             clusters.patch(CLUSTER, json!({"spec": {"paused": true}})).await?;
             clusters.delete(CLUSTER, &delete_params(cascade)).await?;
-            eventually_async(SETTLE_TIMEOUT, async || {
+            retry(async || {
                 let cluster =
                     clusters.get(CLUSTER).await?.context("the deletion has not waited for the end of the pause")?;
                 ensure!(state(&cluster) == "DeletionPaused", "the Cluster is {}", state(&cluster));
@@ -317,8 +430,20 @@ impl World {
     }
 }
 
+/// Repeats an attempt until it succeeds, with growing pauses: each attempt costs the API server several requests.
+async fn retry<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    let (begun, mut pause) = (Instant::now(), Duration::from_millis(500));
+    loop {
+        match attempt().await {
+            Err(_) if begun.elapsed() < SETTLE_TIMEOUT => tokio::time::sleep(pause).await,
+            result => return result.with_context(|| format!("not within {SETTLE_TIMEOUT:?}")),
+        }
+        pause = (2 * pause).min(Duration::from_secs(4));
+    }
+}
+
 async fn until_deleted(objects: &Objects, name: &str) -> Result<()> {
-    eventually_async(SETTLE_TIMEOUT, async || {
+    retry(async || {
         ensure!(objects.get(name).await?.is_none(), "{name} still exists");
         Ok(())
     })
@@ -331,24 +456,4 @@ fn delete_params(cascade: Cascade) -> DeleteParams {
         Cascade::Foreground => DeleteParams::foreground(),
         Cascade::Orphan => DeleteParams::orphan(),
     }
-}
-
-fn listeners(port: i32) -> Value {
-    json!([
-        {"name": "admin", "port": 9092, "type": "internal"},
-        {"name": "scram", "port": port, "type": "internal", "authentication": {"type": "scram-sha-512"}},
-        {"name": "mtls", "port": 9094, "type": "internal", "tls": true, "authentication": {"type": "tls"}},
-    ])
-}
-
-fn authorization() -> Value {
-    json!({"type": "simple", "superUsers": ["User:ANONYMOUS"]})
-}
-
-fn access() -> Value {
-    let hostile = json!({"topics": ["h-"], "groups": ["h-"], "users": ["h-"]});
-    json!([
-        {"namespaces": {"from": "All"}, "prefixes": {"topics": ["a-"], "users": ["a-"]}, "limits": {"topics": 20, "users": 20}},
-        {"namespaces": {"from": "All"}, "prefixes": hostile, "limits": {"partitions": 10, "groups": 2, "users": 10}},
-    ])
 }

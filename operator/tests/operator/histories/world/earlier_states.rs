@@ -3,21 +3,25 @@
 
 use anyhow::{Context as _, Result, ensure};
 use kube::api::DeleteParams;
-use odradek_harness::eventually_async;
 use serde_json::{Value, json};
 
-use super::{SETTLE_TIMEOUT, World, until_deleted};
+use super::{World, retry, until_deleted};
 use crate::histories::actions::{ClaimSource, ClusterEdit, Edit, Login, Spec};
-use crate::histories::kubelet::{DIRECTORY, POD, RESTORING, directory};
-use crate::histories::resources::{CLAIM, CLUSTER, Kind, Objects, Slot, file, is_deleted, state, uid};
+use crate::histories::kubelet::{DIRECTORY, RESTORING, directory};
+use crate::histories::resources::{CLAIM, CLUSTER, Kind, Namespace, Objects, POD, Slot, file, is_deleted, state, uid};
 
 impl World {
-    pub(super) async fn restore_claim(&mut self, source: ClaimSource, keeps_cluster: bool) -> Result<()> {
+    pub(super) async fn restore_claim(
+        &mut self,
+        source: ClaimSource,
+        is_bound: bool,
+        keeps_cluster: bool,
+    ) -> Result<()> {
         self.edit_cluster(ClusterEdit::Repair).await?;
         self.settle().await?;
         let [clusters, claims, pods] =
             [Kind::Cluster, Kind::PersistentVolumeClaim, Kind::Pod].map(|kind| self.namespaces.home(kind));
-        let (cluster, params) = (self.expected.resources.cluster.clone(), DeleteParams::background());
+        let (cluster, params) = (self.home().resources.cluster.clone(), DeleteParams::background());
         let copy = copy_claim(&claims.get(CLAIM).await?.context("no claim")?, source);
         if keeps_cluster {
             self.edit_cluster(ClusterEdit::Pause).await?;
@@ -34,13 +38,16 @@ impl World {
         until_deleted(&claims, CLAIM).await?;
 
         let restored = claims.create(CLAIM, &copy).await?.context("another claim has taken the name")?;
-        self.expected.claim = Some(uid(&restored).to_owned());
+        if is_bound {
+            claims.patch_status(CLAIM, json!({"status": {"phase": "Bound", "capacity": {"storage": "2Gi"}}})).await?;
+        }
+        self.home().volume = Some(uid(&restored).to_owned());
         if keeps_cluster {
             self.edit_cluster(ClusterEdit::Repair).await?;
         } else {
             clusters.create(CLUSTER, &cluster).await?;
         }
-        let is_kept = eventually_async(SETTLE_TIMEOUT, async || {
+        let is_kept = retry(async || {
             let has_pod = pods.get(POD).await?.is_some();
             let is_kept =
                 claims.get(CLAIM).await?.is_some_and(|live| uid(&live) == uid(&restored) && !is_deleted(&live));
@@ -53,12 +60,42 @@ impl World {
         self.settle().await
     }
 
+    pub(super) async fn restore_authorities(&mut self) -> Result<()> {
+        self.edit_cluster(ClusterEdit::Repair).await?;
+        self.settle().await?;
+        let [clusters, secrets, pods] = [Kind::Cluster, Kind::Secret, Kind::Pod].map(|kind| self.namespaces.home(kind));
+        let mut backup = Vec::new();
+        for name in ["c-cluster-ca", "c-cluster-ca-cert", "c-clients-ca", "c-clients-ca-cert"] {
+            backup.push((name, secrets.get(name).await?.with_context(|| format!("no Secret {name}"))?));
+        }
+        clusters.delete(CLUSTER, &DeleteParams::background()).await?;
+        until_deleted(&clusters, CLUSTER).await?;
+        until_deleted(&pods, POD).await?;
+        for (name, secret) in &backup {
+            secrets.delete(name, &DeleteParams::background()).await?;
+            secrets.create(name, secret).await?;
+        }
+        self.home().may_restart = true;
+        clusters.create(CLUSTER, &self.home().resources.cluster).await?;
+        self.settle().await?;
+        for (name, secret) in &backup {
+            let live = secrets.get(name).await?.unwrap_or_default();
+            ensure!(file(&live, "ca.key") == file(secret, "ca.key"), "the restored key in {name} was overwritten");
+        }
+        Ok(())
+    }
+
     pub(super) async fn revert_rotation(&mut self, slot: Slot) -> Result<()> {
         self.edit_cluster(ClusterEdit::Repair).await?;
-        let spec = Spec { topic: slot.name(), deletes: false, login: Login::Password, is_parked: false };
+        let spec = Spec {
+            cluster: Namespace::Home,
+            subject: slot.number,
+            deletes: false,
+            login: Login::Password,
+            is_parked: false,
+        };
         for edit in [Edit::Repair, Edit::Change(spec)] {
-            let patched = self.objects(slot).patch(slot.name(), self.patch(slot.kind, edit)).await?;
-            self.record(patched);
+            self.edit(slot, edit).await?;
         }
         self.settle().await?;
         let (name, users, secrets) = (slot.name(), self.objects(slot), self.secrets(slot.namespace));
@@ -90,8 +127,9 @@ impl World {
         let values = [1, 2].map(|step| format!("{}.{step}", self.counter));
         let request = |value: &str| json!({"metadata": {"annotations": {annotation: value}}});
         for value in &values {
+            self.allow_new_credentials(name);
             resources.patch(name, request(value)).await?;
-            eventually_async(SETTLE_TIMEOUT, async || {
+            retry(async || {
                 let live = targets.get(target).await?.unwrap_or_default();
                 ensure!(live["metadata"]["annotations"][annotation] == *value, "{annotation}={value} has no effect");
                 Ok(())
@@ -100,6 +138,7 @@ impl World {
             self.settle().await?;
         }
         let before = targets.get(target).await?.unwrap_or_default();
+        self.allow_new_credentials(name);
         resources.patch(name, request(&values[0])).await?;
         self.settle().await?;
         Ok((before, targets.get(target).await?.unwrap_or_default()))

@@ -1,0 +1,299 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Derives the features and the actions of a history from its seed.
+
+use odradek_harness::Random;
+
+use super::actions::{
+    Action, Attack, Cascade, ClaimSource, ClusterEdit, ConnectAction, Edit, ListenerEdit, Login, Spec, initial,
+};
+use super::extremes;
+use super::features::{self, Feature, Features};
+use super::resources::{Kind, MANUAL, NAMES, Namespace, POD, PROXY, REGISTRY, ROOT, Slot, WORKERS};
+
+/// How often the actions of a feature are chosen, compared with [`COMMON_WEIGHT`]. Expensive actions are rare.
+const WEIGHTS: [(Feature, usize); 11] = [
+    (Feature::SecondCluster, 6),
+    (Feature::Limits, 10),
+    (Feature::Registry, 2),
+    (Feature::Proxy, 2),
+    (Feature::Connect, 20),
+    (Feature::Worker, 12),
+    (Feature::Listeners, 6),
+    (Feature::Races, 20),
+    (Feature::Ephemeral, 2),
+    (Feature::Restores, 2),
+    (Feature::CaReplacement, 3),
+];
+const COMMON_WEIGHT: usize = 90;
+
+#[derive(Clone)]
+pub(super) struct History {
+    pub(super) features: Features,
+    pub(super) actions: Vec<Action>,
+}
+
+/// A history of `steps` steps, and a check after every second one on average. A hostile tenant acts in between.
+pub(super) fn generate(seed: u64, steps: usize) -> History {
+    let mut random = Random::new(seed);
+    let features = features::choose(seed, &mut random);
+    let existing: Vec<Slot> = initial(&features).into_iter().map(|(slot, _)| slot).collect();
+    let enabled: Vec<_> = WEIGHTS.into_iter().filter(|(feature, _)| features.contains(feature)).collect();
+    let mut choices = vec![None; COMMON_WEIGHT];
+    choices.extend(enabled.iter().flat_map(|(feature, weight)| vec![Some(*feature); *weight]));
+    let mut generator = Generator { random, features, last: existing[1], existing, actions: Vec::new() };
+    // Each feature gets at least one step.
+    let mut schedule = vec![None; steps.saturating_sub(enabled.len())];
+    for (feature, _) in enabled {
+        schedule.insert(generator.below(schedule.len() + 1), Some(feature));
+    }
+    for due in schedule {
+        if generator.has(Feature::Hostile) && generator.one_in(3) {
+            let attack = generator.attack();
+            generator.push(Action::Attack(attack));
+        }
+        let action = match due.or(generator.pick(&choices)) {
+            Some(feature) => generator.action_of(feature),
+            None => generator.common_action(),
+        };
+        generator.push(action);
+        let awaits_next =
+            matches!(action, Action::KillOperator { .. } | Action::FailWrite { .. } | Action::DelayWatches { .. });
+        let ends_with_check = matches!(
+            action,
+            Action::DeleteOwned(..)
+                | Action::ReplaceCa { .. }
+                | Action::RestoreAuthorities
+                | Action::RestoreClaim { .. }
+                | Action::RestoreCluster(_)
+                | Action::RestoreUser(_)
+                | Action::RevertRestart
+                | Action::RevertRotation(_)
+        );
+        if !awaits_next && !ends_with_check && generator.one_in(2) {
+            generator.push(Action::Settle);
+        }
+    }
+    History { features: generator.features, actions: generator.actions }
+}
+
+struct Generator {
+    random: Random,
+    features: Features,
+    actions: Vec<Action>,
+    existing: Vec<Slot>,
+    /// The resource of the last action. Most faults need several actions on one resource.
+    last: Slot,
+}
+
+impl Generator {
+    fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    fn below(&mut self, end: usize) -> usize {
+        self.random.between(0, end as u64) as usize
+    }
+
+    fn one_in(&mut self, count: usize) -> bool {
+        self.below(count) == 0
+    }
+
+    fn pick<T: Copy>(&mut self, values: &[T]) -> T {
+        values[self.below(values.len())]
+    }
+
+    fn push(&mut self, action: Action) {
+        if let Action::Delete(slot, _) | Action::Move { from: slot, .. } = action {
+            self.existing.retain(|other| *other != slot);
+        }
+        if let Action::Create(slot, _) | Action::Move { to: slot, .. } = action {
+            self.existing.push(slot);
+        }
+        self.actions.push(action);
+    }
+
+    /// A slot that `fits`, if possible one that `exists` or does not.
+    fn slot(&mut self, fits: impl Fn(&Slot) -> bool, exists: bool) -> Slot {
+        let all: Vec<Slot> = Slot::all(&self.features).into_iter().filter(fits).collect();
+        let preferred: Vec<Slot> = all.iter().copied().filter(|slot| self.existing.contains(slot) == exists).collect();
+        if !(exists && all.contains(&self.last) && self.one_in(2)) {
+            self.last = self.pick(if preferred.is_empty() { &all } else { &preferred });
+        }
+        self.last
+    }
+
+    fn cluster(&mut self) -> Namespace {
+        if self.has(Feature::SecondCluster) && self.one_in(2) { Namespace::Tenant } else { Namespace::Home }
+    }
+
+    fn spec(&mut self) -> Spec {
+        Spec {
+            cluster: self.cluster(),
+            subject: self.below(NAMES),
+            deletes: !self.one_in(3),
+            login: self.pick(&[Login::Password, Login::ChosenPassword, Login::Certificate]),
+            is_parked: self.one_in(6),
+        }
+    }
+
+    fn cascade(&mut self) -> Cascade {
+        self.pick(&[Cascade::Background, Cascade::Foreground, Cascade::Orphan])
+    }
+
+    fn attack(&mut self) -> Attack {
+        match self.below(20) {
+            0..3 => Attack::ForgeTopicId(self.pick(&["a-0", "a-1", MANUAL])),
+            3..6 => Attack::ForgeUsername(self.pick(&["a-0", "CN=a-1", ROOT])),
+            6 => Attack::ForgeGroupName(self.pick(&["a-1", MANUAL])),
+            7 if !self.has(Feature::Worker) => Attack::ResistExclusion { is_too_large: self.below(5) >= 2 },
+            8 | 9 if self.has(Feature::SecondCluster) => Attack::SwitchCluster { write: self.random.between(0, 3) },
+            10 | 11 if self.has(Feature::Connect) => Attack::ForgeConnectStatus,
+            choice => loop {
+                let number = self.below(extremes::ALL.len());
+                if choice < 15 || extremes::ALL[number].is_unbounded() {
+                    break Attack::Extreme { number, restarts: self.one_in(4) };
+                }
+            },
+        }
+    }
+
+    fn cluster_edit(&mut self) -> ClusterEdit {
+        match self.below(12) {
+            0 => ClusterEdit::Pause,
+            // A worker without a password would end, and start again and again.
+            1 if !self.has(Feature::Worker) => ClusterEdit::ExcludeTenants,
+            2 => ClusterEdit::RefusedVolume,
+            3..6 => ClusterEdit::Authorization(self.one_in(2)),
+            _ => ClusterEdit::Repair,
+        }
+    }
+
+    fn common_action(&mut self) -> Action {
+        let (any, user) = (|_: &Slot| true, |slot: &Slot| slot.kind == Kind::User);
+        let (spec, is_applied, write) = (self.spec(), self.one_in(2), self.random.between(0, 3));
+        match self.below(95) {
+            0..12 => Action::Create(self.slot(any, false), spec),
+            12..22 => Action::Edit(self.slot(any, true), Edit::Repair),
+            22..29 => Action::Edit(self.slot(any, true), Edit::Pause),
+            29..32 => Action::Edit(self.slot(any, true), Edit::Invalidate),
+            32..38 => Action::Edit(self.slot(any, true), Edit::Change(spec)),
+            38..41 => Action::Edit(self.slot(user, true), Edit::Rotate),
+            41..48 => {
+                let from = self.slot(any, true);
+                let fits = |to: &Slot| to.kind == from.kind && to.namespace.prefix() == from.namespace.prefix();
+                Action::Move { from, to: self.slot(fits, false) }
+            }
+            48..58 => Action::Delete(self.slot(any, true), self.cascade()),
+            58..62 => Action::Recreate(self.slot(any, true)),
+            62..64 => Action::RestoreUser(self.slot(user, true)),
+            64..67 => Action::DeleteSecret(self.slot(user, true)),
+            67..69 => Action::EditSecret(self.slot(user, true)),
+            69..71 => Action::ChangeChosenPassword(self.slot(user, true).namespace),
+            71..85 => Action::EditCluster(Namespace::Home, self.cluster_edit()),
+            85 => {
+                let owned = [(Kind::Service, "c-bootstrap"), (Kind::StatefulSet, "c-0"), (Kind::Pod, POD)];
+                let (kind, name) = self.pick(&owned);
+                Action::DeleteOwned(kind, name)
+            }
+            86..90 => Action::KillOperator { write, is_applied },
+            90..92 => Action::FailWrite { write, is_applied },
+            92 => Action::RevertRotation(self.slot(user, true)),
+            _ => Action::DelayWatches { ms: self.random.between(200, 2000) },
+        }
+    }
+
+    /// Returns the last action of a step, and adds those that precede it.
+    fn action_of(&mut self, feature: Feature) -> Action {
+        match feature {
+            Feature::SecondCluster => Action::EditCluster(Namespace::Tenant, self.cluster_edit()),
+            Feature::Limits => {
+                // Descending names within one second, so that neither age nor name gives the order of arrival.
+                let slot = self.slot(|slot| Namespace::LIMITED.contains(&slot.namespace), false);
+                for number in (0..NAMES).rev() {
+                    let spec = Spec { cluster: Namespace::Home, subject: number, is_parked: false, ..self.spec() };
+                    self.push(Action::Create(Slot { number, ..slot }, spec));
+                }
+                self.actions.pop().unwrap()
+            }
+            Feature::Registry | Feature::Proxy => {
+                let name = if feature == Feature::Proxy { PROXY } else { REGISTRY };
+                self.pick(&[Action::RotateAccount(Namespace::Home, name), Action::Evict(Namespace::Home, name)])
+            }
+            Feature::Connect => self.connect_action(),
+            Feature::Worker => self.worker_action(),
+            Feature::Listeners => {
+                let port = ListenerEdit::Port(self.pick(&[9093, 9193, 9293]));
+                let edits = [port, port, ListenerEdit::Certificates, ListenerEdit::NoLogin, ListenerEdit::Remove];
+                Action::EditCluster(Namespace::Home, ClusterEdit::Listener(self.pick(&edits)))
+            }
+            Feature::Races => self.race(),
+            Feature::Ephemeral => Action::DeleteOwned(Kind::Pod, POD),
+            Feature::Restores => self.restore(),
+            Feature::CaReplacement => Action::ReplaceCa {
+                name: self.pick(&["clients", "clients", "cluster"]),
+                steps: self.pick(&[1, 2, 3, 3]),
+            },
+            Feature::Hostile | Feature::Groups => unreachable!("{feature:?} has no weight"),
+        }
+    }
+
+    fn connect_action(&mut self) -> Action {
+        let sink = self.below(2);
+        Action::Connect(match self.below(10) {
+            0..4 => ConnectAction::Pause(self.one_in(2)),
+            4 => {
+                let is_on = self.one_in(2);
+                if !is_on {
+                    // The rollout stalls, so the broker goes on checking ACLs.
+                    self.push(Action::EditCluster(Namespace::Home, ClusterEdit::RefusedVolume));
+                }
+                return Action::EditCluster(Namespace::Home, ClusterEdit::Authorization(is_on));
+            }
+            5 if !self.has(Feature::Worker) => return Action::RotateAccount(Namespace::Tenant, WORKERS),
+            6 => ConnectAction::DeleteSink(sink),
+            7 => ConnectAction::PauseSink(sink),
+            _ => ConnectAction::ApplySink(sink, "Running"),
+        })
+    }
+
+    fn worker_action(&mut self) -> Action {
+        let adoption = Action::Connect(ConnectAction::AdoptSink);
+        if !self.actions.contains(&adoption) {
+            adoption
+        } else if self.one_in(10) {
+            Action::Evict(Namespace::Tenant, WORKERS)
+        } else {
+            Action::Connect(ConnectAction::ApplySink(self.below(2), self.pick(&["Running", "Paused", "Stopped"])))
+        }
+    }
+
+    /// One action starts a reconciliation, and a second one arrives between its reads and one of its writes.
+    fn race(&mut self) -> Action {
+        let (exists, spec) = (self.one_in(2), Spec { is_parked: false, ..self.spec() });
+        let slot = self.slot(|_| true, exists);
+        let [of_cluster, next_of_cluster] = [(); 2].map(|()| Action::EditCluster(Namespace::Home, self.cluster_edit()));
+        let (change, delete) = (Action::Edit(slot, Edit::Change(self.spec())), Action::Delete(slot, self.cascade()));
+        let first = if exists { self.pick(&[change, change, delete, of_cluster]) } else { Action::Create(slot, spec) };
+        let edits = [Edit::Pause, Edit::Change(spec), Edit::Retarget(self.cluster())];
+        let edit = Action::Edit(slot, self.pick(&edits));
+        let second = self.pick(&[edit, edit, edit, delete, Action::Recreate(slot), next_of_cluster]);
+        for action in [Action::HoldWrite { write: self.pick(&[0, 0, 1, 2]) }, first, Action::AwaitHeldWrite, second] {
+            self.push(action);
+        }
+        Action::ReleaseWrite
+    }
+
+    fn restore(&mut self) -> Action {
+        use ClaimSource::{Files, Populator, Selector, Snapshot, VolumeName};
+        match self.below(6) {
+            _ if self.has(Feature::Ephemeral) => Action::RestoreAuthorities,
+            0 => Action::RevertRestart,
+            1 => Action::RestoreCluster(self.cascade()),
+            _ => Action::RestoreClaim {
+                source: self.pick(&[VolumeName, Snapshot, Populator, Selector, Files]),
+                is_bound: self.one_in(4),
+                keeps_cluster: self.one_in(2),
+            },
+        }
+    }
+}
