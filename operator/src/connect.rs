@@ -33,6 +33,7 @@ use crate::calls::{CallError, with_timeout};
 use crate::cluster::deletion::delete;
 use crate::connect_workers::{Reader, explain_budget};
 use crate::context::Context;
+use crate::planted::PlantedBug;
 use crate::random;
 use crate::reconcile_error::ReconcileError;
 use crate::resource_writes::update_status;
@@ -170,6 +171,12 @@ impl Reconciler<'_> {
         let live: Option<User> = self.get(&names::connect(&connect.name_any())).await.map_err(failed)?;
         if let Some((cluster, live)) = cluster.zip(live.as_ref()) {
             listener_change::keep_former_listener(&mut valid, connect, cluster, live, workers)?;
+        }
+        if self.context.planted.has(PlantedBug::WorkerAclsFollowAuthorization)
+            && let Some(user) = &mut valid.user
+            && cluster.is_some_and(|cluster| cluster.spec.authorization.is_none())
+        {
+            user.spec.authorization = None;
         }
         // Before `spec.secrets`, so that a missing Secret does not delay the removal of a permission.
         let user = match &valid.user {

@@ -7,6 +7,14 @@
 pub enum PlantedBug {
     /// One object that cannot be parsed makes its whole list unreadable.
     ObjectsParsedTogether,
+    /// A User that the operator cannot read keeps its access when its namespace is excluded.
+    UnreadableUserNotRevoked,
+    /// The default listener of an HTTP service is chosen again in each reconciliation.
+    ListenerChosenAgain,
+    /// The User of a Connect has ACLs only while the Cluster's spec has authorization.
+    WorkerAclsFollowAuthorization,
+    /// An adopted sink gets the consumer group of a new one.
+    SinkGroupReplaced,
     /// A User's status decides which user it has in Kafka.
     UsernameInStatusTrusted,
     /// A Topic's status decides which topic its deletion removes.

@@ -46,6 +46,7 @@ use self::scaling::Scaler;
 use crate::backoff::CONFLICT_RETRY;
 use crate::calls::with_timeout;
 use crate::context::Context;
+use crate::planted::PlantedBug;
 use crate::reconcile_error::ReconcileError;
 use crate::resource_writes;
 use crate::user::known_users::revoke_deleted;
@@ -89,7 +90,11 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
 
     let mut observed = Box::pin(fetch::fetch(cluster, &context.client)).await?;
     let valid = validate::validate(cluster, &observed, &context.settings);
-    let (valid, failures) = Box::pin(external::write_services(cluster, valid, &mut observed, &context)).await;
+    let (mut valid, failures) = Box::pin(external::write_services(cluster, valid, &mut observed, &context)).await;
+    if context.planted.has(PlantedBug::ListenerChosenAgain) {
+        let new = Cluster { status: None, ..cluster.clone() };
+        valid.http_services = validate::validate(&new, &ObservedCluster::default(), &context.settings).http_services;
+    }
     let mut report = Box::pin(reconcile_objects(cluster, &valid, observed, &context)).await;
     for failure in failures {
         report.fail(Some(failure));

@@ -25,6 +25,7 @@ use crate::backoff::MIN_INTERVAL;
 use crate::calls::{CallError, with_timeout};
 use crate::connect_workers::Poll;
 use crate::context::Context;
+use crate::planted::PlantedBug;
 use crate::reconcile_error::ReconcileError;
 use crate::resource_writes;
 
@@ -94,7 +95,8 @@ impl Reconciliation<'_> {
         let is_quoting = observed.is_some_and(|observed| status::quotes_workers(&self.resource, observed));
         let mounted = if is_quoting { poll.secrets(connect).await?.ok() } else { None };
         let redactor = mounted.map_or(&withholding, |mounted| &mounted.redactor);
-        let settings = settings::build(&self.resource, connect, &poll.plugins, observed);
+        let existing = observed.filter(|_| !self.context.planted.has(PlantedBug::SinkGroupReplaced));
+        let settings = settings::build(&self.resource, connect, &poll.plugins, existing);
         let planned = match pause {
             Some(_) => Vec::new(),
             None => requests::plan(&self.resource, observed, settings.as_ref().ok(), Timestamp::now()),

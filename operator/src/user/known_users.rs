@@ -192,6 +192,9 @@ async fn revoke_batch(
         let metadata = user.map_or_else(|metadata| metadata, |user| &user.metadata);
         let (Some(name), Some(namespace)) = (&metadata.name, &metadata.namespace) else { return };
         for username in known_users::usernames(name) {
+            if context.planted.has(PlantedBug::UnreadableUserNotRevoked) && user.is_err() {
+                listed.remove(&username);
+            }
             if listed.get(&username) != Some(namespace)
                 || metadata.deletion_timestamp.is_some()
                 || !is_admitted(&username, namespace, key, &state)
