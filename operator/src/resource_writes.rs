@@ -77,6 +77,15 @@ where
             api.patch_status(&name, &params, &Patch::Apply(&patch)),
         )
         .await;
+        if let Ok(live) = &written
+            && let Some(removal) = removal_of_extras(&json!(live)["status"], &patch["status"])
+        {
+            let removal =
+                Patch::Merge(json!({"metadata": {"resourceVersion": live.resource_version()}, "status": removal}));
+            let params = PatchParams { field_manager: Some(OPERATOR.into()), ..PatchParams::default() };
+            let call = Box::pin(api.patch_status(&name, &params, &removal));
+            return is_written(with_timeout(format!("clean the status of {kind} {name}"), call).await);
+        }
         attempts += 1;
         if attempts == STATUS_ATTEMPTS || !written.as_ref().is_err_and(CallError::is_conflict) {
             return is_written(written);
@@ -86,6 +95,21 @@ where
             return Ok(false);
         };
         patch["metadata"]["resourceVersion"] = json!(live.resource_version());
+    }
+}
+
+/// The merge patch that removes what only `live` contains; `None` if there is nothing to remove. Server-side apply keeps the
+/// fields and conditions that another manager has written, such as a backup program or a tenant.
+fn removal_of_extras(live: &Value, wanted: &Value) -> Option<Value> {
+    match (live, wanted) {
+        (Value::Object(fields), Value::Object(_)) => {
+            let removal =
+                |(name, field): (&String, &Value)| Some((name.clone(), removal_of_extras(field, &wanted[name])?));
+            let patch: serde_json::Map<_, _> = fields.iter().filter_map(removal).collect();
+            (!patch.is_empty()).then(|| patch.into())
+        }
+        (Value::Array(found), Value::Array(items)) => (found.len() > items.len()).then(|| wanted.clone()),
+        _ => (wanted.is_null() && !live.is_null()).then_some(Value::Null),
     }
 }
 
@@ -148,4 +172,18 @@ fn finalizers_patch(present: &[String], resource_version: Option<&str>, wanted: 
         finalizers.push(names::FINALIZER);
     }
     json!({"metadata": {"finalizers": finalizers, "resourceVersion": resource_version}})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_others_have_added_to_a_status_is_removed() {
+        let wanted = json!({"conditions": ["Ready", "Stalled"], "settings": {"a": 1}, "state": null});
+        assert_eq!(removal_of_extras(&json!({"conditions": ["Stalled", "Ready"], "state": null}), &wanted), None);
+        let live = json!({"conditions": ["Ready", "Paused", "Stalled"], "settings": {"a": 1, "b": 2}, "tasks": [0]});
+        let expected = json!({"conditions": ["Ready", "Stalled"], "settings": {"b": null}, "tasks": null});
+        assert_eq!(removal_of_extras(&live, &wanted), Some(expected));
+    }
 }
