@@ -214,6 +214,17 @@ async fn access_ends_with_its_entry(kafka: &TestEnvironment, team: &TestEnvironm
         wait(team, "team-stuck", expected).await;
         assert_eq!(kafka.kafka.user_of("kafka", "c", "team-stuck").unwrap().acls.len(), 1, "{topic}");
     }
+    // The spec of a paused User says nothing about the ACLs that it has.
+    edit(team, "team-stuck", json!({"spec": {"paused": true, "authorization": null}})).await;
+    wait(team, "team-stuck", ("Paused", "True/SpecPaused")).await;
+    let prefixes = json!({"topics": ["team-orders"], "users": ["team-"]});
+    let patch = json!({"spec": {"access": [{"namespaces": {"from": "All"}, "prefixes": prefixes}]}});
+    kafka.api::<Cluster>().patch("c", &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
+    until("the paused User loses the topic", async || {
+        kafka.kafka.user_of("kafka", "c", "team-stuck").is_none_or(|known| known.acls.is_empty()).then_some(())
+    })
+    .await;
+
     let patch = json!({"spec": {"access": null}});
     kafka.api::<Cluster>().patch("c", &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
     for name in ["team-shop", "team-stuck"] {

@@ -25,7 +25,7 @@ pub(crate) fn denied_operations(limits: &AccessLimits) -> Vec<(ResourceType, Ope
 }
 
 /// Whether the namespace of a User has any limits.
-pub(super) fn has_limits(user: &User, cluster: &ReferencedCluster) -> bool {
+fn has_limits(user: &User, cluster: &ReferencedCluster) -> bool {
     let namespace = user.namespace().unwrap_or_default();
     reference::key(&user.spec.cluster_ref, &namespace).namespace != namespace
         && reference::entries(cluster, &namespace).any(|entry| entry.limits.is_some())

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use kube_core::ResourceExt;
 use odradek_crds::User;
 
 use super::credential::Credential;
-use super::limits::{denials, has_limits};
+use super::limits::denials;
 use super::plan;
 use super::validate::{self, DesiredUser, ValidatedUser};
 use crate::cluster::reference::{ClusterState, ReferencedCluster};
@@ -57,8 +58,8 @@ pub async fn remove_refused_acls(
     kafka.alter_user(&key, username, &UserChanges { deleted_acls, ..UserChanges::default() }).await
 }
 
-/// Applies the limits of its namespace to the quotas and ACLs of a User whose spec is not applied. Otherwise a tenant could escape a
-/// new limit with a pause or an invalid spec.
+/// Applies the prefixes and limits of its namespace to the quotas and ACLs of a User whose spec is not applied. Otherwise a tenant
+/// could escape a change of `spec.access` with a pause, an invalid spec or a missing Secret.
 ///
 /// # Errors
 /// Fails if the brokers cannot be reached, or reject the request to read or change the user.
@@ -71,7 +72,8 @@ pub async fn enforce_limits(
     let key = validate::cluster_key(user);
     let username = validate::managed_name(user);
     let (Some(username), Ok(cluster)) = (username, state.reachable(&key)) else { return Ok(()) };
-    if !has_limits(user, cluster) || cluster.is_paused || validate::check_name(user, siblings, state).is_err() {
+    let is_tenant = user.namespace().as_ref() != Some(&key.namespace);
+    if !is_tenant || cluster.is_paused || validate::check_name(user, siblings, state).is_err() {
         return Ok(());
     }
     let present = kafka.user(&key, username).await?;
@@ -80,6 +82,7 @@ pub async fn enforce_limits(
     let acls = present.acls.unwrap_or_default();
     let changes = UserChanges {
         created_acls: denials(user, &acls, cluster).difference(&acls).cloned().collect(),
+        deleted_acls: validate::refused_acls(user, &acls, cluster),
         quotas: limits.into_iter().map(|(quota, limit)| (quota, Some(limit))).collect(),
         ..UserChanges::default()
     };

@@ -8,7 +8,7 @@ use kube_core::ResourceExt;
 use odradek_crds::User;
 use odradek_crds::access::AccessLimits;
 use odradek_crds::user::{AclResourceType, AuthenticationType, Quotas};
-use odradek_security::acl::{Acl, ResourceType};
+use odradek_security::acl::{Acl, Permission, ResourceType};
 use odradek_security::quota::{QuotaKey, QuotaValue};
 use odradek_security::sasl::ScramMechanism;
 
@@ -147,7 +147,8 @@ pub fn is_excluded(user: &User, errors: &[ValidationError], cluster: &Referenced
         || status::is_reconciled(user) && errors.iter().any(|error| reference::is_access_error(error.reason))
 }
 
-/// The access control lists that the Cluster does not admit for a User of another namespace.
+/// The permissions that the Cluster does not admit for a User of another namespace. Denials stay, since they may restrict a
+/// permission that is still admitted.
 pub fn refused_acls(user: &User, present: &BTreeSet<Acl>, cluster: &ReferencedCluster) -> Vec<Acl> {
     let (key, namespace, name) = (cluster_key(user), user.namespace().unwrap_or_default(), user.name_any());
     let is_refused = |acl: &&Acl| {
@@ -160,7 +161,7 @@ pub fn refused_acls(user: &User, present: &BTreeSet<Acl>, cluster: &ReferencedCl
         let names = [(NameKind::User, name.as_str()), (kind, acl.name.as_str())];
         reference::check_access(cluster, &key, &namespace, &names).is_err()
     };
-    present.iter().filter(is_refused).cloned().collect()
+    present.iter().filter(|acl| acl.permission == Permission::Allow).filter(is_refused).cloned().collect()
 }
 
 /// The Cluster of a User.

@@ -127,6 +127,7 @@ fn a_user_loses_what_its_cluster_does_not_admit_any_more() {
 - {resource: {type: topic, name: a-orders}, operations: [Read]}
 - {resource: {type: topic, name: b-orders, patternType: prefix}, operations: [Read]}
 - {resource: {type: cluster}, operations: [Describe]}
+- {type: deny, resource: {type: topic, name: a, patternType: prefix}, operations: [Read]}
 ";
     let present = acls::acls("a-shop", &serde_yaml::from_str::<Vec<_>>(rules).unwrap()).unwrap();
     let refused = refused_acls(&mistaken, &present, &admitting);
