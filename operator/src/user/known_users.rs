@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ApiResource, DynamicObject};
 use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
@@ -16,6 +17,7 @@ use odradek_plan::cluster::reference::{CLUSTER_NOT_AVAILABLE, ClusterState};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::user::known_users::{self, has_access, is_admitted, is_needed};
 use odradek_plan::user::reconcile::{enforce_limits, remove_refused_acls, revoke};
+use odradek_plan::user::secret;
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::cluster_key;
 use serde_json::json;
@@ -65,6 +67,9 @@ pub(super) async fn live_users(
     }
     if let ClusterState::Exists(_) = state {
         let users = user_list::load(cluster, context).await?;
+        for user in &mut live {
+            Box::pin(recover_name(user, &users, context)).await?;
+        }
         for username in known_users::usernames(name) {
             if let Some(namespace) = users.namespace_of(&username)
                 && live.iter().all(|user| user.metadata.namespace.as_ref() != Some(&namespace))
@@ -77,6 +82,29 @@ pub(super) async fn live_users(
         }
     }
     Ok(live.into_iter().map(Arc::new).collect())
+}
+
+/// Gives a User that was restored without its status the name that both the list and its Secret confirm. Otherwise it would count
+/// as the successor of a deleted User, and lose its access during a pause, or its name to a rival.
+async fn recover_name(user: &mut User, users: &ClusterUsers, context: &Context) -> Result<(), CallError> {
+    let (name, namespace) = (user.name_any(), user.namespace().unwrap_or_default());
+    let is_listed = |username: &String| users.namespace_of(username).as_ref() == Some(&namespace);
+    let listed: Vec<String> = known_users::usernames(&name).into_iter().filter(is_listed).collect();
+    // A User that has lost its name still has `status.secret`.
+    let was_applied = user.status.as_ref().is_some_and(|status| status.username.is_some() || status.secret.is_some());
+    if was_applied || listed.is_empty() {
+        return Ok(());
+    }
+    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
+    let live = match with_timeout(format!("get Secret {name}"), secrets.get_opt(&name)).await {
+        Err(error) if error.code() == Some(403) => None,
+        found => found?,
+    };
+    if let Some(username) = live.and_then(|live| secret::username(user, &live)).filter(|found| listed.contains(found)) {
+        let status = user.status.get_or_insert_default();
+        (status.username, status.secret) = (Some(username), Some(name));
+    }
+    Ok(())
 }
 
 /// The User of a listed name, if the cache cannot read it, as after a change of the operator's version. Such a User keeps its

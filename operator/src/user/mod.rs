@@ -85,8 +85,13 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
         context.known_users.deletion.notify_one();
         return Ok(Action::await_change());
     }
+    let had_name = validate::is_managed(&user);
     let mut siblings = known_users::live_users(&key, &name, Some(user), cluster, context).await?;
     let (mut user, siblings) = (Arc::unwrap_or_clone(siblings.remove(0)), &siblings);
+    // Later writes compare with this copy, so they would skip a name that was recovered after a restore.
+    if let Some(recovered) = user.status.as_ref().filter(|status| !had_name && status.username.is_some()) {
+        Box::pin(resource_writes::write_status(&user, recovered, &context.client)).await?;
+    }
     // If the volumes were restored without the list, paused and invalid Users have to join the new list too.
     if let (ClusterState::Exists(_), Some(known)) = (cluster, validate::managed_name(&user))
         && let Err(outcome) = known_users::record(&user, known, cluster, context).await

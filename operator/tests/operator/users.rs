@@ -269,6 +269,12 @@ async fn a_paused_user_trusts_a_new_cluster_ca(test: &TestEnvironment) {
         test.api::<Secret>().patch("resting", &PatchParams::default(), &patch).await.unwrap();
         wait(test, "resting", ("Ready", expected)).await;
     }
+    // Most restores drop the status.
+    let (users, dropped) = (test.api::<User>(), Patch::Merge(json!({"status": {"username": null, "secret": null}})));
+    users.patch_status("resting", &PatchParams::default(), &dropped).await.unwrap();
+    annotate(test, "resting", "example.com/look", "again").await;
+    until("the name is recovered", async || users.get("resting").await.unwrap().status?.username).await;
+    assert_eq!(in_kafka(test, "resting").unwrap().password(), original);
     delete(test, "resting", "resting").await;
 }
 

@@ -9,12 +9,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube_core::{Resource, ResourceExt};
 use odradek_crds::User;
 
-use super::client_files::{CA, CERTIFICATE, KEY, OPTIONAL};
+use super::client_files::{CA, CERTIFICATE, KEY, OPTIONAL, USERNAME};
 use super::{credential, key_store};
 use crate::OPERATOR;
 use crate::certificates::{CertificateError, Identity};
 use crate::cluster::certificates::text_of;
-use crate::ownership::Ownership;
+use crate::ownership::{Ownership, is_controlled_by};
 
 /// Type of the Secret, as the Service Binding Specification for Kubernetes names it.
 const TYPE: &str = "servicebinding.io/kafka";
@@ -106,6 +106,11 @@ pub fn ownership(user: &User) -> Ownership {
 pub fn is_restored(secret: &Secret) -> bool {
     let label = secret.labels().get("app.kubernetes.io/managed-by").map(String::as_str);
     secret.owner_references().is_empty() && label == Some(OPERATOR) && secret.type_.as_deref() == Some(TYPE)
+}
+
+/// The name in Kafka that the Secret was written for, unless the Secret belongs to another owner, such as a deleted User.
+pub fn username(user: &User, secret: &Secret) -> Option<String> {
+    text_of(secret, USERNAME).filter(|_| is_restored(secret) || is_controlled_by(secret, user.metadata.uid.as_deref()))
 }
 
 /// # Panics
