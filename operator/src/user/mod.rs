@@ -361,7 +361,7 @@ async fn write_secret(
     let choice = Box::new(listener_choice::choose(user, &proof, cluster, live));
     annotations.insert(names::LISTENER_ANNOTATION.to_owned(), choice.record.clone());
     let listener = choice.listener.as_ref();
-    let obstacle = listener.is_none().then(|| plan::no_listener(&proof));
+    let obstacle = choice.obstacle.clone();
     let username = user.username();
     let files = client_files::files(&Login { username: &username, proof }, listener);
     let new = &secret::build(user, annotations, &files, live, &random::bytes()).map_err(|error| {

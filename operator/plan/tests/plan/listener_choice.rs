@@ -33,8 +33,8 @@ fn a_user_keeps_its_listener_until_it_is_removed() {
     for live in [&first, &of_earlier_operator] {
         assert_eq!(reconcile(&running(&[CLEAR, SCRAM], ""), Some(live)), first);
     }
-    let without = running(&[CLEAR], "");
-    assert_eq!(reconcile(&without, Some(&first)), reconcile(&without, None));
+    assert_eq!(reconcile(&running(&[CLEAR], ""), Some(&first)), first, "it must not lose TLS");
+    assert_eq!(reconcile(&running(&[CLEAR, OUTSIDE], ""), Some(&first)), reconcile(&running(&[OUTSIDE], ""), None));
 }
 
 #[test]
@@ -53,4 +53,19 @@ fn a_listener_loses_no_user_while_it_waits_for_its_address() {
     let (outside, provisional) = (reconcile(&complete, None), reconcile(&waiting, None));
     assert_eq!(reconcile(&waiting, Some(&outside)), outside);
     assert_eq!(reconcile(&complete, Some(&provisional)), outside);
+}
+
+#[test]
+fn a_secret_that_waits_for_a_rollout_gets_a_new_ca() {
+    let with_cas = |names: &[&str]| {
+        let mut cluster = running(&[SCRAM], "");
+        cluster.status.as_mut().unwrap().listeners[0].certificates =
+            names.iter().map(|name| format!("{name}\n-----END CERTIFICATE-----\n")).collect();
+        cluster
+    };
+    let first = reconcile(&with_cas(&["old"]), None);
+    let spec = running(&[&SCRAM.replace("scram-sha-512", "plain")], "").spec;
+    let waiting = |names: &[&str]| reconcile(&Cluster { spec: spec.clone(), ..with_cas(names) }, Some(&first));
+    assert_eq!(waiting(&["old", "new"]), reconcile(&with_cas(&["old", "new"]), None));
+    assert_eq!(waiting(&["unrelated"]), first);
 }
