@@ -5,14 +5,22 @@ use odradek_crds::{Connect, Topic};
 use odradek_security::acl::{Operation, ResourceType};
 use serde_json::json;
 
-use crate::cluster::reference::ReferencedCluster;
+use crate::cluster::reference::{self, ReferencedCluster};
 use crate::cluster::settings::text;
-use crate::managed::limits;
 use crate::user::limits::denied_operations;
 
 /// The topics that the operator has to create for the workers. These Topics exist only in memory, and have the partitions, the
 /// replication factor and the cleanup policy that the workers would choose (`DistributedConfig`).
 pub fn to_create(connect: &Connect, cluster: &ReferencedCluster) -> Vec<Topic> {
+    // Any entry of the namespace can cause a denial, not only the one that admits the topics.
+    let namespace = connect.metadata.namespace.as_deref().unwrap_or_default();
+    let may_be_denied = reference::entries(cluster, namespace)
+        .filter_map(|entry| entry.limits)
+        .any(|limits| denied_operations(&limits).contains(&(ResourceType::Topic, Operation::Create)));
+    let is_tenant = reference::key(&connect.spec.cluster_ref, namespace).namespace != namespace;
+    if !(cluster.has_authorization && is_tenant && may_be_denied) {
+        return Vec::new();
+    }
     // The value -1 stands for the brokers' default.
     let number =
         |setting: &str| text(connect.spec.config.get(setting)?)?.parse::<i32>().ok().filter(|value| *value > 0);
@@ -21,15 +29,14 @@ pub fn to_create(connect: &Connect, cluster: &ReferencedCluster) -> Vec<Topic> {
         ("offset", number("offset.storage.partitions").unwrap_or(25)),
         ("status", number("status.storage.partitions").unwrap_or(5)),
     ];
-    let topics = connect.topic_names().into_iter().zip(stores).filter_map(|(name, (store, partitions))| {
+    let topics = connect.topic_names().into_iter().zip(stores).map(|(name, (store, partitions))| {
         let topic = json!({
             "metadata": {"name": name, "namespace": connect.metadata.namespace},
             "spec": {"clusterRef": connect.spec.cluster_ref, "partitions": partitions, "config": {"cleanup.policy": "compact"}},
         });
         let mut topic: Topic = serde_json::from_value(topic).expect("these are the required fields of a Topic");
         topic.spec.replicas = number(&format!("{store}.storage.replication.factor"));
-        let denied = denied_operations(&limits::of(&topic, cluster));
-        (cluster.has_authorization && denied.contains(&(ResourceType::Topic, Operation::Create))).then_some(topic)
+        topic
     });
     topics.collect()
 }
@@ -49,7 +56,8 @@ mod tests {
         let connect = json!({"metadata": {"name": "etl", "namespace": "team"}, "spec": spec});
         let connect: Connect = serde_json::from_value(connect).unwrap();
         let partitions = |limits: &str| -> Vec<i32> {
-            let access = format!("[{{namespaces: {{from: All}}, prefixes: {{topics: [a-]}}, limits: {{{limits}}}}}]");
+            let entry = "namespaces: {from: All}, prefixes: {topics: [a-]}";
+            let access = format!("[{{{entry}}}, {{{entry}, limits: {{{limits}}}}}]");
             let access = serde_yaml::from_str(&access).unwrap();
             let cluster = ReferencedCluster { access, has_authorization: true, ..ReferencedCluster::default() };
             to_create(&connect, &cluster).iter().filter_map(|topic| topic.spec.partitions).collect()
