@@ -188,11 +188,14 @@ fn check_conflicts(
     Err(ValidationError { reason: GROUP_CONFLICT, message })
 }
 
+/// A tenant may be able to write its status, so its claim is weaker than one from the Cluster's own namespace.
 fn claim(connect: &Connect) -> Claim {
-    if connect.status.as_ref().is_some_and(|status| status.group_id.is_some()) {
+    if connect.status.as_ref().is_none_or(|status| status.group_id.is_none()) {
+        Claim::Candidate
+    } else if connect.namespace() == Some(cluster_key(connect).namespace) {
         Claim::Owner
     } else {
-        Claim::Candidate
+        Claim::FormerOwner
     }
 }
 

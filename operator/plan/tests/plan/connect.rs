@@ -95,6 +95,21 @@ fn a_refused_connect_names_the_field() {
 }
 
 #[test]
+fn the_status_of_a_tenant_takes_no_group_from_the_namespace_of_the_cluster() {
+    let all = [("team", 2020), ("shop", 2021)].map(|(namespace, year)| {
+        let metadata = format!(
+            "{{name: etl, namespace: {namespace}, uid: {namespace}, creationTimestamp: '{year}-01-01T00:00:00Z'}}"
+        );
+        Arc::new(Connect {
+            metadata: yaml(&metadata),
+            status: yaml("{groupId: team.etl}"),
+            ..connect("{groupId: team.etl}")
+        })
+    });
+    assert_eq!(all.each_ref().map(|of| validate(of, Some(&cluster()), &all, None).is_ok()), [false, true]);
+}
+
+#[test]
 fn workers_keep_their_listener_while_it_works() {
     let chosen = |present| {
         validate(&connect("{}"), Some(&cluster()), &[], present)
