@@ -27,6 +27,8 @@ pub const SCHEMA_REGISTRY_LABEL: &str = "odradek.dev/schema-registry";
 pub const REST_PROXY_LABEL: &str = "odradek.dev/rest-proxy";
 /// Label of the objects and pods of a Connect, with its name.
 pub const CONNECT_LABEL: &str = "odradek.dev/connect";
+/// Label of a Topic or Group that has lost a conflict. Unlike the status, it survives a restore from a backup.
+pub const CONFLICT_LABEL: &str = "odradek.dev/conflict";
 /// Label with the broker id; on a PersistentVolumeClaim also an annotation.
 pub const BROKER_ID: &str = "odradek.dev/broker-id";
 /// Annotation with the Kafka cluster id: of a PersistentVolumeClaim that of its data, and of all objects of a Cluster. By

@@ -155,7 +155,8 @@ where
     Api::namespaced(client.clone(), &resource.namespace().unwrap_or_default())
 }
 
-fn is_written<K>(written: Result<K, CallError>) -> Result<bool, CallError> {
+/// False if the resource has been deleted meanwhile.
+pub(crate) fn is_written<K>(written: Result<K, CallError>) -> Result<bool, CallError> {
     match written {
         Ok(_) => Ok(true),
         Err(error) if error.code() == Some(404) => Ok(false),

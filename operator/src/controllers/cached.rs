@@ -84,7 +84,10 @@ impl Cached for User {
 fn reduce(metadata: &mut ObjectMeta, conditions: Option<&mut Vec<Condition>>) {
     // A change of any annotation triggers a reconciliation, for which a hash is enough.
     metadata.annotations = metadata.annotations.take().map(|all| [(hash(&all).to_string(), String::new())].into());
-    metadata.labels = metadata.labels.take().and_then(|mut all| Some([all.remove_entry(names::CONNECT_LABEL)?].into()));
+    if let Some(labels) = &mut metadata.labels {
+        labels.retain(|name, _| [names::CONNECT_LABEL, names::CONFLICT_LABEL].contains(&name.as_str()));
+    }
+    metadata.labels.take_if(|labels| labels.is_empty());
     let own = metadata.finalizers.take().into_iter().flatten().find(|name| name == names::FINALIZER);
     metadata.finalizers = own.map(|own| vec![own]);
     (metadata.owner_references, metadata.generate_name, metadata.self_link) = (None, None, None);

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube::ResourceExt;
-use kube::api::Api;
+use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use odradek_crds::DeletionPolicy;
+use odradek_crds::names::CONFLICT_LABEL;
 use odradek_plan::cluster::reference::{self, Claim, ClusterState, ReferencedCluster};
 use odradek_plan::failure::ValidationError;
 use odradek_plan::managed::limits;
@@ -20,6 +21,7 @@ use odradek_plan::managed::resource::{ManagedResource, claim, cluster_key, is_sa
 use odradek_plan::managed::settings::is_shortened;
 use odradek_plan::managed::signature::takes_over;
 use odradek_plan::pause::Observation;
+use serde_json::json;
 use tracing::info;
 
 use crate::caches::Cache;
@@ -125,7 +127,31 @@ pub(crate) async fn reconcile<K: Reconcile>(
             context.publish_event(&resource.object_ref(&()), None, EventType::Normal, reason, "Reconcile", note).await;
         }
     }
-    update_status(resource, &outcome, signature, context).await
+    let action = update_status(resource, &outcome, signature, context).await?;
+    Box::pin(sync_conflict_label(resource, &outcome, &api)).await?;
+    Ok(action)
+}
+
+/// Labels the loser of a conflict until it manages the object. After a restore without statuses, it could otherwise win
+/// against the owner, and apply a retention that deletes the owner's records.
+async fn sync_conflict_label<K: Reconcile>(
+    resource: &K,
+    outcome: &Outcome<K::State>,
+    api: &Api<K>,
+) -> Result<(), CallError> {
+    let has_lost = match outcome {
+        Outcome::Invalid(errors) if errors.iter().any(|error| error.reason == K::CONFLICT) => true,
+        Outcome::Applied(_) => false,
+        _ => return Ok(()),
+    };
+    if is_shortened(resource) || has_lost == resource.labels().contains_key(CONFLICT_LABEL) {
+        return Ok(());
+    }
+    let patch = json!({"metadata": {"uid": resource.uid(), "labels": {CONFLICT_LABEL: has_lost.then_some("true")}}});
+    let (name, params) = (resource.name_any(), PatchParams::default());
+    let written =
+        with_timeout(format!("label {} {name}", K::KIND), api.patch(&name, &params, &Patch::Merge(patch))).await;
+    resource_writes::is_written(written).map(drop)
 }
 
 type Validation<K> = Result<<K as Reconcile>::Valid, Vec<ValidationError>>;

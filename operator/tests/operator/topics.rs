@@ -286,6 +286,8 @@ async fn the_older_of_two_conflicting_topics_wins(test: &TestEnvironment) {
     // When the older one is deleted, the younger one manages the topic.
     test.create::<Topic>(&topic("third", "  topicName: shared\n")).await;
     wait(test, "third", "Stalled", "True/TopicConflict").await;
+    let losers = ListParams::default().labels(names::CONFLICT_LABEL);
+    until_all("losers are labelled", 1, async || test.api::<Topic>().list(&losers).await.unwrap().items.len()).await;
     until_cached(test, &test.context.topics, "third").await;
     test.api::<Topic>().delete("first", &DeleteParams::default()).await.unwrap();
     wait(test, "third", "Ready", "True/Reconciled").await;

@@ -138,6 +138,8 @@ pub enum Claim {
     FormerOwner,
     /// It has never been the owner.
     Candidate,
+    /// It has never been the owner, and its label says that it has lost a conflict.
+    Loser,
     /// It is deleted, and only waits for finalizers of others.
     Released,
 }

@@ -184,14 +184,16 @@ pub fn is_of_tenant<K: ManagedResource>(resource: &K) -> bool {
     cluster_key(resource).namespace != resource.namespace().unwrap_or_default()
 }
 
-/// The claim of a resource, from its status.
+/// The claim of a resource, from its status and its label.
 pub fn claim<K: ManagedResource>(resource: &K) -> Claim {
     if resource.meta().deletion_timestamp.is_some()
         && !resource.finalizers().iter().any(|name| name == names::FINALIZER)
     {
         return Claim::Released;
     }
-    let Fields { id: Some(_), conditions, .. } = resource.fields() else { return Claim::Candidate };
+    let Fields { id: Some(_), conditions, .. } = resource.fields() else {
+        return if resource.labels().contains_key(names::CONFLICT_LABEL) { Claim::Loser } else { Claim::Candidate };
+    };
     match conditions::find(conditions, "Stalled").map(|stalled| stalled.reason.as_str()) {
         Some(reason) if reason == K::CONFLICT || reference::is_access_error(reason) => Claim::FormerOwner,
         _ => Claim::Owner,

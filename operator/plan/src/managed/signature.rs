@@ -74,6 +74,17 @@ mod tests {
     }
 
     #[test]
+    fn the_loser_of_a_conflict_loses_again_after_a_restore_without_statuses() {
+        let access = serde_yaml::from_str("[{namespaces: {from: All}, prefixes: {topics: [t]}}]").unwrap();
+        let cluster = ClusterState::Exists(ReferencedCluster { access, ..ReferencedCluster::default() });
+        let [mut loser, owner] = ["a", "b"].map(|namespace| Topic { status: None, ..topic(namespace, None) });
+        loser.labels_mut().insert(odradek_crds::names::CONFLICT_LABEL.into(), "true".into());
+        assert!(!takes_over(&loser, &[Arc::new(owner.clone())], &cluster));
+        assert!(takes_over(&loser, &[], &cluster), "it still succeeds a deleted owner");
+        assert!(takes_over(&owner, &[Arc::new(loser)], &cluster));
+    }
+
+    #[test]
     fn no_status_that_a_tenant_can_write_displaces_the_owner() {
         let access = serde_yaml::from_str("[{namespaces: {from: All}, prefixes: {topics: [t]}}]").unwrap();
         let cluster = ClusterState::Exists(ReferencedCluster { access, ..ReferencedCluster::default() });
