@@ -44,9 +44,12 @@ pub fn choose(user: &User, proof: &Proof<'_>, cluster: &ReferencedCluster, live:
     safe.retain(|listener| former.as_ref().is_none_or(|former| protection(listener) >= protection(former)));
     let target = current.or_else(|| client_files::listener(proof, &safe));
     let awaited = target.map(|target| target.name.clone()).filter(|name| pending.contains(name));
+    let without_address = pending.iter().find(|name| listeners.iter().all(|listener| listener.name != **name));
 
     if let Some(former) = former {
-        let awaited = awaited.clone().or_else(|| pending.contains(&kept).then(|| kept.clone()));
+        // Right after a listener was renamed, its successor has no address.
+        let successor = without_address.filter(|_| target.is_none());
+        let awaited = awaited.as_ref().or(pending.iter().find(|name| **name == kept)).or(successor).cloned();
         let obstacle = client_files::listener(proof, candidates).filter(|_| target.is_none()).map(less_secure);
         if awaited.is_some() || obstacle.is_some() {
             let listener = Some(refreshed(former, target, listeners));
@@ -54,8 +57,7 @@ pub fn choose(user: &User, proof: &Proof<'_>, cluster: &ReferencedCluster, live:
         }
     }
     // The first listener of a new Cluster may still wait for its load balancer, and must not lose its Users for that.
-    let are_all_known = pending.iter().all(|name| listeners.iter().any(|listener| listener.name == *name));
-    let record = target.filter(|_| are_all_known).map_or(kept, |target| target.name.clone());
+    let record = target.filter(|_| without_address.is_none()).map_or(kept, |target| target.name.clone());
     ListenerChoice {
         listener: target.cloned(),
         awaited,
