@@ -99,8 +99,13 @@ impl LeaseHistory {
             loop {
                 // After an error the watch continues from the last resource version.
                 let _ = watcher.watch().await;
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                let _ = tokio::time::timeout(Duration::from_secs(5), watcher.list()).await;
+                // Only a list notices a restore. A watch without it would skip the versions up to the last recorded number.
+                loop {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                    if let Ok(Ok(())) = tokio::time::timeout(Duration::from_secs(5), watcher.list()).await {
+                        break;
+                    }
+                }
             }
         });
         Ok(Self { events, foreign_versions: Mutex::default(), is_restoring, task })

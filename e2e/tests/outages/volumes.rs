@@ -45,7 +45,7 @@ pub(crate) async fn a_broker_restarts_with_an_empty_volume(site: &mut Site, name
         let start = Instant::now();
         run.brokers.start(broker)?;
         run.wait_until_recovered("served with it after").await?;
-        let new = voter(&run, broker)?;
+        let new = until("the broker formats its volume", VOTERS_TIMEOUT, async || voter(&run, broker)).await?;
         ensure!(new != old, "the empty volume is still voter {old}");
         run.leases
             .wait_for("the new data folder has replaced the old one as a voter", VOTERS_TIMEOUT, |version| {
