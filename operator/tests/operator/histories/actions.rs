@@ -109,6 +109,8 @@ pub(super) enum Attack {
     SwitchCluster { write: u64 },
     /// Makes a working User too large or too deeply nested to be read. Then the administrator excludes the tenant for a while.
     ResistExclusion { is_too_large: bool },
+    /// Pauses a User and drops a rule from its spec, just before the administrator takes the prefix of that rule away.
+    HideAcl,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -125,7 +127,7 @@ pub(super) enum Action {
     Delete(Slot, Cascade),
     /// Deletes the resource, and creates it again at once.
     Recreate(Slot),
-    /// Deletes a User, and restores it with its Secret.
+    /// Deletes a User, and restores it with its Secret. A paused User only loses its status.
     RestoreUser(Slot),
     DeleteSecret(Slot),
     /// Writes another password into the Secret of the User.

@@ -148,6 +148,7 @@ impl Generator {
             7 if !self.has(Feature::Worker) => Attack::ResistExclusion { is_too_large: self.below(5) >= 2 },
             8 | 9 if self.has(Feature::SecondCluster) => Attack::SwitchCluster { write: self.random.between(0, 3) },
             10 | 11 if self.has(Feature::Connect) => Attack::ForgeConnectStatus,
+            12 => Attack::HideAcl,
             choice => loop {
                 let number = self.below(extremes::ALL.len());
                 if choice < 15 || extremes::ALL[number].is_unbounded() {

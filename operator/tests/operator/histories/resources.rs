@@ -38,6 +38,8 @@ pub(super) const WORKERS: &str = "e-etl-connect";
 pub(super) const SINKS: [&str; 3] = ["sink-0", "sink-1", "adopted"];
 /// The topic that the sinks read.
 pub(super) const LINES: &str = "e-lines";
+/// A prefix of topics that the tenant gets only for a while.
+pub(super) const WITHDRAWN: &str = "withdrawn";
 /// The Secret with the chosen password, in each namespace.
 pub(super) const CHOSEN: &str = "chosen";
 /// The label of the hostile tenant's resources, which lists leave out.

@@ -139,7 +139,7 @@ pub(super) fn rotation(counter: u64) -> Value {
     json!({"metadata": {"annotations": {"odradek.dev/rotate": counter.to_string()}}})
 }
 
-fn may_read(topic: &str) -> Value {
+pub(super) fn may_read(topic: &str) -> Value {
     json!({"resource": {"type": "topic", "name": topic}, "operations": ["Read"]})
 }
 

@@ -25,7 +25,7 @@ use super::leaks::Leaks;
 use super::operator::{self, Connection, Effect};
 use super::resources::{
     CHOSEN, CLAIM, CLUSTER, CONNECT, Kind, Namespace, Namespaces, Objects, POD, Slot, WORKERS, describe, file,
-    is_member_name, name, state, uid, unless_invalid,
+    is_member_name, is_true, name, state, uid, unless_invalid,
 };
 use super::snapshot::Snapshot;
 use super::specs;
@@ -247,7 +247,7 @@ impl World {
             Action::RevertRestart => Box::pin(self.revert_restart()).await?,
             Action::DeleteOwned(kind, name) => Box::pin(self.delete_owned(kind, name)).await?,
             Action::KillOperator { write, is_applied } => {
-                self.connection.disturb_write(write, is_applied, Effect::Kill)
+                self.connection.disturb_write(write, is_applied, Effect::Kill);
             }
             Action::FailWrite { write, is_applied } => self.connection.disturb_write(write, is_applied, Effect::Error),
             Action::HoldWrite { write } => self.connection.disturb_write(write, false, Effect::Hold),
@@ -382,9 +382,14 @@ impl World {
     async fn restore_user(&mut self, slot: Slot) -> Result<()> {
         self.settle().await?;
         let (name, secrets) = (slot.name(), self.secrets(slot.namespace));
-        let Some(user) = self.objects(slot).get(name).await?.filter(|user| state(user) == "Ready") else {
+        let Some(user) = self.objects(slot).get(name).await?.filter(|user| is_true(user, "Ready")) else {
             return Ok(());
         };
+        if state(&user) == "Paused" {
+            self.objects(slot).patch_status(name, json!({"status": null})).await?;
+            self.connection.killed.notify_one();
+            return self.settle().await;
+        }
         let backup = secrets.get(name).await?.context("no Secret")?;
         self.delete_member(slot, Cascade::Background).await?;
         until_deleted(&secrets, name).await?;

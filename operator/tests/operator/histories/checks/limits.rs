@@ -4,7 +4,9 @@
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use crate::histories::resources::{Kind, MANUAL, PROXY, REGISTRY, ROOT, is_member_name, items, name, state, text, uid};
+use crate::histories::resources::{
+    Kind, MANUAL, PROXY, REGISTRY, ROOT, WITHDRAWN, is_member_name, items, name, state, text, uid,
+};
 use crate::histories::snapshot::{Snapshot, is_working, subject};
 
 /// The prefix and the limits of each entry in `spec.access`.
@@ -40,6 +42,10 @@ pub(super) fn check(now: &Snapshot) -> Result<()> {
     for (account, resource) in now.kafka.acls.iter().flatten().filter(|(account, _)| account.starts_with("h-")) {
         ensure!(resource.starts_with("h-"), "{account} has an ACL for {resource}, which is outside of its prefixes");
     }
+    let spec = &now.resources.cluster["spec"];
+    let may_remain = spec["paused"] == true || spec["access"].to_string().contains(WITHDRAWN);
+    let kept = now.kafka.acls.iter().flatten().find(|(_, resource)| resource == WITHDRAWN);
+    ensure!(may_remain || kept.is_none(), "the ACL {kept:?} has outlasted its prefix");
     Ok(())
 }
 

@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use super::{QUIET_TIME, World, retry};
 use crate::histories::actions::{Attack, ClusterEdit};
-use crate::histories::extremes;
 use crate::histories::inventory::Inventory;
 use crate::histories::operator::Effect;
-use crate::histories::resources::{CLUSTER, CONNECT, HOSTILE, Kind, Namespace, ROOT, SINKS, unless_invalid};
+use crate::histories::resources::{CLUSTER, CONNECT, HOSTILE, Kind, Namespace, ROOT, SINKS, WITHDRAWN, unless_invalid};
+use crate::histories::{extremes, specs};
 
 fn resource(spec: &Value) -> Value {
     json!({"metadata": {"labels": {HOSTILE: ""}}, "spec": spec})
@@ -59,6 +59,7 @@ impl World {
                 unless_invalid(users.patch(ROOT, user(cluster)).await)?;
                 self.connection.release_write();
             }
+            Attack::HideAcl => self.hide_acl(&format!("e-{name}"), user(cluster)).await?,
             Attack::ResistExclusion { is_too_large } => {
                 // This prefix has no limits, which earlier attacks could have used up.
                 let name = format!("e-{name}");
@@ -81,6 +82,19 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    async fn hide_acl(&mut self, name: &str, mut user: Value) -> Result<()> {
+        self.edit_cluster(ClusterEdit::Repair).await?;
+        let mut access = self.home().resources.cluster["spec"]["access"].clone();
+        access[1]["prefixes"]["topics"] = json!(["e-", WITHDRAWN]);
+        self.patch_cluster(Namespace::Home, json!({"spec": {"access": access}})).await?;
+        let users = self.namespaces.of(Kind::User, Namespace::Tenant);
+        user["spec"]["authorization"] = json!({"type": "simple", "acls": [specs::may_read(WITHDRAWN)]});
+        users.create(name, &user).await?;
+        self.settle().await?;
+        users.patch(name, json!({"spec": {"paused": true, "authorization": null}})).await?;
+        self.edit_cluster(ClusterEdit::Repair).await
     }
 
     /// Creates a resource that has this status when the operator first acts on it.

@@ -19,7 +19,7 @@ impl World {
         let sink = |name, state| specs::sink(&kubelet.path(name).display().to_string(), state);
         match action {
             ConnectAction::Pause(is_paused) => {
-                drop(connects.patch(CONNECT, json!({"spec": {"paused": is_paused}})).await?)
+                drop(connects.patch(CONNECT, json!({"spec": {"paused": is_paused}})).await?);
             }
             ConnectAction::ApplySink(number, state) => {
                 let name = SINKS[number];
@@ -28,7 +28,7 @@ impl World {
                 }
             }
             ConnectAction::PauseSink(number) => {
-                drop(connectors.patch(SINKS[number], json!({"spec": {"paused": true}})).await?)
+                drop(connectors.patch(SINKS[number], json!({"spec": {"paused": true}})).await?);
             }
             ConnectAction::DeleteSink(number) => connectors.delete(SINKS[number], &DeleteParams::default()).await?,
             ConnectAction::AdoptSink => {
