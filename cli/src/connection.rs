@@ -77,13 +77,16 @@ impl ClusterOptions {
         Ok(with_addresses(self.file()?, &self.bootstrap_server))
     }
 
-    /// As [`Self::config`], with a new value whenever the files change, e.g. for a renewed certificate. Needs a runtime.
+    /// As [`Self::config`], with a new value whenever the files change, e.g. for a renewed certificate or another
+    /// port. Needs a runtime.
     pub(crate) fn watch_config(&self) -> Result<watch::Receiver<ClientConfig>> {
         let (sender, receiver) = watch::channel(self.config()?);
         if let Some(file) = self.file()?.filter(|file| file.can_reload()) {
-            // The first addresses stay.
-            let addresses = receiver.borrow().bootstrap.clone();
-            tokio::spawn(follow(file.clone(), sender, move |file| Ok(with_addresses(Some(file), &addresses))));
+            let (given, first) = (self.bootstrap_server.clone(), receiver.borrow().bootstrap.clone());
+            tokio::spawn(follow(file.clone(), sender, move |file| {
+                // The Secret of a User has no address while no listener accepts that User.
+                Ok(with_addresses(Some(file), if file.config.bootstrap.is_empty() { &first } else { &given }))
+            }));
         }
         Ok(receiver)
     }

@@ -22,6 +22,7 @@ use odradek_plan::cluster::service_step::{self, Step};
 use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::conditions::NewCondition;
 use odradek_plan::ownership::check_owner;
+use odradek_plan::user::client_files::has_other_address;
 use serde::de::DeserializeOwned;
 
 use super::deletion::delete;
@@ -87,9 +88,13 @@ impl Writer<'_> {
                 Some(of_user) if !condition::has_secret(&live) => return Ok(of_user),
                 of_user => problem = problem.or(of_user),
             }
-            if kind.uses_registry() {
-                secret = self.get_named::<Secret>(&live.name_any()).await?;
+            let files = self.get_named::<Secret>(&live.name_any()).await?;
+            // Pods that started now would be ready, but could not reach the brokers until the kubelet updates their files.
+            if files.as_ref().is_some_and(|files| has_other_address(files, &listeners.own)) {
+                let message = format!("Secret {} does not have the listener's address yet", live.name_any());
+                return Ok(problem.unwrap_or_else(|| condition::not_ready(kind, condition::STARTING, message)));
             }
+            secret = files.filter(|_| kind.uses_registry());
         }
         if let Some(config_map) = &objects.config_map {
             self.write_unlisted(config_map).await?;

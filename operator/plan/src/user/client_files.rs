@@ -137,6 +137,11 @@ pub fn has_other_authority(secret: &Secret, listener: &ClientListener) -> bool {
     is_same && (differs(CA, listener.ca.as_ref()) || differs(REGISTRY_CA, of_registry) || differs(PROXY_CA, of_proxy))
 }
 
+/// Whether the Secret leads to another address than that of the listener.
+pub fn has_other_address(secret: &Secret, listener: &ClientListener) -> bool {
+    text_of(secret, BOOTSTRAP_SERVERS).as_ref() != Some(&listener.bootstrap_servers)
+}
+
 /// Whether the Secret has the address, the protocol and the login for one of these listeners. The brokers do not reveal a
 /// password, but one that was edited in the Secret differs from the one in the other files.
 pub(super) fn fits_listener(secret: &Secret, login: &Login<'_>, listeners: &[ClientListener]) -> bool {
