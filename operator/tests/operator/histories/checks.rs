@@ -64,7 +64,12 @@ impl Expectations {
     /// What no waiting repairs: data disappears only on request, and what no resource manages does not change.
     pub(super) fn check_data(&self, now: &Snapshot) -> Result<()> {
         if now.place == Namespace::Home {
-            ensure!(now.kafka.accounts.contains(ROOT), "the super user cannot log in any more");
+            ensure!(
+                now.kafka.accounts.contains(ROOT),
+                "the super user cannot log in any more; Kafka has {:?} and {:?}",
+                now.kafka.accounts,
+                now.kafka.objects.keys()
+            );
             for kind in [Kind::Topic, Kind::Group] {
                 let is_kept = now.kafka.get(kind, MANUAL).is_some_and(|object| object.setting == MANUAL_VALUE);
                 ensure!(is_kept, "{kind:?} {MANUAL} was changed or deleted, although nobody asked for that");

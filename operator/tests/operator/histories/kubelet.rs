@@ -24,6 +24,7 @@ use self::broker::Broker;
 pub(super) use self::broker::{BrokerInfo, DIRECTORY, RESTORING, directory};
 use self::programs::Program;
 use self::volumes::Sandbox;
+use super::features::Feature;
 use super::resources::{Kind, Namespace, Namespaces, POD, PROXY, REGISTRY, WORKERS, is_deleted, name, uid};
 
 /// Interval of the probes, and of new attempts to start a pod. A pod that runs causes no requests to the API server.
@@ -83,9 +84,15 @@ impl Kubelet {
         }
     }
 
-    /// Updates the mounted Secrets, and takes a round now.
+    /// Updates the forwarded ports and the mounted Secrets, and takes a round now.
     pub(super) async fn sync(&self, secrets: &[Value]) -> Result<()> {
-        for container in self.node.lock().await.containers.values() {
+        for container in self.node.lock().await.containers.values_mut() {
+            if let Workload::Broker(broker) = &mut container.workload
+                && self.namespaces.has(Feature::Listeners)
+                && let Some(service) = self.namespaces.of(Kind::Service, self.namespace).get("c-bootstrap").await?
+            {
+                broker.forward_ports(&service, container.sandbox.address).await?;
+            }
             // As in Kubernetes, a running pod keeps the files of a deleted Secret.
             drop(container.sandbox.mount(secrets, &self.namespaces));
         }

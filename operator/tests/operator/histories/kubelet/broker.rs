@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs the broker of a pod in this process. It does not use the API server, so this module writes its Leases for it.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
@@ -8,6 +10,8 @@ use odradek_assembly::config::{Config, Coordination};
 use odradek_assembly::{HostResources, RunningBroker};
 use odradek_crds::names;
 use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 
 use super::volumes::Sandbox;
 use crate::histories::inventory;
@@ -21,6 +25,8 @@ const VOTERS: &str = "odradek.dev/voters";
 
 pub(super) struct Broker {
     running: RunningBroker,
+    forwarded_ports: BTreeSet<String>,
+    forwarders: JoinSet<()>,
     pub(super) info: BrokerInfo,
 }
 
@@ -40,7 +46,8 @@ impl Broker {
         namespaces: &Namespaces,
         place: Namespace,
     ) -> Result<Self> {
-        let is_new = !data.exists();
+        // A start that fails may leave the directory behind, so the directory does not show that the volume was prepared.
+        let prepared = data.with_extension("prepared");
         let mut config =
             Config::load(sandbox.localize("/etc/odradek/broker.yaml").as_ref(), env!("CARGO_PKG_VERSION"))?;
         (config.data_folder, config.coordination) = (data, Coordination::SingleBroker);
@@ -56,15 +63,41 @@ impl Broker {
         };
         let voters = json!({"metadata": {"annotations": {VOTERS: format!("0:{}", uid(&sandbox.pod))}}});
         namespaces.of(Kind::Lease, place).patch(&names::controller_lease(CLUSTER), voters).await?;
-        let running = Box::pin(odradek_assembly::start(config, HostResources::default())).await?;
-        if is_new && place == Namespace::Home {
+        let running = Box::pin(odradek_assembly::start(config, HostResources::default())).await;
+        let running = running
+            .inspect_err(|error| println!("the broker in {} does not start: {error}", namespaces.name(place)))?;
+        if !prepared.exists() && place == Namespace::Home {
             inventory::create_by_hand(namespaces).await.unwrap();
+            std::fs::write(prepared, "")?;
         }
-        Ok(Self { running, info })
+        Ok(Self { running, info, forwarded_ports: BTreeSet::new(), forwarders: JoinSet::new() })
     }
 
-    pub(super) async fn stop(self) {
+    /// Does the work of kube-proxy while the bootstrap Service has a listener's new port, and this pod still has the old one.
+    pub(super) async fn forward_ports(&mut self, service: &Value, address: Ipv4Addr) -> Result<()> {
+        for port in items(&service["spec"]["ports"]) {
+            let mut of_pod = items(&self.info.pod["spec"]["containers"][0]["ports"]);
+            let Some(target) = of_pod.find(|of| of["name"] == port["targetPort"]) else { continue };
+            let [from, to] = [&port["port"], &target["containerPort"]].map(|number| format!("{address}:{number}"));
+            if from != to && self.forwarded_ports.insert(from.clone()) {
+                self.forwarders.spawn(forward(TcpListener::bind(from).await?, to));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn stop(mut self) {
+        self.forwarders.shutdown().await;
         self.running.shutdown().await;
+    }
+}
+
+async fn forward(listener: TcpListener, target: String) {
+    let mut connections = JoinSet::new();
+    while let Ok((mut client, _)) = listener.accept().await {
+        if let Ok(mut broker) = TcpStream::connect(&target).await {
+            connections.spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut broker).await });
+        }
     }
 }
 
