@@ -107,7 +107,7 @@ pub(crate) async fn reconcile<K: Reconcile>(
     // A shortened resource may lack the finalizers of others, which the write would remove.
     if !is_shortened(resource) {
         let version = resource_writes::sync_finalizer(resource, needs_finalizer, &context.client).await?;
-        // Otherwise the write of the status would conflict with that of the finalizer.
+        // Writing the finalizer changes the resource version, and the status write needs the new version.
         live.meta_mut().resource_version = version;
     }
     let resource = &live;

@@ -98,7 +98,7 @@ pub fn check_existing(resource: &Connector, observed: &ObservedConnector) -> Res
 
 /// Whether a connector is deleted once no resource names it.
 pub fn is_deletable(name: &str, observed: &ObservedConnector, connect: &Connect) -> bool {
-    // Only a name that a resource can have: the path of the request must not become that of the offsets, and the
+    // The name must be valid for a Connector. Any other name could change the path of the DELETE request, and the
     // name appears in the log and in the cache of events.
     let is_plain = name.len() <= MAX_NAME_LENGTH
         && name.starts_with(|first: char| first != '.')

@@ -42,7 +42,8 @@ pub fn takes_over<K: ManagedResource>(resource: &K, siblings: &[Arc<K>], cluster
     !is_proven && matches!(cluster, ClusterState::Exists(_)) && check_owner(resource, siblings, cluster).is_ok()
 }
 
-/// The signature for a resource that [`takes_over`]. It is later than those of other namespaces, even if the clock was set back.
+/// The signature for a resource that [`takes_over`]. Its time is later than any signature from another namespace, even if
+/// the clock was set back.
 pub fn next<K: ManagedResource>(resource: &K, siblings: &[Arc<K>], key: &SigningKey, now: Timestamp) -> String {
     let earliest = latest_elsewhere(resource, siblings).map_or(0, |time| time.saturating_add(1));
     sign(resource, now.as_millisecond().max(earliest), key)

@@ -137,7 +137,7 @@ pub fn has_other_authority(secret: &Secret, listener: &ClientListener) -> bool {
     is_same && (differs(CA, listener.ca.as_ref()) || differs(REGISTRY_CA, of_registry) || differs(PROXY_CA, of_proxy))
 }
 
-/// Whether the Secret leads to another address than that of the listener.
+/// Whether the bootstrap address in the Secret differs from the listener's address.
 pub fn has_other_address(secret: &Secret, listener: &ClientListener) -> bool {
     text_of(secret, BOOTSTRAP_SERVERS).as_ref() != Some(&listener.bootstrap_servers)
 }

@@ -44,7 +44,7 @@ impl Credential {
         self.username.trim_start_matches("CN=")
     }
 
-    /// Logs in at this address, and returns those of the topics that the client may use.
+    /// Logs in at this address, and returns the names in `topics` that the client is authorized to use.
     pub(super) async fn permitted_topics(&self, address: &str, topics: &[&str]) -> Result<Vec<String>> {
         let mut config = ClientConfig::plaintext(vec![address.to_owned()]);
         if !self.certificate.is_empty() {

@@ -96,7 +96,7 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Reads what belongs to one Cluster. `members` and `secrets` are those of all namespaces.
+    /// Reads the state of one Cluster. `members` and `secrets` contain the objects of all namespaces.
     pub(super) async fn read(
         namespaces: &Namespaces,
         place: Namespace,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks who can use the schema registry and the REST proxy, and that their conditions tell the truth.
+//! Checks which clients can use the schema registry and the REST proxy, and that a service works if it is reported as ready.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU64, Ordering};
