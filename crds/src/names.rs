@@ -29,6 +29,9 @@ pub const REST_PROXY_LABEL: &str = "odradek.dev/rest-proxy";
 pub const CONNECT_LABEL: &str = "odradek.dev/connect";
 /// Label of a Topic or Group that has lost a conflict. Unlike the status, it survives a restore from a backup.
 pub const CONFLICT_LABEL: &str = "odradek.dev/conflict";
+/// Annotation that confirms a takeover with the value `true`. A Connector needs it for a connector that the operator has not created,
+/// and a Topic in a conflict needs it for settings that could delete records.
+pub const ADOPT_ANNOTATION: &str = "odradek.dev/adopt";
 /// Label with the broker id; on a PersistentVolumeClaim also an annotation.
 pub const BROKER_ID: &str = "odradek.dev/broker-id";
 /// Annotation with the Kafka cluster id: of a PersistentVolumeClaim that of its data, and of all objects of a Cluster. By

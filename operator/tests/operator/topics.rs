@@ -41,6 +41,7 @@ async fn topics() {
     scenario!(a_typing_error_can_be_corrected_until_the_topic_exists(&test));
     scenario!(an_invalid_spec_is_reported(&test));
     scenario!(the_older_of_two_conflicting_topics_wins(&test));
+    scenario!(a_restored_loser_deletes_no_records(&test));
     scenario!(a_partition_without_a_leader_blocks_no_topic(&test));
     scenario!(a_topic_stays_ready_while_a_replica_moves(&test));
     scenario!(deletion_follows_the_policy(&test));
@@ -291,6 +292,31 @@ async fn the_older_of_two_conflicting_topics_wins(test: &TestEnvironment) {
     until_cached(test, &test.context.topics, "third").await;
     test.api::<Topic>().delete("first", &DeleteParams::default()).await.unwrap();
     wait(test, "third", "Ready", "True/Reconciled").await;
+}
+
+async fn a_restored_loser_deletes_no_records(test: &TestEnvironment) {
+    let (topics, params) = (test.api::<Topic>(), PatchParams::default());
+    // A backup brings back the label, and Git brings back the rival.
+    for (name, has_label) in [("from-backup", true), ("from-git", false)] {
+        let view = TopicView { id: name.into(), partitions: 1, replicas: 1, ..TopicView::default() };
+        test.kafka.put_topic(&test.namespace, "c", name, view);
+        let retention = || test.kafka.topic_of(&test.namespace, "c", name).unwrap().config.remove("retention.ms");
+        let edit = async |patch| topics.patch(name, &params, &Patch::Merge(patch)).await.unwrap();
+        test.create::<Topic>(&topic(name, "  paused: true\n  config: {retention.ms: 1000}\n")).await;
+        until_cached(test, &test.context.topics, name).await;
+        if has_label {
+            edit(json!({"metadata": {"labels": {names::CONFLICT_LABEL: "true"}}})).await;
+        } else {
+            test.create::<Topic>(&topic("owner", &format!("  topicName: {name}\n"))).await;
+            wait(test, "owner", "Stalled", "True/TopicConflict").await;
+        }
+        edit(json!({"spec": {"paused": false}})).await;
+        wait(test, name, "Stalled", "True/WouldDeleteRecords").await;
+        assert_eq!(retention(), None);
+        edit(json!({"metadata": {"annotations": {names::ADOPT_ANNOTATION: "true"}}})).await;
+        wait(test, name, "Ready", "True/Reconciled").await;
+        assert_eq!(retention().as_deref(), Some("1000"));
+    }
 }
 
 async fn deletion_follows_the_policy(test: &TestEnvironment) {

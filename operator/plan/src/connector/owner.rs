@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use kube_core::ResourceExt;
+use odradek_crds::names::ADOPT_ANNOTATION;
 use odradek_crds::{Connect, Connector};
 
 use super::workers::ObservedConnector;
@@ -16,8 +17,6 @@ use crate::failure::{NAME_TAKEN, PhaseFailure};
 
 /// The setting that marks a connector.
 pub(super) const MARKER: &str = "odradek.owner";
-/// With the value `true`, a resource takes over a connector that the operator has not created.
-const ADOPT_ANNOTATION: &str = "odradek.dev/adopt";
 /// Reason if another resource manages the connector.
 pub(super) const CONFLICT: &str = "ConnectorConflict";
 /// Maximum length of `spec.connectorName`.

@@ -6,4 +6,5 @@ pub mod limits;
 pub mod plan;
 pub mod reconcile;
 pub mod status;
+mod takeover;
 pub mod validate;

@@ -150,6 +150,7 @@ mod tests {
 
     fn valid(replicas: Option<i32>) -> ValidatedTopic {
         ValidatedTopic {
+            has_rival: false,
             cluster: ClusterKey { namespace: "shop".into(), name: "events".into() },
             new: NewTopic { replicas, ..wanted() },
         }

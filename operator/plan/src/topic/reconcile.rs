@@ -4,9 +4,9 @@
 
 use odradek_crds::Topic;
 
-use super::plan;
 use super::status::{TopicOutcome, TopicState};
 use super::validate::ValidatedTopic;
+use super::{plan, takeover};
 use crate::cluster::reference::ReferencedCluster;
 use crate::kafka::{Kafka, KafkaError, TopicView};
 use crate::managed::outcome::{CREATED, KafkaChange};
@@ -48,6 +48,9 @@ pub async fn reconcile_described(
     let unlisted = plan::unlisted_settings(&valid.new, &view);
     if !is_managed && !unlisted.is_empty() {
         return Ok(settings::not_listed(topic, &unlisted));
+    }
+    if let Some(refusal) = takeover::refusal(topic, valid, &view, is_managed) {
+        return Ok(refusal);
     }
     update(topic, valid, view, kafka, changes).await
 }

@@ -11,7 +11,7 @@ use crate::cluster::reference::ClusterState;
 use crate::cluster::settings;
 use crate::failure::ValidationError;
 use crate::kafka::{ClusterKey, NewTopic};
-use crate::managed::resource::{check_owner, cluster_key};
+use crate::managed::resource::{check_access, check_owner, cluster_key};
 use crate::managed::settings::invalid;
 
 /// A valid Topic.
@@ -21,6 +21,8 @@ pub struct ValidatedTopic {
     pub cluster: ClusterKey,
     /// The desired topic.
     pub new: NewTopic,
+    /// Whether another Topic that the Cluster admits names the same topic.
+    pub has_rival: bool,
 }
 
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Topics for the same topic.
@@ -58,6 +60,7 @@ pub fn validate(
     Ok(ValidatedTopic {
         cluster: key,
         new: NewTopic { name, partitions: topic.spec.partitions, replicas: topic.spec.replicas, config },
+        has_rival: siblings.iter().any(|other| check_access(other.as_ref(), cluster).is_ok()),
     })
 }
 

@@ -57,6 +57,7 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
     };
     let mut states = vec![applied];
     states.extend(limits::lacks_room(now, member).then_some("LimitExceeded"));
+    states.extend(would_shorten_retention(now, member).then_some("WouldDeleteRecords"));
     if WORKING.contains(&applied) {
         // A history is shorter than the five minutes in which a new CA reaches the brokers.
         let step = text(&resources.cluster["metadata"]["annotations"]["odradek.dev/replace-clients-ca"]);
@@ -65,6 +66,17 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
     let is_held_up = now.namespaces.has(Feature::Listeners) && state(&resources.cluster) != "Ready";
     states.extend((has_password && is_held_up).then_some("WaitingForListener"));
     states
+}
+
+/// Whether this is a Topic that has or had a rival, and whose retention is shorter than that of its topic.
+fn would_shorten_retention(now: &Snapshot, member: &Value) -> bool {
+    let (kind, name) = subject(member);
+    let namesakes = now.resources.members.iter().filter(|other| subject(other) == (kind, name)).count();
+    let is_contested = namesakes > 1 || !member["metadata"]["labels"]["odradek.dev/conflict"].is_null();
+    let wanted = text(&member["spec"]["config"][TOPIC_SETTING]).parse::<u64>().ok();
+    kind == Kind::Topic
+        && is_contested
+        && wanted < now.kafka.get(kind, name).and_then(|topic| topic.setting.parse().ok())
 }
 
 pub(super) fn check_member(now: &Snapshot, member: &Value) -> Result<()> {

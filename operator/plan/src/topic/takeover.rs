@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Keeps a Topic from deleting records when it takes over a topic that another Topic claims, or has claimed. Does no I/O.
+//!
+//! After a restore from a backup or from Git, no status says which of two Topics was the owner, and one of them may not be back
+//! yet. The wrong one can therefore win. That can be corrected later, unless its retention has deleted the owner's records.
+
+use std::collections::BTreeMap;
+
+use kube_core::ResourceExt;
+use odradek_crds::Topic;
+use odradek_crds::names::{ADOPT_ANNOTATION, CONFLICT_LABEL};
+
+use super::status::TopicOutcome;
+use super::validate::ValidatedTopic;
+use crate::kafka::TopicView;
+
+/// The outcome for a Topic whose takeover needs a person's confirmation. `is_managed` says whether its status has the topic's id.
+pub(super) fn refusal(
+    topic: &Topic,
+    valid: &ValidatedTopic,
+    view: &TopicView,
+    is_managed: bool,
+) -> Option<TopicOutcome> {
+    let is_contested = topic.labels().contains_key(CONFLICT_LABEL) || (valid.has_rival && !is_managed);
+    if !is_contested || topic.annotations().get(ADOPT_ANNOTATION).is_some_and(|value| value == "true") {
+        return None;
+    }
+    let setting = deleting_setting(&valid.new.config, &view.config)?;
+    let [current, wanted] =
+        [&view.config, &valid.new.config].map(|config| config.get(setting).map_or("the default", String::as_str));
+    let message = format!(
+        "another Topic names or has named topic {}, and changing {setting} from {current} to {wanted} could delete its records; \
+         keep the current value in spec.config, or confirm the change with the annotation {ADOPT_ANNOTATION}=true",
+        valid.new.name
+    );
+    Some(TopicOutcome::Rejected { reason: "WouldDeleteRecords", message })
+}
+
+/// A setting whose change could delete records. The brokers' defaults are unknown here, so they could have any value.
+fn deleting_setting(wanted: &BTreeMap<String, String>, current: &BTreeMap<String, String>) -> Option<&'static str> {
+    // A negative value means that there is no limit.
+    let limit = |value: Option<&String>| Some(u64::try_from(value?.parse::<i64>().ok()?).unwrap_or(u64::MAX));
+    let settings =
+        ["cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms"];
+    settings.into_iter().find(|setting| {
+        let (wanted, current) = (wanted.get(*setting), current.get(*setting));
+        wanted != current && limit(wanted).unwrap_or(0) < limit(current).unwrap_or(u64::MAX)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_that_surely_keeps_all_records_is_harmless() {
+        for (setting, current, wanted, deletes) in [
+            ("retention.ms", Some("9"), Some("10"), false),
+            ("retention.ms", None, Some("-1"), false),
+            ("retention.ms", Some("10"), Some("9"), true),
+            ("retention.ms", None, Some("9"), true),
+            ("retention.bytes", Some("-1"), Some("9"), true),
+            ("retention.bytes", Some("9"), None, true),
+            ("cleanup.policy", Some("compact"), Some("compact"), false),
+            ("cleanup.policy", Some("compact"), Some("delete"), true),
+            ("segment.ms", Some("10"), Some("9"), false),
+        ] {
+            let config = |value: Option<&str>| BTreeMap::from_iter(value.map(|value| (setting.into(), value.into())));
+            let found = deleting_setting(&config(wanted), &config(current));
+            assert_eq!(found.is_some(), deletes, "{setting} from {current:?} to {wanted:?}");
+        }
+    }
+}
