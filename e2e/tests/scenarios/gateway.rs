@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, Stdio};
 use std::time::{Duration, Instant};
 
@@ -159,7 +159,9 @@ async fn report(step: &str, started: Instant, java: &mut Load<'_>) -> Result<()>
 }
 
 /// A producer and a group member of librdkafka, which run through all changes.
-struct KcatLoad {
+struct KcatLoad<'a> {
+    clients: &'a Clients<'a>,
+    logs: PathBuf,
     producer: Process,
     input: ChildStdin,
     written: usize,
@@ -167,22 +169,32 @@ struct KcatLoad {
     output: NamedTempFile,
 }
 
-impl KcatLoad {
-    fn start(clients: &Clients<'_>, logs: &Path) -> Result<Self> {
+impl<'a> KcatLoad<'a> {
+    fn start(clients: &'a Clients<'a>, logs: &Path) -> Result<Self> {
         let command = clients.kcat(&["-P", "-t", "kcat", "-X", "enable.idempotence=true"])?.into_std();
         let (producer, input, _) = Process::start_with_pipes("kcat -P", command, &logs.join("kcat-producer.log"))?;
         let output = NamedTempFile::new()?;
+        let consumer = Self::start_consumer(clients, logs, &output)?;
+        Ok(Self { clients, logs: logs.to_owned(), producer, input, written: 0, consumer, output })
+    }
+
+    fn start_consumer(clients: &Clients<'_>, logs: &Path, output: &NamedTempFile) -> Result<Process> {
         let mut command = clients.kcat(&["-u", "-G", "kcat", "-X", "auto.offset.reset=earliest", "kcat"])?.into_std();
         let log = logs.join("kcat-consumer.log");
-        command.stdin(Stdio::null()).stdout(output.reopen()?).stderr(std::fs::File::create(&log)?);
-        Ok(Self { producer, input, written: 0, consumer: Process::spawn("kcat -G", command, &log)?, output })
+        command.stdin(Stdio::null()).stdout(output.as_file().try_clone()?).stderr(std::fs::File::create(&log)?);
+        Process::spawn("kcat -G", command, &log)
     }
 
     /// Ends only if a client has exited.
     async fn write(&mut self) -> Result<()> {
         loop {
             self.producer.check_running()?;
-            self.consumer.check_running()?;
+            if let Err(error) = self.consumer.check_running() {
+                // The gateway accepts a connection to a killed broker, and closes it during the handshake. librdkafka reports
+                // that and would continue, but kcat exits after any error of its consumer.
+                ensure!(self.consumer.log_tail().contains("FindCoordinator response error: Local: SSL error"), error);
+                self.consumer = Self::start_consumer(self.clients, &self.logs, &self.output)?;
+            }
             // Long lines, since kcat reads its input in blocks of 1 KiB.
             self.input.write_all(format!("{:0255}\n", self.written).as_bytes())?;
             self.written += 1;
@@ -192,7 +204,7 @@ impl KcatLoad {
 
     /// Checks that each record was acknowledged and read, and returns their number.
     async fn finish(self) -> Result<usize> {
-        let Self { mut producer, input, written, consumer, output } = self;
+        let Self { mut producer, input, written, consumer, output, .. } = self;
         drop(input);
         ensure!(producer.wait(product::READY_TIMEOUT)?.success(), "records have failed: {}", producer.log_tail());
         until("librdkafka has read all records", product::READY_TIMEOUT, async || {

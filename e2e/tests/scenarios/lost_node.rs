@@ -19,6 +19,13 @@ const KIND: &str = "clusters.odradek.dev";
 const NODE: &str = "node-3";
 
 pub(crate) async fn a_broker_returns_from_a_lost_node(cluster: &Cluster) -> Result<()> {
+    // The previous scenario leaves 200 Clusters behind, whose deletion keeps the control plane busy for minutes.
+    until("the namespace of the previous scenario is deleted", 5 * product::READY_TIMEOUT, async || {
+        let left = cluster.kubectl(["get", "namespace", "many", "--ignore-not-found", "-o", "name"]).await?;
+        ensure!(left.trim().is_empty(), "{left} still exists");
+        Ok(())
+    })
+    .await?;
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
     // Without zones, since this node is the only one in its zone.
     let manifest = product::cluster_manifest(NAMESPACE, NAME, 3);
