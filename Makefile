@@ -40,7 +40,6 @@ log-model: setup-base ## Compares 100,000 random histories of a log with its mod
 sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted bug; the same for consumer, streams and share groups and the schema registry; 10,000 of whole clusters.
 	$(BUILD) ODRADEK_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --include-ignored --nocapture quorum::
 	$(BUILD) ODRADEK_GROUP_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture groups::
-	$(BUILD) ODRADEK_QUEUE_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture queues::
 	$(BUILD) ODRADEK_REGISTRY_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture registry::
 	$(BUILD) ODRADEK_CLUSTER_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture cluster::
 

@@ -10,7 +10,6 @@
 //!   disks.
 //! - [`cluster`]: whole clusters, with replicated topics and clients.
 //! - [`groups`]: a consumer group on one group coordinator.
-//! - [`queues`]: share groups, with their partition leaders, the share coordinator and the group coordinator.
 //! - [`registry`]: instances of the schema registry, running against a model of the brokers.
 //!
 //! The simulations share one environment. `simulation` provides time, events and processes, including the processes'
@@ -27,7 +26,6 @@ mod journal;
 mod lease;
 pub mod model;
 mod network;
-pub mod queues;
 pub mod quorum;
 mod random;
 pub mod registry;

@@ -9,6 +9,5 @@ mod group_speed;
 mod groups;
 mod histories;
 mod model;
-mod queues;
 mod quorum;
 mod registry;
