@@ -6,7 +6,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-use odradek_model::Principal;
+use odradek_model::{Principal, ShareHolder};
 
 /// The connections of a principal, or those from an address whose clients have not authenticated themselves.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -30,6 +30,8 @@ impl Flow {
         }
     }
 }
+
+impl ShareHolder for Flow {}
 
 impl fmt::Display for Flow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -44,7 +44,7 @@ use bytes::Bytes;
 use connection_end::ConnectionEnd;
 use eviction::Eviction;
 use fair_queue::ConnectionWork;
-use odradek_model::Principal;
+use odradek_model::{Account, Principal};
 use odradek_wire::RequestEffect;
 use tokio_util::sync::CancellationToken;
 
@@ -85,6 +85,8 @@ pub struct ConnectionContext {
     reconnects_when_broker_silent: Arc<AtomicBool>,
     /// Set once, when the client has authenticated itself. Clones share it.
     principal: Arc<OnceLock<Principal>>,
+    /// The account of `principal`, so that requests do not copy its name.
+    account: Arc<OnceLock<Account>>,
 }
 
 /// The principal of unauthenticated clients (`KafkaPrincipal.ANONYMOUS`).
@@ -108,6 +110,7 @@ impl ConnectionContext {
             refusal: Arc::default(),
             reconnects_when_broker_silent: Arc::default(),
             principal: Arc::default(),
+            account: Arc::default(),
         }
     }
 
@@ -150,6 +153,12 @@ impl ConnectionContext {
     /// The client's identity: anonymous until it has authenticated itself.
     pub fn principal(&self) -> &Principal {
         self.principal.get().unwrap_or(&ANONYMOUS)
+    }
+
+    /// The account that is charged for the state and the work that the client leaves behind.
+    pub fn account(&self) -> Account {
+        let Some(principal) = self.principal.get() else { return Account::COMMON };
+        self.account.get_or_init(|| Account::of(principal)).clone()
     }
 
     /// Whose share of the broker the connection uses.

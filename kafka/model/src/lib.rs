@@ -2,10 +2,11 @@
 //! The basic types that the broker, the operator and the clients share: ids, principals, offsets, epochs and topic
 //! settings.
 //!
-//! The crate only validates and parses values, and does no I/O. It must not depend on the wire protocol, the disk,
-//! clocks or any other crate of the workspace. Start reading at `identity.rs` for the ids, or `topic_settings.rs` for
-//! the settings.
+//! The crate only validates, parses and counts, and does no I/O. It must not depend on the wire protocol, the disk,
+//! clocks or any other crate of the workspace. Start reading at `identity.rs` for the ids, `topic_settings.rs` for the
+//! settings, or `shares.rs` for limits that accounts share.
 
+mod account;
 mod broker_settings;
 mod coordinator_kind;
 mod identity;
@@ -16,11 +17,13 @@ mod principal;
 mod producer;
 mod quorum;
 mod setting_kind;
+mod shares;
 mod throttled_replicas;
 mod time;
 mod topic_name;
 mod topic_settings;
 
+pub use account::Account;
 pub use broker_settings::{
     BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting,
     ShareGroupConfig, check_broker_settings, check_group_settings, dynamic_broker_setting,
@@ -40,6 +43,7 @@ pub use producer::{
 };
 pub use quorum::{BrokerIncarnation, LogPosition, ProbeOutcome, Promise, QuorumIdentityError, Voter};
 pub use setting_kind::{SettingKind, SettingSupport};
+pub use shares::{ShareExceeded, ShareHolder, Shares};
 pub use throttled_replicas::ThrottledReplicas;
 pub use time::MonotonicTime;
 pub use topic_name::{MAX_TOPIC_NAME_LENGTH, METADATA_TOPIC, TopicName, TopicNameError};

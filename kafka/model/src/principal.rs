@@ -26,6 +26,9 @@ impl Principal {
     /// The kind of the operator's principal. It may do everything, and only the private listener has it.
     pub const OPERATOR: &'static str = "Operator";
 
+    /// The user name of clients that have not authenticated.
+    pub const ANONYMOUS_NAME: &'static str = "ANONYMOUS";
+
     /// The user of this name.
     pub fn user(name: impl Into<String>) -> Self {
         Self { kind: Self::USER.to_owned(), name: name.into() }
@@ -33,7 +36,7 @@ impl Principal {
 
     /// The principal of clients that have not authenticated.
     pub fn anonymous() -> Self {
-        Self::user("ANONYMOUS")
+        Self::user(Self::ANONYMOUS_NAME)
     }
 }
 

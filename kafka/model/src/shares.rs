@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A limit of which each account has a share, so that one account cannot keep the others out.
+//!
+//! An account may use half of what the other accounts leave. With a limit of 1,000 sessions, the first account can open
+//! 500, the second 250, and the third 125. The rule needs no list of accounts, and never takes anything back.
+//!
+//! [`Shares`] only counts. Its owner decides what a unit is, and adds a lock if threads share it.
+
+use std::collections::BTreeMap;
+
+use thiserror::Error;
+
+/// The key by which [`Shares`] counts, usually an `Account`.
+pub trait ShareHolder: Ord + Clone {
+    /// Whether the holder stands for many clients, and may therefore use everything that other holders leave.
+    fn may_use_whole_limit(&self) -> bool {
+        false
+    }
+}
+
+/// A holder has asked for more than its share. All numbers are in the units of the limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+#[error("this account uses {used} and may use {share}; the limit for all accounts together is {limit}")]
+pub struct ShareExceeded {
+    /// The holder's units, without the rejected ones.
+    pub used: usize,
+    pub share: usize,
+    pub limit: usize,
+}
+
+/// How many units of a limit each holder uses.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Shares<K> {
+    limit: usize,
+    used: usize,
+    /// Lists only holders that use something, so it has at most one entry for each used unit.
+    by_holder: BTreeMap<K, usize>,
+}
+
+impl<K: ShareHolder> Shares<K> {
+    /// A limit of which nothing is used.
+    pub fn new(limit: usize) -> Self {
+        Self { limit, used: 0, by_holder: BTreeMap::new() }
+    }
+
+    /// The limit for all holders together.
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// The units of all holders. After [`Self::add`] they can exceed the limit.
+    pub fn used(&self) -> usize {
+        self.used
+    }
+
+    /// The units of one holder.
+    pub fn used_by(&self, holder: &K) -> usize {
+        self.by_holder.get(holder).copied().unwrap_or(0)
+    }
+
+    /// The holders that use something, in order, with their units.
+    pub fn holders(&self) -> impl Iterator<Item = (&K, usize)> {
+        self.by_holder.iter().map(|(holder, units)| (holder, *units))
+    }
+
+    /// The most that a holder may use at present, including the units that it already uses.
+    pub fn share_of(&self, holder: &K) -> usize {
+        let left_by_others = self.limit.saturating_sub(self.used - self.used_by(holder));
+        if holder.may_use_whole_limit() { left_by_others } else { left_by_others.div_ceil(2) }
+    }
+
+    /// The units that a holder may still take.
+    pub fn available_to(&self, holder: &K) -> usize {
+        self.share_of(holder).saturating_sub(self.used_by(holder))
+    }
+
+    /// Checks whether a holder may take `units`. Zero units are always allowed.
+    ///
+    /// # Errors
+    /// Fails if the holder would exceed its share.
+    pub fn check(&self, holder: &K, units: usize) -> Result<(), ShareExceeded> {
+        let (used, share) = (self.used_by(holder), self.share_of(holder));
+        if units <= share.saturating_sub(used) { Ok(()) } else { Err(ShareExceeded { used, share, limit: self.limit }) }
+    }
+
+    /// Takes `units` for a holder.
+    ///
+    /// # Errors
+    /// Fails, and takes nothing, if the holder would exceed its share.
+    pub fn try_take(&mut self, holder: &K, units: usize) -> Result<(), ShareExceeded> {
+        self.check(holder, units)?;
+        self.add(holder, units);
+        Ok(())
+    }
+
+    /// Counts units that cannot be rejected, such as stored state that is being loaded.
+    pub fn add(&mut self, holder: &K, units: usize) {
+        self.used += units;
+        if let Some(own) = self.by_holder.get_mut(holder) {
+            *own += units;
+        } else if units > 0 {
+            self.by_holder.insert(holder.clone(), units);
+        }
+    }
+
+    /// Returns `units` of a holder, but no more than the holder uses.
+    pub fn release(&mut self, holder: &K, units: usize) {
+        let Some(own) = self.by_holder.get_mut(holder) else { return };
+        let units = units.min(*own);
+        *own -= units;
+        self.used -= units;
+        if *own == 0 {
+            self.by_holder.remove(holder);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl ShareHolder for char {
+        fn may_use_whole_limit(&self) -> bool {
+            *self == '*'
+        }
+    }
+
+    #[test]
+    fn each_holder_leaves_half_of_the_rest_to_the_others() {
+        let mut shares = Shares::new(1_000);
+        assert_eq!(shares.try_take(&'a', 501), Err(ShareExceeded { used: 0, share: 500, limit: 1_000 }));
+        let take_all = |holder| std::iter::from_fn(|| shares.try_take(&holder, 1).ok()).count();
+        assert_eq!(['a', 'b', 'c', '*', 'd'].map(take_all), [500, 250, 125, 125, 0]);
+        shares.release(&'a', 600);
+        assert_eq!((shares.used(), shares.available_to(&'b'), shares.holders().count()), (500, 125, 3));
+    }
+
+    #[test]
+    fn loaded_state_may_exceed_the_limit() {
+        let mut shares = Shares::new(10);
+        shares.add(&'a', 30);
+        assert_eq!((shares.available_to(&'a'), shares.available_to(&'*')), (0, 0));
+        assert_eq!(shares.try_take(&'b', 0), Ok(()));
+        assert_eq!(shares.holders().collect::<Vec<_>>(), [(&'a', 30)]);
+    }
+}
