@@ -10,7 +10,7 @@ use odradek_groups::{
     ShareGroupDescription, ShareSettings, StreamsGroupDescription, StreamsSettings, TypedRequest,
 };
 use odradek_metadata::BrokerSettings;
-use odradek_model::{BrokerSetting, GroupSetting, TopicId};
+use odradek_model::{Account, BrokerSetting, GroupSetting, TopicId};
 use odradek_records::TransactionMarker;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -161,12 +161,22 @@ impl<R> GroupResponseFuture<R> {
 }
 
 impl GroupCoordinators {
-    /// Starts a request of a group.
+    /// Starts a request that charges no account, because it creates no state or comes from the broker itself.
     pub fn start<T: TypedRequest>(self: &Arc<Self>, group_id: &str, request: T) -> GroupResponseFuture<T::Response> {
+        self.start_for(&Account::COMMON, group_id, request)
+    }
+
+    /// Starts a request of a group, and charges the state that it creates to `account`.
+    pub fn start_for<T: TypedRequest>(
+        self: &Arc<Self>,
+        account: &Account,
+        group_id: &str,
+        request: T,
+    ) -> GroupResponseFuture<T::Response> {
         let request = request.into();
         let deadline = self.request_deadline(&request);
         // `NOT_COORDINATOR` makes clients send FindCoordinator, which creates the offsets topic if it does not exist.
-        let Some(mut response) = self.request(group_id, request) else {
+        let Some(mut response) = self.request(account, group_id, request) else {
             return GroupResponseFuture::Ready(Box::new(Err(GroupError::NotCoordinator)));
         };
         match response.try_recv() {
@@ -188,7 +198,7 @@ impl GroupCoordinators {
         let hosted = self.coordinator_with(partition).ok_or(GroupError::NotCoordinator)?;
         let request = marker.into();
         let deadline = self.request_deadline(&request);
-        let response = self.request_to(&hosted, request);
+        let response = self.request_to(&hosted, &Account::COMMON, request);
         let ended =
             GroupResponseFuture::Pending { response, read: TransactionMarker::response, deadline }.wait().await?;
         ended.map_or(Ok(()), Err)

@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use odradek_coordinator::{AppendToken, ClusterMetadata, Coordinator, CoordinatorMachine, Output, journal_partition};
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, CoordinatorKind, LeaderEpoch, MonotonicTime, TopicId};
+use odradek_model::{Account, BrokerId, CoordinatorKind, LeaderEpoch, MonotonicTime, TopicId};
 use odradek_partition::Acks;
 use odradek_platform::clock::Clock;
 use odradek_platform::simulation;
@@ -133,19 +133,25 @@ impl<M: CoordinatorMachine> Coordinators<M> {
 
     /// Starts a request about a group or another key. The response is missing if the coordinator is unloaded meanwhile.
     /// `None` if this broker is not the coordinator.
-    fn request(self: &Arc<Self>, key: &str, request: M::Request) -> Option<oneshot::Receiver<M::Response>> {
+    fn request(
+        self: &Arc<Self>,
+        account: &Account,
+        key: &str,
+        request: M::Request,
+    ) -> Option<oneshot::Receiver<M::Response>> {
         let hosted = self.coordinator_of(key)?;
-        Some(self.request_to(&hosted, request))
+        Some(self.request_to(&hosted, account, request))
     }
 
     fn request_to(
         self: &Arc<Self>,
         hosted: &Arc<HostedCoordinator<M>>,
+        account: &Account,
         request: M::Request,
     ) -> oneshot::Receiver<M::Response> {
         let (sender, response) = oneshot::channel();
         let mut state = self.lock(hosted);
-        state.coordinator.handle(request, sender, self.clock.monotonic(), self.clock.now_ms());
+        state.coordinator.handle_for(account, request, sender, self.clock.monotonic(), self.clock.now_ms());
         self.carry_out(hosted, &mut state);
         response
     }

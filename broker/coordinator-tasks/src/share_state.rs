@@ -2,6 +2,7 @@
 //! The share coordinators of this broker. Each one uses a partition of `__share_group_state` as its log.
 use std::sync::Arc;
 
+use odradek_model::Account;
 use odradek_share_state::{Backlog, Operation, ShareCoordinator, ShareKey, StateError, StateResult};
 
 use super::Coordinators;
@@ -10,13 +11,15 @@ use super::Coordinators;
 pub type ShareCoordinators = Coordinators<ShareCoordinator>;
 
 impl ShareCoordinators {
-    /// Handles an operation. Waits until the journal commits or refuses it, so the caller needs a deadline.
+    /// Handles an operation. Waits until the journal commits or refuses it, so the caller needs a deadline. Unless
+    /// `account` is the common one, the share partition is charged to it from now on.
     ///
     /// # Errors
     /// Returns [`StateError::Unavailable`] if this broker is not the coordinator or cannot serve the operation now. The
     /// other variants say why the coordinator rejected the operation, for example because of a fenced epoch.
-    pub async fn execute(self: &Arc<Self>, key: ShareKey, operation: Operation) -> StateResult {
-        let response = self.request(&key.coordinator_key(), (key, operation)).ok_or(StateError::Unavailable)?;
+    pub async fn execute(self: &Arc<Self>, account: &Account, key: ShareKey, operation: Operation) -> StateResult {
+        let response =
+            self.request(account, &key.coordinator_key(), (key, operation)).ok_or(StateError::Unavailable)?;
         response.await.unwrap_or(Err(StateError::Unavailable))
     }
 

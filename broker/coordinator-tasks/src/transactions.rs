@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use odradek_coordinator::MemoryBudget;
 use odradek_metadata::BrokerSettings;
-use odradek_model::ProducerId;
+use odradek_model::{Account, ProducerId};
 use odradek_replication::LeadershipCheck;
 use odradek_transactions::{
     EndedTransaction, TopicPartitions, TransactionCoordinator, TransactionDescription, TransactionError,
@@ -38,10 +38,15 @@ pub fn transaction_settings(settings: &BrokerSettings, memory_bytes: usize) -> T
 impl TransactionCoordinators {
     /// Handles a request. The response is never [`TransactionResponse::Unconfirmed`].
     pub async fn execute(self: &Arc<Self>, request: TransactionRequest) -> TransactionResponse {
+        self.execute_for(&Account::COMMON, request).await
+    }
+
+    /// Like [`Self::execute`]. If the request changes its transactional id, the id is charged to `account` from then on.
+    pub async fn execute_for(self: &Arc<Self>, account: &Account, request: TransactionRequest) -> TransactionResponse {
         let not_here = request.error_response(TransactionError::NotCoordinator);
         let too_late = request.error_response(TransactionError::CoordinatorNotAvailable);
         let Some(hosted) = self.coordinator_of(request.transactional_id()) else { return not_here };
-        match timeout(COMMIT_TIMEOUT, self.request_to(&hosted, request)).await {
+        match timeout(COMMIT_TIMEOUT, self.request_to(&hosted, account, request)).await {
             Ok(Ok(response @ TransactionResponse::Unconfirmed(_))) => {
                 response.after_barrier(is_confirmed(&hosted).await)
             }

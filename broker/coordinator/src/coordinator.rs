@@ -5,7 +5,9 @@
 use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use odradek_model::{LeaderEpoch, MonotonicTime, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerIdAndEpoch, Timestamp};
+use odradek_model::{
+    Account, LeaderEpoch, MonotonicTime, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerIdAndEpoch, Timestamp,
+};
 use odradek_records::{BatchBuilder, BatchOptions, ValidatedBatch};
 
 use crate::AppendError;
@@ -115,12 +117,24 @@ impl<M: CoordinatorMachine, C> Coordinator<M, C> {
         self.change(now, wall_ms, |machine| machine.loaded(now, wall_ms));
     }
 
-    /// Handles a request.
+    /// Handles a request of the common account.
     pub fn handle(&mut self, request: M::Request, client: C, now: MonotonicTime, wall_ms: Timestamp) {
+        self.handle_for(&Account::COMMON, request, client, now, wall_ms);
+    }
+
+    /// Handles a request, and charges the state that it creates to `account`.
+    pub fn handle_for(
+        &mut self,
+        account: &Account,
+        request: M::Request,
+        client: C,
+        now: MonotonicTime,
+        wall_ms: Timestamp,
+    ) {
         let token = RequestToken(self.next_request);
         self.next_request += 1;
         self.requests.insert(token, client);
-        self.change(now, wall_ms, |machine| machine.handle(token, request, now, wall_ms));
+        self.change(now, wall_ms, |machine| machine.handle_for(account, token, request, now, wall_ms));
     }
 
     /// Reports that the journal has committed or refused an append.

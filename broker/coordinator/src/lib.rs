@@ -45,9 +45,9 @@ pub use journal_value::JournalValue;
 pub use limits::{BytesInFlight, RewriteLimit};
 pub use loading::{LoadError, load};
 pub use machine::{AppendToken, CoordinatorMachine, Effect, JournalRecord, RequestToken, journal_partition};
-pub use memory::{Growth, MemoryBudget, StateMemory};
+pub use memory::{Growth, MemoryBudget, MemoryUsage, StateMemory};
 pub use planted::PlantedBug;
-pub use record_codec::{MalformedRecord, RecordReader, RecordWriter};
+pub use record_codec::{ACCOUNT_TAG, MalformedRecord, RecordReader, RecordWriter};
 pub use timers::Timers;
 
 #[cfg(test)]

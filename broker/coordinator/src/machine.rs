@@ -7,7 +7,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp};
+use odradek_model::{Account, MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp};
 use odradek_records::TransactionMarker;
 
 use crate::{AppendError, ClusterMetadata};
@@ -66,14 +66,27 @@ pub trait CoordinatorMachine: Debug + Sized + Send + 'static {
     /// Whether the journal is loaded and the coordinator is not unloaded.
     fn is_serving(&self) -> bool;
 
-    /// Handles a request in any state. The response may be an effect of a later call.
+    /// Handles a request in any state. The response may be an effect of a later call. State that the request creates
+    /// is charged to `account`.
+    fn handle_for(
+        &mut self,
+        account: &Account,
+        token: RequestToken,
+        request: Self::Request,
+        now: MonotonicTime,
+        wall_ms: Timestamp,
+    ) -> Vec<Effect<Self::Response, Self::Action>>;
+
+    /// [`Self::handle_for`] the common account.
     fn handle(
         &mut self,
         token: RequestToken,
         request: Self::Request,
         now: MonotonicTime,
         wall_ms: Timestamp,
-    ) -> Vec<Effect<Self::Response, Self::Action>>;
+    ) -> Vec<Effect<Self::Response, Self::Action>> {
+        self.handle_for(&Account::COMMON, token, request, now, wall_ms)
+    }
 
     /// Handles the outcome of an [`Effect::Append`]. Outcomes are reported in the order of the appends.
     fn appended(

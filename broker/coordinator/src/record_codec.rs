@@ -5,7 +5,12 @@
 //! Every length is checked against the remaining bytes before anything is allocated.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use odradek_model::Account;
 use thiserror::Error;
+
+/// Our tagged field with the account that a record's state is charged to. Kafka's tools and earlier versions skip it. It
+/// is above all our other tags, so it is written last.
+pub const ACCOUNT_TAG: u32 = 10_100;
 
 /// The bytes of a record end too early, or contain an invalid value.
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
@@ -164,6 +169,11 @@ impl<'a> RecordReader<'a> {
         self.nullable_count(flexible)?.ok_or_else(|| self.malformed())
     }
 
+    /// The content of the field with [`ACCOUNT_TAG`]. An invalid name must not stop a load, and gives the common account.
+    pub fn account(&self) -> Account {
+        Account::from_name(std::str::from_utf8(self.bytes).ok())
+    }
+
     /// Reads tagged fields: calls `field` for each, which ignores unknown tags.
     ///
     /// # Errors
@@ -228,6 +238,15 @@ impl RecordWriter {
             value >>= 7;
         }
         self.bytes.put_u8(value as u8);
+    }
+
+    /// The field with [`ACCOUNT_TAG`], or nothing for the common account. The caller writes the number of fields.
+    pub fn account_tag(&mut self, account: &Account) {
+        if let Some(name) = account.name() {
+            self.unsigned_varint(ACCOUNT_TAG);
+            self.unsigned_varint(name.len() as u32);
+            self.raw(name.as_bytes());
+        }
     }
 
     /// A string with an int16 length.

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use odradek_disk::{Disk, SimulatedDisk};
 use odradek_log::{Log, LogOptions, LogSettings};
 use odradek_model::{
-    BrokerId, LeaderEpoch, MonotonicTime, NamedPartition, ProducerId, Timestamp, TopicId, TopicName, TopicPartition,
+    Account, BrokerId, LeaderEpoch, MonotonicTime, NamedPartition, ProducerId, Timestamp, TopicId, TopicName,
+    TopicPartition,
 };
 use odradek_partition::{
     Acks, BrokerStatus, Brokers, FollowerFetch, Followership, Leadership, LocalBroker, Partition, PartitionEffect,
@@ -85,8 +86,9 @@ impl CoordinatorMachine for Sum {
         self.is_serving
     }
 
-    fn handle(
+    fn handle_for(
         &mut self,
+        _: &Account,
         token: RequestToken,
         request: Request,
         _: MonotonicTime,

@@ -9,6 +9,7 @@
 //! Modern groups (consumer, streams and share groups) work differently. Each of their records builds on the previous
 //! one, so their state changes only when a batch is committed.
 
+mod accounts;
 mod commit;
 mod deletion;
 mod describing;
@@ -33,14 +34,15 @@ mod waiting;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use accounts::Accounts;
 pub use describing::{GroupDescription, GroupSummary, MemberDescription};
 use expiry::Cleanups;
 use journalling::InFlightAppend;
 use odradek_coordinator::{
-    AppendError, AppendToken, BytesInFlight, ClusterMetadata, CoordinatorMachine, Effect, JournalValue, RequestToken,
-    RewriteLimit, StateMemory, Timers,
+    AppendError, AppendToken, BytesInFlight, ClusterMetadata, CoordinatorMachine, Effect, JournalValue, MemoryUsage,
+    RequestToken, RewriteLimit, StateMemory, Timers,
 };
-use odradek_model::{MonotonicTime, OFFSETS_TOPIC, ProducerId, Timestamp};
+use odradek_model::{Account, MonotonicTime, OFFSETS_TOPIC, ProducerId, Timestamp};
 use offset_value::OffsetValue;
 pub use statistics::{CommittedTopic, GroupSize};
 use tracing::debug;
@@ -128,6 +130,7 @@ pub struct GroupCoordinator {
     bytes_in_flight: BytesInFlight,
     rewrite_limit: RewriteLimit,
     memory: StateMemory,
+    accounts: Accounts,
     /// The groups whose record waits for an append in flight, each once.
     queued_groups: VecDeque<Arc<str>>,
     /// In the order of their appends and deadlines. Bounded by the requests that arrive within their timeout.
@@ -165,6 +168,7 @@ impl CoordinatorMachine for GroupCoordinator {
             in_flight: BTreeMap::new(),
             bytes_in_flight: BytesInFlight::default(),
             rewrite_limit: RewriteLimit::default(),
+            accounts: Accounts::default(),
             queued_groups: VecDeque::new(),
             waiting: VecDeque::new(),
             cleanups: Cleanups::default(),
@@ -208,8 +212,9 @@ impl CoordinatorMachine for GroupCoordinator {
         self.check_serving().is_ok()
     }
 
-    fn handle(
+    fn handle_for(
         &mut self,
+        account: &Account,
         token: RequestToken,
         request: GroupRequest,
         now: MonotonicTime,
@@ -232,6 +237,7 @@ impl CoordinatorMachine for GroupCoordinator {
             }
             (Some(error), request) => self.reply(token, request.error_response(error)),
             (None, request) => {
+                self.accounts.begin_request(token, account);
                 self.serve(token, request);
                 self.plan_measurement();
             }
@@ -315,13 +321,23 @@ impl CoordinatorMachine for GroupCoordinator {
         self.transactions.clear();
         self.queued_groups.clear();
         self.cleanups = Cleanups::default();
-        self.memory.set_measured(0, 0);
+        self.accounts = Accounts::default();
+        self.memory.set_measured(MemoryUsage::default());
         self.take_effects()
     }
 }
 
 impl GroupCoordinator {
     fn serve(&mut self, token: RequestToken, request: GroupRequest) {
+        let assigned = self.accounts.assign(token, &request, &self.groups);
+        self.dispatch(token, request);
+        // A rejected request must leave nothing behind.
+        if let Some((id, previous)) = assigned.filter(|(id, _)| !self.groups.contains_key(id)) {
+            self.accounts.set(&id, previous);
+        }
+    }
+
+    fn dispatch(&mut self, token: RequestToken, request: GroupRequest) {
         match request {
             // A join can lead to a record of any group that is or becomes empty.
             GroupRequest::Join(_) | GroupRequest::EndTransaction(_) if !self.bytes_in_flight.admits(0) => {
@@ -353,6 +369,7 @@ impl GroupCoordinator {
     }
 
     fn reply(&mut self, token: RequestToken, response: GroupResponse) {
+        self.accounts.end_request(token);
         self.effects.push(GroupEffect::Reply { token, response });
     }
 

@@ -5,6 +5,9 @@
 use odradek_coordinator::AppendError;
 use thiserror::Error;
 
+pub(crate) const MEMORY_LIMIT: &str = "The group coordinators have reached their memory limit for the account of this \
+    group. Delete unused groups, or give the broker more memory.";
+
 /// Why a request, a member or a partition of a request was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
 pub enum GroupError {
@@ -139,6 +142,7 @@ impl Refusal {
 
 impl From<GroupError> for Refusal {
     fn from(error: GroupError) -> Self {
-        Self { error, message: None }
+        // Its code, `POLICY_VIOLATION`, does not say which limit was reached.
+        Self { error, message: (error == GroupError::MemoryLimitReached).then(|| MEMORY_LIMIT.to_owned()) }
     }
 }

@@ -25,7 +25,7 @@ pub(crate) use assignment::{
 pub(crate) use batching::empty_classic_group;
 pub(crate) use context::Context;
 pub(crate) use counts::Counts;
-pub(crate) use draft::{Draft, MEMORY_LIMIT};
+pub(crate) use draft::Draft;
 pub(crate) use group::{ModernGroup, QueuedRequest, Successor};
 pub(crate) use kind::GroupKind;
 pub(crate) use membership::{Admission, MAX_ID_BYTES};

@@ -4,13 +4,17 @@
 //! A key starts with the record type as an int16, and a value starts with its version as an int16. The fields follow in
 //! both cases. A null value is a tombstone.
 
+mod account;
 pub(crate) mod fields;
 mod group_metadata;
 mod offset_commit;
 
 use std::sync::Arc;
 
-pub(crate) use group_metadata::{GroupValue, MemberValue, decode_group_value, encode_group_value, group_key};
+pub(crate) use account::{decode_modern_account, with_account};
+pub(crate) use group_metadata::{
+    GroupValue, MemberValue, decode_group_value, decode_group_with_account, encode_group_value, group_key,
+};
 use odradek_coordinator::{MalformedRecord, RecordReader};
 pub(crate) use offset_commit::{CommittedOffset, decode_offset_value, encode_offset_value, offset_key};
 use thiserror::Error;

@@ -4,6 +4,7 @@
 
 mod assignment;
 mod description;
+mod full_coordinator;
 mod group;
 mod memory;
 mod records;

@@ -15,7 +15,7 @@ use odradek_coordinator::{
     AppendError, AppendToken, BytesInFlight, ClusterMetadata, CoordinatorMachine, Effect, Growth, JournalRecord,
     MalformedRecord, RequestToken, StateMemory, Timers,
 };
-use odradek_model::{MonotonicTime, ProducerId, SHARE_STATE_TOPIC, Timestamp, TopicId};
+use odradek_model::{Account, MonotonicTime, ProducerId, SHARE_STATE_TOPIC, Timestamp, TopicId};
 
 use crate::entry::Entry;
 use crate::messages::{Operation, Outcome, ShareKey, StateError, StateResult};
@@ -62,8 +62,6 @@ pub struct ShareCoordinator {
     next_append: u64,
     timers: Timers<Timer>,
     memory: StateMemory,
-    /// The sum of [`Entry::bytes`].
-    bytes: usize,
     /// The last time of day that a call has passed.
     wall_ms: Timestamp,
 }
@@ -91,7 +89,6 @@ impl CoordinatorMachine for ShareCoordinator {
             waiting: BytesInFlight::default(),
             next_append: 0,
             timers: Timers::default(),
-            bytes: 0,
             wall_ms: 0,
         }
     }
@@ -99,9 +96,9 @@ impl CoordinatorMachine for ShareCoordinator {
     fn replay(&mut self, _: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> Result<(), MalformedRecord> {
         let (record_type, key) = decode_key(key)?;
         match (record_type, value.map(|value| Value::decode(record_type, value)).transpose()?) {
-            (RecordType::Snapshot, Some(Value { snapshot_epoch, writer, sequence, change })) => {
+            (RecordType::Snapshot, Some(Value { snapshot_epoch, writer, sequence, change, account })) => {
                 let state = change.map(|change| ShareState::default().changed(&change));
-                self.entries.insert(key, Entry { writer, sequence, state, snapshot_epoch, ..Entry::ABSENT });
+                self.entries.insert(key, Entry { writer, sequence, state, snapshot_epoch, account, ..Entry::ABSENT });
             }
             (RecordType::Snapshot, None) => _ = self.entries.remove(&key),
             // Only the last update counts. If compaction has removed its snapshot, a later one follows.
@@ -123,6 +120,7 @@ impl CoordinatorMachine for ShareCoordinator {
             if let Some(update) = entry.update.take() {
                 entry.state = entry.state.map(|state| state.changed(&update));
             }
+            self.memory.charge(&entry.account, entry.bytes(&key));
             self.insert(key, entry, now);
         }
         Vec::new()
@@ -147,8 +145,9 @@ impl CoordinatorMachine for ShareCoordinator {
         self.is_serving
     }
 
-    fn handle(
+    fn handle_for(
         &mut self,
+        account: &Account,
         token: RequestToken,
         request: Self::Request,
         now: MonotonicTime,
@@ -162,7 +161,8 @@ impl CoordinatorMachine for ShareCoordinator {
         if !self.is_serving || !has_room {
             return vec![Effect::Reply { token, response: Err(StateError::Unavailable) }];
         }
-        let response = self.execute(&key, operation, now, wall_ms);
+        self.change_account(&key, account);
+        let response = self.execute(account, &key, operation, now, wall_ms);
         let reply = match self.changed.get_mut(&key).or(self.in_flight.get_mut(&key)) {
             _ if self.settings.planted.has(PlantedBug::AnsweredBeforeStored) => Some(Effect::Reply { token, response }),
             Some(responses) => {
@@ -237,7 +237,14 @@ impl ShareCoordinator {
         self.entries.iter().filter_map(|(key, entry)| Some((key, entry.state.as_ref()?)))
     }
 
-    fn execute(&mut self, key: &ShareKey, operation: Operation, now: MonotonicTime, wall_ms: Timestamp) -> StateResult {
+    fn execute(
+        &mut self,
+        account: &Account,
+        key: &ShareKey,
+        operation: Operation,
+        now: MonotonicTime,
+        wall_ms: Timestamp,
+    ) -> StateResult {
         if !matches!(i16::try_from(key.group.len()), Ok(1..)) {
             return Err(StateError::Invalid);
         }
@@ -247,15 +254,32 @@ impl ShareCoordinator {
             return if is_deletion { Ok(Outcome::Done) } else { Err(StateError::UnknownPartition) };
         }
         let (outcome, new) = old.unwrap_or(&Entry::ABSENT).decide(operation, &self.settings, wall_ms)?;
-        let Some(new) = new else { return Ok(outcome) };
-        let added = new.bytes(key).saturating_sub(old.map_or(0, |old| old.bytes(key)));
+        let Some(mut new) = new else { return Ok(outcome) };
+        new.account.clone_from(old.map_or(account, |old| &old.account));
+        let (before, after) = (old.map_or(0, |old| old.bytes(key)), new.bytes(key));
+        let added = after.saturating_sub(before);
         let is_new = old.is_none() && new.state.is_some();
-        if !self.memory.reserve(if is_new { Growth::NewKey(added) } else { Growth::ExistingKey(added) }, now) {
+        let growth = if is_new { Growth::NewKey(added) } else { Growth::ExistingKey(added) };
+        if !self.memory.reserve(&new.account, growth, now) {
             return Err(StateError::Full);
         }
+        self.memory.release(&new.account, before.saturating_sub(after));
         self.insert(key.clone(), new, now);
         self.mark_changed(key);
         Ok(outcome)
+    }
+
+    /// Charges an existing entry to the account that its group has now. That needs no memory, so it is never rejected.
+    fn change_account(&mut self, key: &ShareKey, account: &Account) {
+        if !account.is_common()
+            && let Some(entry) = self.entries.get_mut(key)
+            && entry.account != *account
+        {
+            self.memory.release(&entry.account, entry.bytes(key));
+            (entry.account, entry.update) = (account.clone(), None);
+            self.memory.charge(account, entry.bytes(key));
+            self.mark_changed(key);
+        }
     }
 
     fn has_partition(&self, key: &ShareKey) -> bool {
@@ -275,23 +299,21 @@ impl ShareCoordinator {
                 self.timers.schedule(Timer::RemoveMarker(key.clone()), at);
             }
         }
-        self.bytes += entry.bytes(&key);
-        self.memory.set_measured(self.bytes, 0);
         self.topics.insert(key.partition.topic);
         self.entries.insert(key, entry);
     }
 
     fn remove(&mut self, key: &ShareKey) {
         self.release(key);
-        self.memory.set_measured(self.bytes, 0);
-        self.entries.remove(key);
+        if let Some(entry) = self.entries.remove(key) {
+            self.memory.release(&entry.account, entry.bytes(key));
+        }
         self.mark_changed(key);
     }
 
     /// Undoes the bookkeeping for an entry that is replaced or removed next.
     fn release(&mut self, key: &ShareKey) {
         let Some(entry) = self.entries.get(key) else { return };
-        self.bytes -= entry.bytes(key);
         self.with_dead_letters.remove(key);
         if entry.state.is_none() {
             self.timers.cancel(&Timer::RemoveMarker(key.clone()));

@@ -3,7 +3,7 @@
 //! changes, and which record to write next.
 
 use odradek_coordinator::JournalRecord;
-use odradek_model::{LeaderEpoch, Timestamp};
+use odradek_model::{Account, LeaderEpoch, Timestamp};
 
 use crate::messages::{
     EpochOffset, Loaded, NO_LEADER_EPOCH, Operation, Outcome, ShareKey, StateEpoch, StateError, Summary, Writer,
@@ -31,6 +31,8 @@ pub(crate) struct Entry {
     pub(crate) update: Option<StateChange>,
     /// The ranges in the updates since the last snapshot, plus one for each update.
     pub(crate) update_cost: usize,
+    /// The account that its memory is charged to. The coordinator sets it in each entry that [`Self::decide`] returns.
+    pub(crate) account: Account,
 }
 
 /// The answer to an operation, and the new entry if it changes.
@@ -45,6 +47,7 @@ impl Entry {
         snapshot_epoch: -1,
         update: None,
         update_cost: 0,
+        account: Account::COMMON,
     };
 
     pub(crate) fn decide(&self, operation: Operation, settings: &ShareStateSettings, wall_ms: Timestamp) -> Decision {
@@ -157,7 +160,7 @@ impl Entry {
         // the square root of n, and an update in memory is at most a quarter of the state.
         let ranges = changed.ranges.len();
         let update = update.filter(|update| self.update_cost < 2 * ranges && update.ranges.len() <= ranges / 4);
-        Ok((Outcome::Done, Some(Self { sequence, state: Some(changed), update, ..*self })))
+        Ok((Outcome::Done, Some(Self { sequence, state: Some(changed), update, account: Account::COMMON, ..*self })))
     }
 
     fn summary(&self) -> Result<Summary, StateError> {
@@ -175,7 +178,8 @@ impl Entry {
     /// Its memory, with room for the largest update.
     pub(crate) fn bytes(&self, key: &ShareKey) -> usize {
         let ranges = self.state.as_ref().map_or(0, |state| state.ranges.len().max(PREPAID_RANGES));
-        ENTRY_BYTES + key.group.len() + (ranges + ranges / 4) * size_of::<StoredRange>()
+        let names = key.group.len() + self.account.name().map_or(0, str::len);
+        ENTRY_BYTES + names + (ranges + ranges / 4) * size_of::<StoredRange>()
     }
 
     /// The record that brings the journal up to date.
@@ -188,7 +192,14 @@ impl Entry {
             (self.update, self.update_cost) = (Some(StateChange::default()), 0);
             (RecordType::Snapshot, self.state.as_ref().map(ShareState::as_change))
         };
-        let value = Value { snapshot_epoch: self.snapshot_epoch, writer: self.writer, sequence: self.sequence, change };
+        let account = if record_type == RecordType::Snapshot { self.account.clone() } else { Account::COMMON };
+        let value = Value {
+            snapshot_epoch: self.snapshot_epoch,
+            writer: self.writer,
+            sequence: self.sequence,
+            change,
+            account,
+        };
         let finished = self.state.as_ref().map_or(0, ShareState::finished);
         JournalRecord { key: encode_key(record_type, key), value: Some(value.encode(record_type, finished, wall_ms)) }
     }

@@ -133,7 +133,7 @@ pub enum StateError {
     /// Also while the coordinator's metadata does not have a new topic yet.
     #[error("the partition does not exist")]
     UnknownPartition,
-    #[error("the share coordinator has no room for more state")]
+    #[error("the share coordinator has no room for more state of this partition or of its account")]
     Full,
     #[error("the operation has an invalid group, epoch or range")]
     Invalid,

@@ -6,8 +6,8 @@
 //! ignore.
 
 use bytes::Bytes;
-use odradek_coordinator::{MalformedRecord, RecordReader, RecordWriter};
-use odradek_model::{Timestamp, TopicId, TopicIdPartition};
+use odradek_coordinator::{ACCOUNT_TAG, MalformedRecord, RecordReader, RecordWriter};
+use odradek_model::{Account, Timestamp, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
 use crate::messages::{ShareKey, Writer};
@@ -40,6 +40,8 @@ pub(crate) struct Value {
     pub(crate) sequence: i64,
     /// `None` in the marker of a deletion.
     pub(crate) change: Option<StateChange>,
+    /// Only snapshots store it.
+    pub(crate) account: Account,
 }
 
 pub(crate) fn encode_key(record_type: RecordType, key: &ShareKey) -> Bytes {
@@ -105,9 +107,10 @@ impl Value {
             (SEQUENCE_TAG, self.sequence),
         ];
         let own = own.iter().filter(|(_, number)| *number != 0);
-        out.unsigned_varint(1 + own.clone().count() as u32);
+        out.unsigned_varint(1 + own.clone().count() as u32 + u32::from(!self.account.is_common()));
         tagged(&mut out, FINISHED_TAG, &i32::try_from(finished).unwrap_or(i32::MAX).to_be_bytes());
         own.for_each(|(tag, number)| tagged(&mut out, *tag, &number.to_be_bytes()));
+        out.account_tag(&self.account);
         out.finish()
     }
 
@@ -128,12 +131,14 @@ impl Value {
             change.ranges.push(decode_range(&mut reader)?);
         }
         let mut sequence = 0;
+        let mut account = Account::COMMON;
         reader.tags(|tag, field| {
             match tag {
                 LARGEST_TIMESTAMP_TAG => change.largest_timestamp = field.i64()?,
                 DEAD_TAG => change.dead = field.i64()?,
                 LOAD_ID_TAG => writer.load_id = field.i64()?,
                 SEQUENCE_TAG => sequence = field.i64()?,
+                ACCOUNT_TAG => account = field.account(),
                 _ => {}
             }
             Ok(())
@@ -142,7 +147,7 @@ impl Value {
         if !is_marker && !change.is_valid() {
             return Err(reader.malformed());
         }
-        Ok(Self { snapshot_epoch, writer, sequence, change: (!is_marker).then_some(change) })
+        Ok(Self { snapshot_epoch, writer, sequence, change: (!is_marker).then_some(change), account })
     }
 }
 

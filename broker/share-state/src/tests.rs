@@ -7,6 +7,7 @@ mod property;
 use std::panic::catch_unwind;
 
 use odradek_coordinator::{AppendError, CoordinatorMachine};
+use odradek_model::Account;
 
 use self::journal::{Journal, key};
 use crate::planted::Planted;
@@ -196,12 +197,32 @@ fn ranges_memory_and_waiting_responses_are_bounded() {
 }
 
 #[test]
+fn states_and_deletion_markers_stay_charged_to_their_account() {
+    let settings = ShareStateSettings::new(100_000);
+    let (mut journal, writer) = Journal::loaded(settings.clone());
+    let [greedy, other] = ["greedy", "other"].map(Account::user);
+    assert_eq!(journal.ask_for(&greedy, "g", initialize(1, 0)), DONE, "takes over the state without an account");
+    for (prefix, operation) in [("a", initialize(1, 0)), ("b", Operation::Delete { state_epoch: 1 })] {
+        let mut results =
+            (0..100).map(|group| journal.ask_for(&greedy, &format!("{prefix}{group}"), operation.clone()));
+        assert_eq!(results.find(Result::is_err), Some(Err(StateError::Full)));
+    }
+    let used = settings.memory.used_by(&greedy);
+    journal.fail_over();
+    assert_eq!((settings.memory.used_by(&greedy), settings.memory.used_by(&Account::COMMON)), (used, 0));
+    assert_eq!(journal.ask(write(writer, 1, 0, &alternating(100))), Err(StateError::Full));
+    assert_eq!(journal.ask_for(&other, "other", initialize(1, 0)), DONE);
+    journal.delete_topic();
+    assert_eq!(settings.memory.used_by(&greedy), 0);
+}
+
+#[test]
 fn records_have_the_layout_of_kafkas_schemas() {
     assert_eq!(key().coordinator_key(), "g:AAAAAAAAAAAAAAAAAAAAAA:3");
     assert_eq!(encode_key(RecordType::Update, &key()), [&[0, 1, 0, 1, b'g'][..], &[0; 19], &[3]].concat());
     let change = StateChange { start_offset: 4, ranges: vec![StoredRange::finished(6, 7)], ..StateChange::default() };
     let writer = Writer { state_epoch: 0, leader_epoch: 3, load_id: 0 };
-    let value = Value { snapshot_epoch: 1, writer, sequence: 0, change: Some(change) };
+    let value = Value { snapshot_epoch: 1, writer, sequence: 0, change: Some(change), account: Account::COMMON };
     let (int, long) = (i32::to_be_bytes, i64::to_be_bytes);
     let rest = [&[2][..], &long(6), &long(7), &[2, 0, 0, 0], &[1, 0, 4], &int(2)].concat();
     for (record_type, bytes) in [

@@ -27,9 +27,9 @@ pub use describing::{IdPattern, InvalidIdPattern, TransactionDescription, Transa
 use journalling::{Completion, InFlightAppend};
 use limits::Limits;
 use odradek_coordinator::{
-    AppendError, AppendToken, CoordinatorMachine, JournalValue, RequestToken, StateMemory, Timers,
+    AppendError, AppendToken, CoordinatorMachine, JournalValue, MemoryUsage, RequestToken, StateMemory, Timers,
 };
-use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, TRANSACTIONS_TOPIC, Timestamp};
+use odradek_model::{Account, MonotonicTime, ProducerId, ProducerIdAndEpoch, TRANSACTIONS_TOPIC, Timestamp};
 
 use crate::messages::{SendMarkers, TransactionEffect, TransactionRequest, TransactionResponse};
 use crate::metadata::{FENCING_EPOCH, TopicPartitions, TransactionMetadata};
@@ -66,6 +66,7 @@ enum Timer {
 struct WaitingRequest {
     token: RequestToken,
     request: TransactionRequest,
+    account: Account,
     /// When it is refused if another change of its transactional id is in progress.
     deadline: MonotonicTime,
 }
@@ -160,8 +161,9 @@ impl CoordinatorMachine for TransactionCoordinator {
         self.check_serving().is_ok()
     }
 
-    fn handle(
+    fn handle_for(
         &mut self,
+        account: &Account,
         token: RequestToken,
         request: TransactionRequest,
         now: MonotonicTime,
@@ -179,7 +181,7 @@ impl CoordinatorMachine for TransactionCoordinator {
                 if let TransactionRequest::AddPartitions(add) = &request {
                     self.note_begin(add);
                 }
-                self.handle_request(WaitingRequest { token, request, deadline });
+                self.handle_request(WaitingRequest { token, request, account: account.clone(), deadline });
                 self.plan_measurement();
             }
             Err(error) => self.reply(token, request.error_response(error)),
@@ -242,7 +244,7 @@ impl CoordinatorMachine for TransactionCoordinator {
         self.open_since.clear();
         self.unmarked.clear();
         self.begun.clear();
-        self.memory.set_measured(0, 0);
+        self.memory.set_measured(MemoryUsage::default());
         self.take_effects()
     }
 }
@@ -281,9 +283,9 @@ impl TransactionCoordinator {
             TransactionRequest::VerifyPartitions(request) => self.verify_partitions(request),
             TransactionRequest::EndTransaction(request) => self.end_transaction(request),
         };
-        let WaitingRequest { token, request, .. } = &waiting;
+        let WaitingRequest { token, request, account, .. } = &waiting;
         let id = Arc::clone(request.transactional_id());
-        match decision.and_then(|decision| self.reserve_memory(&id, decision)) {
+        match decision.and_then(|decision| self.reserve_memory(account, &id, decision)) {
             Ok(Decision::Reply(response)) => self.reply_from_memory(*token, response),
             Ok(Decision::Change(metadata, response)) => {
                 self.charge_rewrite(request, &metadata);

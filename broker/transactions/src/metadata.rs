@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_model::{
-    NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion,
+    Account, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
+    TransactionVersion,
 };
 
 /// Partition indexes by topic name.
@@ -75,7 +76,7 @@ impl TransactionState {
     }
 }
 
-/// The value of a transactional id in the journal. 80 bytes without the partitions of an open transaction.
+/// The value of a transactional id in the journal. 96 bytes without the partitions of an open transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TransactionMetadata {
     /// In `PREPARE_*`, the producer of the markers.
@@ -98,6 +99,8 @@ pub(crate) struct TransactionMetadata {
     pub(crate) state: TransactionState,
     /// The protocol by which the last transaction ended.
     pub(crate) version: TransactionVersion,
+    /// The id is charged to this account: the last one that started a producer or ended a transaction with it.
+    pub(crate) account: Account,
 }
 
 impl TransactionMetadata {
@@ -114,6 +117,7 @@ impl TransactionMetadata {
             last_epoch: NO_PRODUCER_EPOCH,
             state: TransactionState::Empty,
             version: TransactionVersion::V1,
+            account: Account::COMMON,
         }
     }
 
@@ -129,6 +133,7 @@ impl TransactionMetadata {
             last_epoch: self.last_epoch,
             state,
             version: self.version,
+            account: self.account.clone(),
         }
     }
 

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator::{MalformedRecord, RecordReader, RecordWriter};
-use odradek_model::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerIdAndEpoch, TransactionVersion};
+use odradek_coordinator::{ACCOUNT_TAG, MalformedRecord, RecordReader, RecordWriter};
+use odradek_model::{Account, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerIdAndEpoch, TransactionVersion};
 use thiserror::Error;
 
 use crate::metadata::{TopicPartitions, TransactionMetadata, TransactionState};
@@ -103,7 +103,8 @@ fn encode_tags(writer: &mut RecordWriter, metadata: &TransactionMetadata) {
     let ids = ids.into_iter().filter(|(_, id)| *id != NO_PRODUCER_ID);
     let is_v2 = metadata.version == TransactionVersion::V2;
     let has_last_epoch = metadata.last_epoch != NO_PRODUCER_EPOCH;
-    writer.unsigned_varint(ids.clone().count() as u32 + u32::from(is_v2) + u32::from(has_last_epoch));
+    let others = u32::from(is_v2) + u32::from(has_last_epoch) + u32::from(!metadata.account.is_common());
+    writer.unsigned_varint(ids.clone().count() as u32 + others);
     for (tag, id) in ids {
         writer.unsigned_varint(tag);
         writer.unsigned_varint(8);
@@ -119,6 +120,7 @@ fn encode_tags(writer: &mut RecordWriter, metadata: &TransactionMetadata) {
         writer.unsigned_varint(2);
         writer.i16(metadata.last_epoch);
     }
+    writer.account_tag(&metadata.account);
 }
 
 /// Size of the partitions in a record; at most 8 bytes too high for each topic.
@@ -149,6 +151,7 @@ pub(crate) fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, RecordEr
         last_epoch: NO_PRODUCER_EPOCH,
         state,
         version: TransactionVersion::V1,
+        account: Account::COMMON,
     };
     if is_flexible {
         reader.tags(|tag, field| {
@@ -157,6 +160,7 @@ pub(crate) fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, RecordEr
                 NEXT_PRODUCER_ID => metadata.next_producer_id = field.i64()?,
                 CLIENT_VERSION if field.i16()? >= 2 => metadata.version = TransactionVersion::V2,
                 LAST_EPOCH => metadata.last_epoch = field.i16()?,
+                ACCOUNT_TAG => metadata.account = field.account(),
                 _ => {}
             }
             Ok(())

@@ -23,8 +23,12 @@ impl Account {
 
     /// The account of the user with this name.
     pub fn user(name: &str) -> Self {
-        let end = (0..=name.len().min(MAX_NAME_BYTES)).rfind(|end| name.is_char_boundary(*end)).unwrap_or(0);
-        Self(Some(name[..end].into()))
+        Self(Some(name[..name.floor_char_boundary(MAX_NAME_BYTES)].into()))
+    }
+
+    /// The reverse of [`Self::name`].
+    pub fn from_name(name: Option<&str>) -> Self {
+        name.map_or(Self::COMMON, Self::user)
     }
 
     /// The account of a client.

@@ -65,7 +65,23 @@ impl<K: ShareHolder> Shares<K> {
 
     /// The most that a holder may use at present, including the units that it already uses.
     pub fn share_of(&self, holder: &K) -> usize {
-        let left_by_others = self.limit.saturating_sub(self.used - self.used_by(holder));
+        self.share_beside(holder, self.used - self.used_by(holder))
+    }
+
+    /// Like [`Self::share_of`], for stored state that moves between brokers. After a failover, one holder can have half
+    /// of the limit from each of two brokers, which would leave nothing. So the units that other holders have beyond
+    /// half of the limit do not count here. In return, all holders together may exceed the limit by half.
+    ///
+    /// Takes time in proportion to the number of holders.
+    pub fn share_ignoring_excess(&self, holder: &K) -> usize {
+        let half = self.limit.div_ceil(2);
+        let others = self.holders().filter(|(other, _)| *other != holder && !other.may_use_whole_limit());
+        let excess: usize = others.map(|(_, units)| units.saturating_sub(half)).sum();
+        self.share_beside(holder, self.used - self.used_by(holder) - excess.min(half))
+    }
+
+    fn share_beside(&self, holder: &K, used_by_others: usize) -> usize {
+        let left_by_others = self.limit.saturating_sub(used_by_others);
         if holder.may_use_whole_limit() { left_by_others } else { left_by_others.div_ceil(2) }
     }
 

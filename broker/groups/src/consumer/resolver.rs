@@ -9,8 +9,9 @@ use tracing::warn;
 
 use super::regex::{Matcher, Search};
 use super::{ConsumerJob, Snapshot};
+use crate::error::MEMORY_LIMIT;
 use crate::messages::Requester;
-use crate::modern::{Context, ExceededLimit, JobId, MEMORY_LIMIT, RETRY_BACKOFF_MS};
+use crate::modern::{Context, ExceededLimit, JobId, RETRY_BACKOFF_MS};
 use crate::subscription::Subscription;
 
 /// The names that the regexes of a group match, of which one record can have all: 100,000 of 37 bytes.

@@ -108,6 +108,7 @@ impl GroupCoordinator {
             let group = ClassicGroup::new(Arc::clone(request.group_id), self.wall_ms);
             self.groups.insert(Arc::clone(request.group_id), group.into());
         }
+        self.store_account(request.group_id);
         self.append_for(request.producer, changes, Completion::Reply(token, response_of(response)));
     }
 

@@ -108,9 +108,24 @@ impl GroupCoordinator {
     }
 
     pub(super) fn append_group(&mut self, group: &ClassicGroup, value: &GroupValue, completion: Completion) {
-        let change = JournalChange::Group { group: Arc::clone(&group.id), value: Some(encode_group_value(value)) };
+        let value = Some(encode_group_value(value, self.accounts.of_group(&group.id)));
+        let change = JournalChange::Group { group: Arc::clone(&group.id), value };
         self.append(vec![change], completion);
         self.timers.schedule(Timer::Record(Arc::clone(&group.id)), self.journal_deadline());
+    }
+
+    /// Appends a record for a group that has only offsets, because the records of offsets do not store the account. If
+    /// the append fails, the next commit repeats it.
+    pub(super) fn store_account(&mut self, id: &Arc<str>) {
+        let account = self.accounts.of_group(id);
+        if !account.is_common()
+            && self.classic_group(id).is_some()
+            && self.values.get(id).and_then(JournalValue::latest).is_none()
+        {
+            let empty = ClassicGroup::new(Arc::clone(id), self.wall_ms).to_value(|member| member.assignment.clone());
+            let value = Some(encode_group_value(&empty, account));
+            self.append(vec![JournalChange::Group { group: Arc::clone(id), value }], Completion::Nothing);
+        }
     }
 
     /// Fails the requests that wait for the group's record. A record in flight may still be committed, as in Kafka.

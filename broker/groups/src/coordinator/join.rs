@@ -82,7 +82,7 @@ impl GroupCoordinator {
             return;
         }
         let empty = ClassicGroup::new(Arc::clone(id), self.wall_ms);
-        let value = encode_group_value(&empty.to_value(|member| member.assignment.clone()));
+        let value = encode_group_value(&empty.to_value(|member| member.assignment.clone()), self.accounts.of_group(id));
         let change = JournalChange::Group { group: Arc::clone(id), value: Some(value) };
         self.append(vec![change], Completion::NewGroup(Arc::clone(id)));
     }
@@ -114,7 +114,7 @@ impl GroupCoordinator {
         }
         let new_protocols = request.protocols.len().saturating_sub(present.map_or(0, |member| member.protocols.len()));
         if !self.reserve_for_protocol_type(group, &request.protocol_type)
-            || !self.reserve_for_member(present.is_none(), new_protocols, growth)
+            || !self.reserve_for_member(&group.id, present.is_none(), new_protocols, growth)
         {
             return self.refuse_join(token, GroupError::MemoryLimitReached, &request.member_id);
         }

@@ -18,7 +18,9 @@ use super::{GroupCoordinator, GroupEffect, GroupError, Phase, Timer, fail_waitin
 use crate::RecordError;
 use crate::classic::ClassicGroup;
 use crate::messages::{GroupRequest, GroupResponse, with_error};
-use crate::records::{RecordKey, decode_group_value, decode_offset_value};
+use crate::records::{
+    RecordKey, decode_group_value, decode_group_with_account, decode_modern_account, decode_offset_value,
+};
 #[cfg(test)]
 use crate::status::ClassicState;
 use crate::unstored::{Assignments, StaticMemberReplacement};
@@ -94,6 +96,9 @@ impl GroupCoordinator {
         assert_eq!(self.phase, Phase::Loading, "records are replayed before the coordinator serves");
         let position = self.take_append_token();
         if self.replay_modern_record(key, value)? {
+            if let Some((group, account)) = decode_modern_account(key, value) {
+                self.accounts.set(&Arc::from(group), account);
+            }
             return Ok(());
         }
         let key = match RecordKey::decode(key) {
@@ -116,9 +121,8 @@ impl GroupCoordinator {
                 }
             }
             RecordKey::Group { group } => {
-                if let Some(value) = value {
-                    decode_group_value(value)?;
-                }
+                let decoded = value.map(decode_group_with_account).transpose()?;
+                self.accounts.set(group, decoded.map(|(_, account)| account).unwrap_or_default());
                 let value = value.map(Bytes::copy_from_slice);
                 self.values.entry(Arc::clone(group)).or_default().replay(value);
             }

@@ -2,11 +2,11 @@
 //! Estimates how much memory groups and offsets use, for the budget that the broker's coordinators share. The constants
 //! include the nodes of maps, each of which has space for eleven entries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator::Growth;
+use odradek_coordinator::{Growth, MemoryUsage};
 
 use super::journal_change::JournalChange;
 use super::offset_value::OffsetValue;
@@ -32,6 +32,11 @@ const BYTES_PER_OFFSET: usize = 320;
 const COPIES_OF_RECORD: usize = 2;
 
 impl GroupCoordinator {
+    /// Reserves memory of the group's account.
+    pub(super) fn reserve(&mut self, id: &str, growth: Growth) -> bool {
+        self.memory.reserve(self.accounts.of_group(id), growth, self.now)
+    }
+
     /// Reserves memory for the offsets of one commit, as far as they do not replace others.
     pub(super) fn reserve_for_offsets(&mut self, id: &str, changes: &[JournalChange], is_transactional: bool) -> bool {
         let topics = self.offsets.get(id);
@@ -51,30 +56,30 @@ impl GroupCoordinator {
             };
         }
         let growth = if self.groups.contains_key(id) { Growth::ExistingKey(bytes) } else { new_group(id, bytes) };
-        self.memory.reserve(growth, self.now)
+        self.reserve(id, growth)
     }
 
     /// Reserves memory for a group that a JoinGroup creates.
     pub(super) fn reserve_for_group(&mut self, id: &str) -> bool {
-        self.memory.reserve(new_group(id, 0), self.now)
+        self.reserve(id, new_group(id, 0))
     }
 
     /// Reserves memory for a member that gets more protocols, and whose strings and metadata grow by `bytes`.
-    pub(super) fn reserve_for_member(&mut self, is_new: bool, new_protocols: usize, bytes: usize) -> bool {
+    pub(super) fn reserve_for_member(&mut self, id: &str, is_new: bool, new_protocols: usize, bytes: usize) -> bool {
         let entries = usize::from(is_new) * BYTES_PER_MEMBER + new_protocols * BYTES_PER_PROTOCOL;
-        self.memory.reserve(Growth::Transient(entries + bytes), self.now)
+        self.reserve(id, Growth::Transient(entries + bytes))
     }
 
     /// Reserves memory for a protocol type, which stays with the group when its members have left.
     pub(super) fn reserve_for_protocol_type(&mut self, group: &ClassicGroup, protocol_type: &str) -> bool {
         let present = group.protocol_type.as_deref().map_or(0, protocol_type_bytes);
-        self.memory.reserve(Growth::ExistingKey(protocol_type_bytes(protocol_type).saturating_sub(present)), self.now)
+        self.reserve(&group.id, Growth::ExistingKey(protocol_type_bytes(protocol_type).saturating_sub(present)))
     }
 
     /// Reserves memory for the next record of a group, which has `bytes`.
     pub(super) fn reserve_for_record(&mut self, id: &str, bytes: usize) -> bool {
         let growth = bytes.saturating_sub(self.record_bytes(id));
-        self.memory.reserve(Growth::Transient(COPIES_OF_RECORD * growth), self.now)
+        self.reserve(id, Growth::Transient(COPIES_OF_RECORD * growth))
     }
 
     /// Measures the state now or soon, if that is necessary after an event.
@@ -86,21 +91,32 @@ impl GroupCoordinator {
 
     /// Takes time in proportion to the number of groups and offsets.
     pub(super) fn measure_memory(&mut self) {
-        let (mut groups, mut transient) = (0, 0);
+        let mut usage = MemoryUsage::default();
+        // The keys of an open transaction stay charged even if their group is deleted.
+        let mut in_transactions = BTreeSet::new();
+        for key in self.transactions.values().flatten() {
+            let (RecordKey::Offset { group, .. } | RecordKey::Group { group }) = key;
+            usage.add(self.accounts.of_group(group), key_bytes(key), 0);
+            in_transactions.insert(&**group);
+        }
         for (id, group) in &self.groups {
             let (bytes, is_joining) = match_group!(group, {
                 Classic(group) => (group_bytes(group) + COPIES_OF_RECORD * self.record_bytes(id), !group.pending_join.is_empty()),
                 Modern(group) => (BYTES_PER_GROUP + id.len() + group.bytes(), group.in_flight.is_some()),
             });
-            groups += bytes;
-            if group.size() > 0 || is_joining {
-                transient += bytes - BYTES_PER_GROUP;
-            }
+            let transient = if group.size() > 0 || is_joining { bytes - BYTES_PER_GROUP } else { 0 };
+            usage.add(self.accounts.of_group(id), bytes, transient);
         }
-        let topics = self.offsets.values().flatten().map(|(topic, partitions)| topic_bytes(topic, partitions));
-        let keys = self.transactions.values().flatten().map(key_bytes);
-        let bytes = groups + topics.chain(keys).sum::<usize>();
-        self.memory.set_measured(bytes, transient);
+        for (id, topics) in &self.offsets {
+            let bytes = topics.iter().map(|(topic, partitions)| topic_bytes(topic, partitions)).sum();
+            usage.add(self.accounts.of_group(id), bytes, 0);
+        }
+        self.memory.set_measured(usage);
+        self.accounts.retain(|id| {
+            let of_group = self.groups.get_key_value(id).map(|(id, _)| Arc::clone(id));
+            // A deletion that is in flight may still fail.
+            of_group.or_else(|| (self.values.contains_key(id) || in_transactions.contains(id)).then(|| Arc::from(id)))
+        });
     }
 
     pub(super) fn record_bytes(&self, id: &str) -> usize {

@@ -17,7 +17,7 @@ use crate::job::{Job, JobResult, Output};
 use crate::messages::{ConsumerHeartbeat, GroupRequest, GroupResponse, SyncGroupResponse};
 use crate::modern::{Context, JobId, Member, MemberState, ModernGroup, QueuedRequest, Snapshot, Successor};
 use crate::planted::PlantedBug;
-use crate::records::encode_group_value;
+use crate::records::{encode_group_value, with_account};
 use crate::share::Share;
 use crate::status::GroupType;
 use crate::streams::Streams;
@@ -59,6 +59,9 @@ impl GroupCoordinator {
             Output::ShareTarget(target) => self.with_group(&id, |_, group| group.target_computed(&result.id, target)),
             Output::StateResults(results) => self.with_group::<Share>(&id, |this, group| {
                 group.calls_answered(&result.id, results, &this.context(&group.id));
+                for (token, response) in group.reject_resets_without_room() {
+                    this.reply(token, response);
+                }
             }),
             Output::Cancelled => {}
         }
@@ -104,6 +107,7 @@ impl GroupCoordinator {
             metadata: self.metadata.as_ref().expect("the metadata is set right after the load"),
             topic_changes: &self.topic_changes,
             memory: &mut self.memory,
+            account: self.accounts.of_group(group_id),
             now: self.now,
             wall_ms: self.wall_ms,
             planted: self.planted,
@@ -229,9 +233,10 @@ impl GroupCoordinator {
         group.next_append = self.rewrite_limit.charge(bytes.saturating_sub(received).max(work), self.now);
         let classic = |value| JournalChange::Group { group: Arc::clone(&id), value };
         let mut changes = Vec::from_iter(self.values.contains_key(&id).then(|| classic(None)));
-        changes.extend(records.into_iter().map(JournalChange::ModernGroup));
+        let account = self.accounts.of_group(&id);
+        changes.extend(records.into_iter().map(|record| JournalChange::ModernGroup(with_account(record, account))));
         if let Successor::Classic(value) = &batch.successor {
-            changes.push(classic(Some(encode_group_value(value))));
+            changes.push(classic(Some(encode_group_value(value, account))));
         }
         self.append(changes, Completion::ModernGroup(id));
     }

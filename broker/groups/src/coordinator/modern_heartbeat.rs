@@ -159,9 +159,7 @@ impl GroupCoordinator {
         let mut group = Box::new(ModernGroup::new(Arc::clone(id), snapshot, false, &self.settings));
         // A topology stays when the members leave.
         let growth = if K::TYPE == GroupType::Streams { Growth::NewKey } else { Growth::Transient };
-        if !((self.groups.contains_key(id) || self.reserve_for_group(id))
-            && self.memory.reserve(growth(group.bytes()), self.now))
-        {
+        if !((self.groups.contains_key(id) || self.reserve_for_group(id)) && self.reserve(id, growth(group.bytes()))) {
             return self.reply(token, request.error_response(GroupError::MemoryLimitReached));
         }
         let mut context = self.context(id);

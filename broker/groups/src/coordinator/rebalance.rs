@@ -112,7 +112,7 @@ impl GroupCoordinator {
         self.charge_rewrite(group, group.bytes);
         if group.state == ClassicState::Empty {
             info!(group = %group.id, generation = group.generation, "group is empty");
-            let value = encode_group_value(&group.to_value(|_| Bytes::new()));
+            let value = encode_group_value(&group.to_value(|_| Bytes::new()), self.accounts.of_group(&group.id));
             self.append(
                 vec![JournalChange::Group { group: Arc::clone(&group.id), value: Some(value) }],
                 Completion::Nothing,

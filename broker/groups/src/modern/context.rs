@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use odradek_coordinator::{ClusterMetadata, Growth, StateMemory};
-use odradek_model::{MonotonicTime, Timestamp};
+use odradek_model::{Account, MonotonicTime, Timestamp};
 
 use crate::planted::Planted;
 use crate::settings::{GroupDefault, GroupSettings};
@@ -17,6 +17,8 @@ pub(crate) struct Context<'a> {
     pub(crate) metadata: &'a Arc<dyn ClusterMetadata>,
     pub(crate) topic_changes: &'a TopicChanges,
     pub(crate) memory: &'a mut StateMemory,
+    /// The account that the group is charged to.
+    pub(crate) account: &'a Account,
     pub(crate) now: MonotonicTime,
     pub(crate) wall_ms: Timestamp,
     pub(crate) planted: Planted,
@@ -33,6 +35,6 @@ impl Context<'_> {
     }
 
     pub(crate) fn reserve(&mut self, bytes: usize) -> bool {
-        self.memory.reserve(Growth::Transient(bytes), self.now)
+        self.memory.reserve(self.account, Growth::Transient(bytes), self.now)
     }
 }

@@ -10,10 +10,8 @@ use super::assignment::{ComputedTarget, ExceededLimit, TargetAssignment};
 use super::context::Context;
 use super::record::{GroupEpoch, Member, Record, TargetEpoch};
 use super::snapshot::{Schema, Snapshot};
+use crate::error::MEMORY_LIMIT;
 use crate::status::ModernState;
-
-pub(crate) const MEMORY_LIMIT: &str =
-    "The group coordinators have reached their memory limit. Delete unused groups, or give the broker more memory.";
 
 pub(crate) struct Draft<'a, 'b, K: Schema> {
     pub(crate) context: &'a mut Context<'b>,

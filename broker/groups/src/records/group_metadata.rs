@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Record type 2: a generation of a classic group (`GroupMetadataKey`, `GroupMetadataValue`). Written as version 3,
-//! like Kafka 4.4; versions 0 to 4 are read.
+//! like Kafka 4.4, or as version 4 if it needs a tagged field for the account; versions 0 to 4 are read.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_coordinator::{RecordReader, RecordWriter};
-use odradek_model::Timestamp;
+use odradek_model::{Account, Timestamp};
 
+use super::account::read_account;
+use super::fields::{write_list, write_no_tags, write_nullable_text};
 use super::{RecordError, version};
 
 const TYPE: i16 = 2;
@@ -43,7 +45,7 @@ pub(crate) struct GroupValue {
 }
 
 impl GroupValue {
-    /// The length of [`encode_group_value`].
+    /// The length of [`encode_group_value`] in version 3. Version 4 differs by the account's name and a few bytes.
     pub(crate) fn encoded_len(&self) -> usize {
         let text = |text: Option<&str>| 2 + text.map_or(0, str::len);
         let member = |member: &MemberValue| {
@@ -65,7 +67,10 @@ pub(crate) fn group_key(group: &str) -> Bytes {
     writer.finish()
 }
 
-pub(crate) fn encode_group_value(value: &GroupValue) -> Bytes {
+pub(crate) fn encode_group_value(value: &GroupValue, account: &Account) -> Bytes {
+    if !account.is_common() {
+        return encode_flexible(value, account);
+    }
     let mut writer = RecordWriter::default();
     writer.i16(WRITTEN);
     writer.plain_text(&value.protocol_type);
@@ -89,7 +94,37 @@ pub(crate) fn encode_group_value(value: &GroupValue) -> Bytes {
     encoded
 }
 
+fn encode_flexible(value: &GroupValue, account: &Account) -> Bytes {
+    let mut writer = RecordWriter::default();
+    writer.i16(NEWEST);
+    writer.compact_text(&value.protocol_type);
+    writer.i32(value.generation);
+    write_nullable_text(&mut writer, value.protocol.as_deref());
+    write_nullable_text(&mut writer, value.leader.as_deref());
+    writer.i64(value.state_timestamp);
+    write_list(&mut writer, &value.members, |writer, member| {
+        writer.compact_text(&member.member_id);
+        write_nullable_text(writer, member.group_instance_id.as_deref());
+        writer.compact_text(&member.client_id);
+        writer.compact_text(&member.client_host);
+        writer.i32(member.rebalance_timeout_ms);
+        writer.i32(member.session_timeout_ms);
+        for bytes in [&member.subscription, &member.assignment] {
+            writer.compact_count(bytes.len());
+            writer.raw(bytes);
+        }
+        write_no_tags(writer);
+    });
+    writer.unsigned_varint(1);
+    writer.account_tag(account);
+    writer.finish()
+}
+
 pub(crate) fn decode_group_value(bytes: &[u8]) -> Result<GroupValue, RecordError> {
+    decode_group_with_account(bytes).map(|(value, _)| value)
+}
+
+pub(crate) fn decode_group_with_account(bytes: &[u8]) -> Result<(GroupValue, Account), RecordError> {
     let mut reader = RecordReader::new(WHAT, bytes);
     let version = version(&mut reader, WHAT, NEWEST)?;
     let flexible = version >= 4;
@@ -114,8 +149,6 @@ pub(crate) fn decode_group_value(bytes: &[u8]) -> Result<GroupValue, RecordError
             reader.tags(|_, _| Ok(()))?;
         }
     }
-    if flexible {
-        reader.tags(|_, _| Ok(()))?;
-    }
-    Ok(GroupValue { protocol_type, generation, protocol, leader, state_timestamp, members })
+    let account = if flexible { read_account(&mut reader)? } else { Account::COMMON };
+    Ok((GroupValue { protocol_type, generation, protocol, leader, state_timestamp, members }, account))
 }

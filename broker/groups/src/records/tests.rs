@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::TopicId;
+use odradek_model::{Account, TopicId};
 
 use super::*;
 use crate::consumer::Consumer;
@@ -95,7 +95,7 @@ fn group() -> GroupValue {
 fn groups_are_written_as_version_3_and_all_versions_are_read() {
     let v3 = hex("0003 0008 636f6e73756d6572 00000002 0005 72616e6765 0003 612d31 0000000000000009 00000001
          0003 612d31 0001 69 0001 61 0002 2f68 0000001e 0000000a 00000002 0102 00000001 03");
-    assert_eq!(encode_group_value(&group()), v3);
+    assert_eq!(encode_group_value(&group(), &Account::COMMON), v3);
     assert_eq!(decode_group_value(&v3), Ok(group()));
     let v4 = hex("0004 09 636f6e73756d6572 00000002 06 72616e6765 04 612d31 0000000000000009 02
          04 612d31 02 69 02 61 03 2f68 0000001e 0000000a 03 0102 02 03 00 00");
@@ -123,18 +123,18 @@ fn groups_are_written_as_version_3_and_all_versions_are_read() {
         members: vec![],
     };
     let bytes = hex("0003 0000 00000000 ffff ffff 0000000000000009 00000000");
-    assert_eq!(encode_group_value(&empty), bytes);
+    assert_eq!(encode_group_value(&empty, &Account::COMMON), bytes);
     assert_eq!(decode_group_value(&bytes), Ok(empty));
 }
 
 #[test]
 fn truncated_records_and_invalid_lengths_are_errors() {
-    for value in [encode_offset_value(&offset()), encode_group_value(&group())] {
+    for value in [encode_offset_value(&offset()), encode_group_value(&group(), &Account::COMMON)] {
         for cut in 0..value.len() {
             assert!(decode_offset_value(&value[..cut]).is_err() || decode_group_value(&value[..cut]).is_err());
         }
     }
-    let group = encode_group_value(&group());
+    let group = encode_group_value(&group(), &Account::COMMON);
     for cut in 0..group.len() {
         assert!(decode_group_value(&group[..cut]).is_err(), "{cut}");
     }
@@ -257,4 +257,12 @@ fn check_formats<F: Format>(cases: [(Record<F>, &str, &str); 6]) {
         assert!((0..value.len()).all(|end| F::decode(&key, Some(&value[..end])).is_err()));
         assert_eq!(F::decode(&key, Some(&value)), Ok(Some(("g", record))));
     }
+}
+
+#[test]
+fn a_classic_group_with_an_account_is_written_as_version_4() {
+    let account = Account::user("al");
+    let bytes = encode_group_value(&group(), &account);
+    assert!(bytes.starts_with(&[0, 4]) && bytes.ends_with(&[1, 0xf4, 0x4e, 2, b'a', b'l']));
+    assert_eq!(decode_group_with_account(&bytes), Ok((group(), account)));
 }

@@ -2,7 +2,7 @@
 //! The state that a share group keeps only in memory, mainly about its calls to share coordinators. A new coordinator
 //! derives all necessary calls from the group's stored table of partitions.
 
-use odradek_model::MonotonicTime;
+use odradek_model::{Account, MonotonicTime};
 use odradek_share_state::{ShareKey, StartAt, StateEpoch, StateError};
 
 use crate::modern::JobId;
@@ -14,6 +14,8 @@ pub struct StateCall {
     pub state_epoch: StateEpoch,
     /// `None` deletes the state.
     pub start: Option<StartAt>,
+    /// The group's account, which the state is charged to.
+    pub account: Account,
 }
 
 pub(crate) type StateResults = Vec<(StateCall, Result<(), StateError>)>;

@@ -14,7 +14,7 @@ use super::{Draft, Share};
 use crate::consumer::records::MemberMetadata;
 use crate::error::{GroupError, Refusal};
 use crate::messages::{ConsumerHeartbeatResponse, OffsetsChange, ShareHeartbeat};
-use crate::modern::{Admission, CurrentAssignment, MEMORY_LIMIT, MemberState, Record, Schema};
+use crate::modern::{Admission, CurrentAssignment, MemberState, Record, Schema};
 use crate::partitions::Partitions;
 use crate::subscription::Subscription;
 
@@ -39,6 +39,7 @@ impl Draft<'_, '_> {
         }
         self.check_not_deleting()?;
         let has_new_names = self.update_member(request)?;
+        self.check_room_for_state(request)?;
         self.assign_if_small();
         let has_changed = self.assign_initialized(id, has_new_names);
         let current = self.group.current(id);
@@ -157,8 +158,8 @@ impl Draft<'_, '_> {
         // The caller has seen another version of the metadata.
         let new_topics = new_topics.ok_or(GroupError::CoordinatorLoadInProgress)?;
         let growth = Growth::ExistingKey(BYTES_PER_TOPIC * new_topics.len() + BYTES_PER_PARTITION * new_partitions);
-        if !self.is_trial && !self.context.memory.reserve(growth, self.context.now) {
-            return Err(Refusal::new(GroupError::MemoryLimitReached, MEMORY_LIMIT));
+        if !self.is_trial && !self.context.memory.reserve(self.context.account, growth, self.context.now) {
+            return Err(GroupError::MemoryLimitReached.into());
         }
         self.change_table(|topics| {
             topics.extend(new_topics);

@@ -24,7 +24,7 @@ impl ModernGroup<Share> {
         if memory.job.is_some() || !memory.results.is_empty() || self.in_flight.is_some() {
             None
         } else if table.has_pending {
-            Some(memory.failure.map_or(AT_ONCE, |(_, until)| until))
+            Some(self.retry_time().unwrap_or(AT_ONCE))
         } else {
             (self.committed.size() > 0).then(|| memory.next_check.unwrap_or(AT_ONCE))
         }
@@ -50,6 +50,7 @@ impl ModernGroup<Share> {
                 key: ShareKey { group: Arc::clone(&self.id), partition },
                 state_epoch: entry.epoch,
                 start,
+                account: context.account.clone(),
             })
         });
         let calls: Vec<_> = calls.collect();
@@ -64,7 +65,9 @@ impl ModernGroup<Share> {
         // A fenced call is repeated at once with a higher epoch, if there is one.
         let is_failure =
             |error: &StateError| !matches!(error, StateError::FencedStateEpoch { current } if *current < i32::MAX);
-        let error = results.iter().filter_map(|(_, result)| result.err()).find(is_failure);
+        let failures = results.iter().filter_map(|(_, result)| result.err()).filter(is_failure);
+        // A lack of memory outlasts the other errors, so it decides how the group continues.
+        let error = failures.min_by_key(|error| *error != StateError::Full);
         if let Some(error) =
             error.filter(|error| self.memory.failure.is_none() && *error != StateError::UnknownPartition)
         {

@@ -58,7 +58,7 @@ pub(crate) fn handle(
         });
     }
     let change = ChangeShareOffsets { group_id: (*request.group_id).into(), change: OffsetsChange::Reset(starts) };
-    handle_group_request(broker, &request.group_id, change, |outcome| {
+    handle_group_request(broker, &context.connection.account(), &request.group_id, change, |outcome| {
         match outcome.unwrap_or_else(|error| Err(error.into())) {
             Ok(()) => AlterShareGroupOffsetsResponse { responses, ..AlterShareGroupOffsetsResponse::default() },
             Err(refusal) => failed(refusal.into()),

@@ -62,6 +62,7 @@ pub(crate) fn handle(
         || names.as_ref().is_some_and(|names| names.len() > FEW_TOPICS)
         || heartbeat.topic_regex.as_ref().is_some_and(|regex| !regex.is_empty());
     let (broker, access) = (Arc::clone(broker), context.access.clone());
+    let account = context.connection.account();
     HandlerOutcome::expensive_if(is_expensive, move || {
         let checked = authorize_topics(&access, names.iter().flatten()).and_then(|()| Ok(heartbeat.check_regex()?));
         if let Err(failure) = checked {
@@ -69,7 +70,7 @@ pub(crate) fn handle(
         }
         heartbeat.topic_names = names.map(|names| names.iter().map(|name| (**name).into()).collect());
         heartbeat.owned = owned_topics.map(|topics| topics.into_iter().flat_map(partitions).collect());
-        handle_sized_group_request(&broker, &request.group_id, heartbeat, response_bytes, |outcome| {
+        handle_sized_group_request(&broker, &account, &request.group_id, heartbeat, response_bytes, |outcome| {
             outcome.unwrap_or_else(|error| Err(error.into())).map_or_else(|refusal| failed(refusal.into()), respond)
         })
     })

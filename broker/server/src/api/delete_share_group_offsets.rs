@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_groups::{ChangeShareOffsets, GroupType, MAX_SHARE_PARTITIONS, OffsetsChange};
-use odradek_model::TopicId;
+use odradek_model::{Account, TopicId};
 use odradek_security::acl::Operation;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
@@ -60,7 +60,7 @@ fn start(
         });
     }
     let change = ChangeShareOffsets { group_id: (*request.group_id).into(), change: OffsetsChange::Delete(deleted) };
-    Ok(handle_group_request(broker, &request.group_id, change, |outcome| {
+    Ok(handle_group_request(broker, &Account::COMMON, &request.group_id, change, |outcome| {
         match outcome.unwrap_or_else(|error| Err(error.into())) {
             Ok(()) => DeleteShareGroupOffsetsResponse { responses, ..DeleteShareGroupOffsetsResponse::default() },
             Err(refusal) => failed(refusal.into()),

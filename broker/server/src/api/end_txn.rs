@@ -43,8 +43,9 @@ pub(crate) fn handle(
         version: if is_v2 { TransactionVersion::V2 } else { TransactionVersion::V1 },
         spare_producer_id: None,
     };
+    let account = context.connection.account();
     HandlerOutcome::pending(async move {
-        let ended = execute_with_producer_id(&broker, |spare_producer_id| {
+        let ended = execute_with_producer_id(&broker, &account, |spare_producer_id| {
             TransactionRequest::EndTransaction(EndTransaction { spare_producer_id, ..end.clone() })
         });
         match ended.await {

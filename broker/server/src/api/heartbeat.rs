@@ -24,7 +24,7 @@ impl Authorize for HeartbeatRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: HeartbeatRequest,
 ) -> HandlerOutcome<HeartbeatResponse> {
     let heartbeat = groups::Heartbeat {
@@ -34,7 +34,7 @@ pub(crate) fn handle(
         group_instance_id: request.group_instance_id.as_deref().map(Into::into),
     };
     let group_id = Arc::clone(&heartbeat.group_id);
-    handle_group_request(broker, &group_id, heartbeat, |outcome| {
+    handle_group_request(broker, &context.connection.account(), &group_id, heartbeat, |outcome| {
         let error = outcome.unwrap_or_else(Some);
         HeartbeatResponse { error_code: group_code(error), ..HeartbeatResponse::default() }
     })

@@ -56,8 +56,9 @@ pub(crate) fn handle(
             spare_producer_id: None,
         };
         let (broker, knows_fenced) = (Arc::clone(broker), context.version >= KNOWS_FENCED);
+        let account = context.connection.account();
         return HandlerOutcome::pending(async move {
-            let started = execute_with_producer_id(&broker, |spare_producer_id| {
+            let started = execute_with_producer_id(&broker, &account, |spare_producer_id| {
                 TransactionRequest::InitProducerId(InitProducerId { spare_producer_id, ..init.clone() })
             });
             let started = started.await.map_err(|error| failed(transaction_code(Some(error), knows_fenced)));

@@ -55,7 +55,7 @@ pub(crate) fn handle(
         new_member_suffix: broker.platform.random.uuid().to_string().into(),
     };
     let group_id = Arc::clone(&join.group_id);
-    handle_sized_group_request(broker, &group_id, join, response_bytes, move |outcome| {
+    handle_sized_group_request(broker, &context.connection.account(), &group_id, join, response_bytes, move |outcome| {
         let joined = match outcome {
             Ok(joined) => joined,
             Err(error) => {

@@ -39,7 +39,7 @@ pub(crate) fn handle(
     };
     let leave = groups::LeaveGroup { group_id: (*request.group_id).into(), members };
     let group_id = Arc::clone(&leave.group_id);
-    handle_group_request(broker, &group_id, leave, move |outcome| {
+    handle_group_request(broker, &context.connection.account(), &group_id, leave, move |outcome| {
         let left = match outcome {
             Ok(left) => left,
             Err(error) => groups::LeaveGroupResponse { error: Some(error), members: Vec::new() },

@@ -77,7 +77,7 @@ use std::sync::Arc;
 use odradek_coordinator_tasks::GroupResponseFuture;
 use odradek_groups::{GroupError, TypedRequest};
 use odradek_metadata::TypedCommand;
-use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
+use odradek_model::{Account, ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_net::Flow;
 use odradek_partition::Isolation;
 use odradek_transactions::{TransactionError, TransactionRequest, TransactionResponse};
@@ -175,13 +175,14 @@ async fn execute_valid<T, C: TypedCommand, R>(
 /// Executes a request of a transactional id that may need a new producer id.
 async fn execute_with_producer_id(
     broker: &Arc<Broker>,
+    account: &Account,
     request: impl Fn(Option<ProducerId>) -> TransactionRequest,
 ) -> Result<ProducerIdAndEpoch, TransactionError> {
     let coordinators = &broker.transactions.coordinators;
-    let response = match coordinators.execute(request(None)).await {
+    let response = match coordinators.execute_for(account, request(None)).await {
         TransactionResponse::NeedsProducerId => {
             let id = init_producer_id::allocate(broker).await.ok_or(TransactionError::CoordinatorNotAvailable)?;
-            coordinators.execute(request(Some(id))).await
+            coordinators.execute_for(account, request(Some(id))).await
         }
         response => response,
     };
@@ -194,6 +195,7 @@ async fn execute_with_producer_id(
 /// Handles a request of a group; `respond` converts the response for the client.
 fn handle_group_request<R: TypedRequest, T: Send + 'static>(
     broker: &Broker,
+    account: &Account,
     group_id: &str,
     request: R,
     respond: impl FnOnce(Result<R::Response, GroupError>) -> T + Send + 'static,
@@ -201,7 +203,7 @@ fn handle_group_request<R: TypedRequest, T: Send + 'static>(
 where
     R::Response: Send + 'static,
 {
-    match broker.groups.coordinators.start(group_id, request) {
+    match broker.groups.coordinators.start_for(account, group_id, request) {
         GroupResponseFuture::Ready(outcome) => HandlerOutcome::ready(respond(*outcome)),
         pending @ GroupResponseFuture::Pending { .. } => {
             HandlerOutcome::pending(async move { PreparedResponse::from(respond(pending.wait().await)) })
@@ -212,6 +214,7 @@ where
 /// Like [`handle_group_request`], if the response can be much larger than the request. `bytes` estimates its size.
 fn handle_sized_group_request<R: TypedRequest, T: Send + 'static>(
     broker: &Broker,
+    account: &Account,
     group_id: &str,
     request: R,
     bytes: fn(&R::Response) -> usize,
@@ -223,7 +226,7 @@ where
     let finish = move |outcome: Result<R::Response, GroupError>| {
         HandlerOutcome::sized(outcome.as_ref().map_or(0, bytes), move || respond(outcome))
     };
-    match broker.groups.coordinators.start(group_id, request) {
+    match broker.groups.coordinators.start_for(account, group_id, request) {
         GroupResponseFuture::Ready(outcome) => finish(*outcome),
         pending @ GroupResponseFuture::Pending { .. } => {
             HandlerOutcome::PendingOutcome(Box::pin(async move { finish(pending.wait().await) }))

@@ -99,7 +99,7 @@ pub(crate) fn handle(
         topics,
     };
     let group_id = Arc::clone(&commit.group_id);
-    handle_group_request(broker, &group_id, commit, move |outcome| {
+    handle_group_request(broker, &context.connection.account(), &group_id, commit, move |outcome| {
         let results: Vec<_> = match outcome {
             Ok(response) => response.topics.into_iter().map(|t| (t.topic, t.topic_id, t.partitions)).collect(),
             Err(error) => {

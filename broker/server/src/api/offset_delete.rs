@@ -37,7 +37,7 @@ impl Authorize for OffsetDeleteRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: OffsetDeleteRequest,
 ) -> HandlerOutcome<OffsetDeleteResponse> {
     let image = broker.image();
@@ -57,7 +57,7 @@ pub(crate) fn handle(
     }
     // Also sent without topics: the group may have an error.
     let deletion = OffsetDelete { group_id: (*request.group_id).into(), topics };
-    handle_group_request(broker, &request.group_id, deletion, move |outcome| {
+    handle_group_request(broker, &context.connection.account(), &request.group_id, deletion, move |outcome| {
         let deleted = match outcome {
             Ok(response) => match response.error {
                 None => response.topics,

@@ -39,12 +39,13 @@ pub(crate) fn handle(
     let partitions = names.iter().flatten().filter_map(|name| Some(image.topic(name)?.partitions.len()));
     let is_expensive =
         names.as_ref().is_some_and(|names| names.len() > FEW_TOPICS) || partitions.sum::<usize>() > FEW_ITEMS;
+    let account = context.connection.account();
     HandlerOutcome::expensive_if(is_expensive, move || {
         if let Err(failure) = authorize_topics(&access, names.iter().flatten()) {
             return HandlerOutcome::ready(failed(failure));
         }
         heartbeat.topic_names = names.map(|names| names.iter().map(|name| (**name).into()).collect());
-        handle_sized_group_request(&broker, &request.group_id, heartbeat, response_bytes, |outcome| {
+        handle_sized_group_request(&broker, &account, &request.group_id, heartbeat, response_bytes, |outcome| {
             outcome.unwrap_or_else(|error| Err(error.into())).map_or_else(|refusal| failed(refusal.into()), respond)
         })
     })

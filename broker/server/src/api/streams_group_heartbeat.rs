@@ -41,16 +41,17 @@ pub(crate) fn handle(
         start_request,
     };
     let (broker, access, version) = (Arc::clone(broker), context.access.clone(), context.version);
+    let account = context.connection.account();
     HandlerOutcome::expensive_if(validation::is_expensive(&request), move || {
         let heartbeat = match validation::heartbeat(&request, &access, &member) {
             Ok(heartbeat) => heartbeat,
             Err(failure) => return HandlerOutcome::ready(failed(failure)),
         };
-        handle_sized_group_request(&broker, &request.group_id, heartbeat, response_bytes, move |outcome| match outcome
-            .unwrap_or_else(|error| Err(error.into()))
-        {
-            Ok(response) => respond(&member, version, &response),
-            Err(refusal) => failed(refusal.into()),
+        handle_sized_group_request(&broker, &account, &request.group_id, heartbeat, response_bytes, move |outcome| {
+            match outcome.unwrap_or_else(|error| Err(error.into())) {
+                Ok(response) => respond(&member, version, &response),
+                Err(refusal) => failed(refusal.into()),
+            }
         })
     })
 }

@@ -48,7 +48,7 @@ pub(crate) fn handle(
     };
     let group_id = Arc::clone(&sync.group_id);
     let bytes = |sync: &groups::SyncGroupResponse| sync.assignment.len();
-    handle_sized_group_request(broker, &group_id, sync, bytes, |outcome| match outcome {
+    handle_sized_group_request(broker, &context.connection.account(), &group_id, sync, bytes, |outcome| match outcome {
         Ok(sync) => SyncGroupResponse {
             error_code: group_code(sync.error),
             protocol_type: sync.protocol_type.as_deref().map(Into::into),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use odradek_coordinator::journal_partition;
 use odradek_groups as groups;
-use odradek_model::{OFFSETS_TOPIC, ProducerIdAndEpoch, TopicId, TransactionVersion};
+use odradek_model::{Account, OFFSETS_TOPIC, ProducerIdAndEpoch, TopicId, TransactionVersion};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_wire::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
@@ -57,9 +57,10 @@ pub(crate) fn handle(
     let partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let throttle_time_ms = charge_repeated_group_name(broker, context, &request.group_id, partitions);
     let (broker, version) = (Arc::clone(broker), context.version);
+    let account = context.connection.account();
     HandlerOutcome::pending(async move {
         let resolved = resolve(&broker, version, &request.topics);
-        let outcomes = commit(&broker, version, &request, resolved.topics).await.map(outcomes);
+        let outcomes = commit(&broker, &account, version, &request, resolved.topics).await.map(outcomes);
         let response = respond(&request.topics, |topic, partition| {
             match (resolved.ids.get(&(topic.name.clone(), topic.topic_id)), &outcomes) {
                 (None, _) if version >= BY_ID => ErrorCode::UnknownTopicId,
@@ -122,6 +123,7 @@ fn resolve(broker: &Broker, version: i16, requested: &[TxnOffsetCommitRequestTop
 /// which checks the member only now (KAFKA-15784).
 async fn commit(
     broker: &Arc<Broker>,
+    account: &Account,
     version: i16,
     request: &TxnOffsetCommitRequest,
     topics: Vec<groups::TopicCommit>,
@@ -154,7 +156,8 @@ async fn commit(
         topics,
     };
     let group_id = Arc::clone(&commit.group_id);
-    broker.groups.coordinators.start(&group_id, commit).wait().await.map_err(|error| error_code(Some(error)))
+    let response = broker.groups.coordinators.start_for(account, &group_id, commit);
+    response.wait().await.map_err(|error| error_code(Some(error)))
 }
 
 fn error_code(error: Option<groups::GroupError>) -> ErrorCode {

@@ -13,7 +13,8 @@ use bytes::Bytes;
 use odradek_coordinator_tasks::leader_of;
 use odradek_metadata::Feature;
 use odradek_model::{
-    BrokerId, CoordinatorKind, LeaderEpoch, OFFSETS_TOPIC, Offset, SHARE_STATE_TOPIC, TopicId, TopicIdPartition,
+    Account, BrokerId, CoordinatorKind, LeaderEpoch, OFFSETS_TOPIC, Offset, SHARE_STATE_TOPIC, TopicId,
+    TopicIdPartition,
 };
 use odradek_share_state::{
     Backlog, EpochOffset, Loaded, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError, StateResult, Summary,
@@ -43,6 +44,10 @@ pub async fn execute(queues: &Queues, key: ShareKey, operation: Operation) -> St
 }
 
 async fn execute_once(queues: &Queues, key: &ShareKey, operation: &Operation) -> StateResult {
+    execute_once_for(queues, &Account::COMMON, key, operation).await
+}
+
+async fn execute_once_for(queues: &Queues, account: &Account, key: &ShareKey, operation: &Operation) -> StateResult {
     if queues.replicas.image().partition(key.partition).is_none() {
         return Err(StateError::UnknownPartition);
     }
@@ -56,9 +61,10 @@ async fn execute_once(queues: &Queues, key: &ShareKey, operation: &Operation) ->
     let to = leader_of(&queues.replicas.image(), CoordinatorKind::Share, &key.coordinator_key())
         .ok_or(StateError::Unavailable)?;
     let result = if to == queues.replicas.id {
-        queues.coordinators.execute(key.clone(), operation.clone()).await
+        queues.coordinators.execute(account, key.clone(), operation.clone()).await
     } else {
-        let answer = send(queues, to, encode_operation(key, operation)).await.ok_or(StateError::Unavailable)?;
+        let call = ShareCall { group_account: account.name().map(Into::into), ..encode_operation(key, operation) };
+        let answer = send(queues, to, call).await.ok_or(StateError::Unavailable)?;
         decode_result(operation, &answer)
     };
     // One of the two brokers has older metadata.
@@ -122,8 +128,20 @@ pub async fn initialize(
     state_epoch: StateEpoch,
     start: StartAt,
 ) -> Result<(), StateError> {
+    initialize_for(queues, &Account::COMMON, key, state_epoch, start).await
+}
+
+/// Like [`initialize`], and charges the state to `account`.
+pub(crate) async fn initialize_for(
+    queues: &Queues,
+    account: &Account,
+    key: ShareKey,
+    state_epoch: StateEpoch,
+    start: StartAt,
+) -> Result<(), StateError> {
     let start = resolve(queues, key.clone(), start).await?;
-    execute(queues, key.clone(), Operation::Initialize { state_epoch, start }).await?;
+    let operation = Operation::Initialize { state_epoch, start };
+    retry(|| execute_once_for(queues, account, &key, &operation)).await?;
     invalidate(queues, &key, state_epoch).await
 }
 
@@ -133,7 +151,18 @@ pub async fn initialize(
 /// Fails if the share coordinator or the partition's leader stays unavailable, or if the change is rejected, for
 /// example because `state_epoch` is fenced.
 pub async fn delete(queues: &Queues, key: ShareKey, state_epoch: StateEpoch) -> Result<(), StateError> {
-    match execute(queues, key.clone(), Operation::Delete { state_epoch }).await {
+    delete_for(queues, &Account::COMMON, key, state_epoch).await
+}
+
+/// Like [`delete`], and charges the marker of the deletion to `account`.
+pub(crate) async fn delete_for(
+    queues: &Queues,
+    account: &Account,
+    key: ShareKey,
+    state_epoch: StateEpoch,
+) -> Result<(), StateError> {
+    let operation = Operation::Delete { state_epoch };
+    match retry(|| execute_once_for(queues, account, &key, &operation)).await {
         Ok(_) => invalidate(queues, &key, state_epoch.saturating_add(1)).await,
         // Coordinators remove the state of a deleted topic themselves.
         Err(StateError::UnknownPartition) => Ok(()),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use odradek_coordinator::{
     AppendError, AppendToken, ClusterMetadata, CoordinatorMachine, Effect, JournalRecord, RequestToken,
 };
-use odradek_model::{MonotonicTime, TopicId, TopicIdPartition};
+use odradek_model::{Account, MonotonicTime, TopicId, TopicIdPartition};
 
 use crate::*;
 
@@ -58,6 +58,13 @@ impl Journal {
 
     pub(super) fn ask(&mut self, operation: Operation) -> StateResult {
         self.send(operation);
+        self.complete(Ok(()));
+        self.responses.pop().unwrap()
+    }
+
+    pub(super) fn ask_for(&mut self, account: &Account, group: &str, operation: Operation) -> StateResult {
+        let request = (ShareKey { group: group.into(), ..key() }, operation);
+        self.carry_out(|machine, now| machine.handle_for(account, RequestToken(0), request, now, 0));
         self.complete(Ok(()));
         self.responses.pop().unwrap()
     }

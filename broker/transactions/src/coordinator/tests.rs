@@ -57,6 +57,6 @@ scenarios! {
 /// A broker may have millions of ids that are not in use.
 #[test]
 fn a_transactional_id_is_small() {
-    assert_eq!(size_of::<TransactionMetadata>(), 80);
-    assert_eq!(size_of::<JournalValue<TransactionMetadata>>(), 112);
+    assert_eq!(size_of::<TransactionMetadata>(), 96);
+    assert_eq!(size_of::<JournalValue<TransactionMetadata>>(), 128);
 }

@@ -31,6 +31,7 @@ fn metadata() -> TransactionMetadata {
         last_epoch: NO_PRODUCER_EPOCH,
         state: TransactionState::PrepareCommit,
         version: TransactionVersion::V2,
+        account: Account::COMMON,
     }
 }
 

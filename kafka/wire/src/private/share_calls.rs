@@ -33,6 +33,10 @@ pub struct ShareCall {
     pub offset_epoch: i32,
     pub change: ShareChange,
     pub batch: Bytes,
+    /// In `INITIALIZE` and `DELETE`, the user whose share of the coordinator's memory the state uses. Null for the common
+    /// account, and from an older broker.
+    #[wire(nullable = "0+", tag = 30, tagged = "0+", default = None)]
+    pub group_account: Option<Text>,
 }
 
 impl ShareCall {

@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator::{AppendToken, CoordinatorMachine, MemoryBudget, RequestToken, StateMemory};
-use odradek_model::{MonotonicTime, TopicId};
+use odradek_coordinator::{AppendToken, CoordinatorMachine, MemoryBudget, MemoryUsage, RequestToken, StateMemory};
+use odradek_model::{Account, MonotonicTime, TopicId};
 
-use super::{consumer_script, streams_script};
+use super::{consumer_script, journal, streams_script};
 use crate::coordinator::{GroupCoordinator, GroupEffect};
 use crate::messages::*;
 use crate::{GroupError, GroupSettings};
@@ -23,6 +23,9 @@ struct Rig {
     /// The appends in flight, with the number and the size of their records.
     in_flight: VecDeque<(AppendToken, usize, usize)>,
     responses: Vec<GroupResponse>,
+    /// Sends the requests.
+    account: Account,
+    journal: Vec<journal::Entry>,
 }
 
 impl Rig {
@@ -42,6 +45,8 @@ impl Rig {
             requests: 0,
             in_flight: VecDeque::new(),
             responses: Vec::new(),
+            account: Account::COMMON,
+            journal: Vec::new(),
         }
     }
 
@@ -77,6 +82,7 @@ impl Rig {
 
     fn take(&mut self, effects: Vec<GroupEffect>) {
         for effect in effects {
+            self.journal.extend(journal::appended(&effect).into_iter().flat_map(|(_, entries)| entries));
             match effect {
                 GroupEffect::Reply { response, .. } => self.responses.push(response),
                 GroupEffect::Append { token, records, .. } => {
@@ -91,8 +97,13 @@ impl Rig {
 
     fn send(&mut self, request: impl Into<GroupRequest>) {
         self.requests += 1;
-        let effects =
-            self.coordinator.handle(RequestToken(self.requests), request.into(), MonotonicTime(self.now), self.now);
+        let effects = self.coordinator.handle_for(
+            &self.account,
+            RequestToken(self.requests),
+            request.into(),
+            MonotonicTime(self.now),
+            self.now,
+        );
         self.take(effects);
     }
 
@@ -262,6 +273,32 @@ fn a_full_budget_refuses_new_groups_before_new_offsets_and_no_replaced_offset() 
 }
 
 #[test]
+fn groups_of_each_type_are_limited_to_the_share_of_their_account_and_are_loaded_with_it() {
+    let creations: [fn(&mut Rig); 4] = [
+        |rig| rig.commit(0..1),
+        |rig| rig.join("i", 0),
+        |rig| rig.send(consumer_script::heartbeat(&[("group", &*rig.group), ("member", "a")].into())),
+        |rig| rig.send(streams_script::heartbeat(&[("group", &*rig.group), ("member", "a")].into())),
+    ];
+    for create in creations {
+        let mut rig = Rig::with_budget("", MemoryBudget::new(4 * MIB));
+        let mut is_rejected = |user: &str, group: usize| {
+            (rig.account, rig.group) = (Account::user(user), group.to_string().into());
+            create(&mut rig);
+            rig.errors().contains(&Some(GroupError::MemoryLimitReached))
+        };
+        assert!((1..500).any(|group| is_rejected("greedy", group)));
+        assert!(!is_rejected("other", 0));
+
+        let settings = GroupSettings::default();
+        let mut next = journal::replay(&rig.journal, settings.clone());
+        next.loaded(MonotonicTime(0), 0);
+        let accounts = [Account::user("greedy"), Account::user("other"), Account::COMMON];
+        assert_eq!(accounts.map(|account| settings.memory.used_by(&account) > 0), [true, true, false]);
+    }
+}
+
+#[test]
 fn a_member_keeps_no_space_for_repeated_protocols() {
     let mut rig = Rig::new("g");
     rig.send(JoinGroup {
@@ -288,7 +325,7 @@ fn a_member_joins_although_loaded_journals_exceed_the_budget() {
     rig.commit(0..1);
     rig.commit_appends();
     let mut loaded = StateMemory::new(budget, "journal");
-    loaded.set_measured(2 * MIB, 0);
+    loaded.set_measured(MemoryUsage::of(&Account::COMMON, 2 * MIB, 0));
     rig.join("i", 1_000);
     rig.pass(3_000);
     assert_eq!(rig.errors(), [None, None]);
@@ -310,7 +347,7 @@ fn the_items_of_a_member_that_leaves_are_assigned_at_the_memory_limit() {
         send("a", "0");
         send("a2", "0");
         let mut others = StateMemory::new(budget, "journal");
-        others.set_measured(MIB, MIB);
+        others.set_measured(MemoryUsage::of(&Account::COMMON, MIB, MIB));
         assert_eq!(send("a3", "0").0, [Some(GroupError::MemoryLimitReached)]);
         send("a", "-1");
         assert_eq!(send("a2", "3"), (vec![None], "Stable"));
@@ -352,7 +389,7 @@ fn a_member_with_many_task_offsets_goes_on_at_the_memory_limit() {
         let offset = crate::TaskOffset { subtopology: "".into(), partition: 0, offset: 0 };
         rig.send(StreamsHeartbeat { task_offsets: Some(vec![offset; offsets].into()), ..request });
         rig.commit_appends();
-        others.set_measured(MIB, MIB);
+        others.set_measured(MemoryUsage::of(&Account::COMMON, MIB, MIB));
     }
     assert_eq!(rig.errors(), [None; 3]);
 }

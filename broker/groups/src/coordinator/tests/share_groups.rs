@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use odradek_coordinator::{AppendError, CoordinatorMachine, Effect, MemoryBudget, RequestToken};
-use odradek_model::{MonotonicTime, Offset, TopicIdPartition};
+use odradek_model::{Account, MonotonicTime, Offset, TopicIdPartition};
 use odradek_share_state::{
     EpochOffset, Operation, Outcome, ShareCoordinator, ShareKey, ShareStateSettings, StartAt, StateError, StateResult,
 };
@@ -29,6 +29,10 @@ struct World {
     /// Of all partitions.
     log_end: Offset,
     fails_appends: bool,
+    /// Whether the share coordinator rejects all calls for lack of memory.
+    is_full: bool,
+    /// Sends the requests.
+    account: Account,
     jobs: VecDeque<Job>,
     /// All calls so far.
     calls: Vec<StateCall>,
@@ -50,6 +54,8 @@ impl World {
             now: MonotonicTime(0),
             log_end: 10,
             fails_appends: false,
+            is_full: false,
+            account: Account::COMMON,
             jobs: VecDeque::new(),
             calls: Vec::new(),
             replies: Vec::new(),
@@ -117,7 +123,10 @@ impl World {
         self.commit_state(effects).unwrap()
     }
 
-    fn call(&mut self, StateCall { key, state_epoch, start }: StateCall) -> Result<(), StateError> {
+    fn call(&mut self, StateCall { key, state_epoch, start, .. }: StateCall) -> Result<(), StateError> {
+        if self.is_full {
+            return Err(StateError::Full);
+        }
         let offset = match start {
             None => return self.execute(key, Operation::Delete { state_epoch }).map(drop),
             Some(StartAt::Earliest) => 0,
@@ -153,7 +162,8 @@ impl World {
     fn send(&mut self, request: impl Into<GroupRequest>) -> usize {
         let at = self.replies.len();
         self.replies.push(None);
-        let effects = self.groups.handle(RequestToken(at as u64), request.into(), self.now, self.now.0);
+        let effects =
+            self.groups.handle_for(&self.account, RequestToken(at as u64), request.into(), self.now, self.now.0);
         self.carry_out(effects);
         at
     }
@@ -377,6 +387,39 @@ fn more_members_than_partitions_share_them_evenly_and_mostly_keep_theirs() {
         assert!(loads.last().unwrap() - loads.first().unwrap() <= 1, "{loads:?}");
         assert!(before.iter().filter(|(id, target)| after[*id] != **target).count() <= 3);
         before = after;
+    }
+}
+
+#[test]
+fn clients_learn_that_the_share_coordinator_is_full_and_an_abandoned_group_backs_off() {
+    let (mut world, full) = (World::new(), Some(GroupError::MemoryLimitReached));
+    world.is_full = true;
+    assert_eq!(world.ask(reset(&[1, 1])), full);
+    world.wait(60_000);
+    assert_eq!(world.calls.len(), 2);
+    assert_eq!([world.ask(heartbeat("a", 0)), world.ask(heartbeat("a", 2))], [None, full]);
+    world.is_full = false;
+    world.wait(1_000);
+    world.settle();
+    assert_eq!((world.ask(heartbeat("a", 0)), world.starts("1")), (None, vec![1, 1]));
+}
+
+#[test]
+fn a_queue_counts_for_its_creator_until_the_first_worker_joins() {
+    let mut world = World::new();
+    let steps: [(_, GroupRequest, _); 4] = [
+        ("admin", reset(&[1]).into(), "admin"),
+        ("other", reset(&[2]).into(), "admin"),
+        ("worker", heartbeat("a", 0).into(), "worker"),
+        ("other", heartbeat("b", 0).into(), "worker"),
+    ];
+    for (sender, request, charged) in steps {
+        world.account = Account::user(sender);
+        assert_eq!(world.ask(request), None);
+        world.fail_over();
+        world.settle();
+        assert_eq!(world.calls.last().unwrap().account.name(), Some(charged));
+        assert!(world.settings.memory.used_by(&Account::user(charged)) > 0);
     }
 }
 

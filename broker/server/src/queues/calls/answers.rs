@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use odradek_coordinator::journal_partition;
 use odradek_groups::GroupError;
-use odradek_model::{Offset, SHARE_STATE_TOPIC, Timestamp, TopicIdPartition};
+use odradek_model::{Account, Offset, SHARE_STATE_TOPIC, Timestamp, TopicIdPartition};
 use odradek_partition::{Isolation, OffsetSpec};
 use odradek_peers::PeerLane;
 use odradek_wire::ErrorCode;
@@ -85,7 +85,10 @@ pub(super) async fn answer(queues: &Arc<Queues>, call: ShareCall) -> ShareAnswer
             Err(_) => Err(ErrorCode::CoordinatorNotAvailable),
         },
         _ => match decode_operation(&call) {
-            Some(operation) => Ok(encode_result(&queues.coordinators.execute(key, operation).await)),
+            Some(operation) => {
+                let account = Account::from_name(call.group_account.as_deref());
+                Ok(encode_result(&queues.coordinators.execute(&account, key, operation).await))
+            }
             None => Err(ErrorCode::InvalidRequest),
         },
     };

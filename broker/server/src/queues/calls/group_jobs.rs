@@ -9,7 +9,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::queues::client::{TIMEOUT, delete, initialize};
+use crate::queues::client::{TIMEOUT, delete_for, initialize_for};
 use crate::queues::{MAX_QUEUED_CALLS, Queues};
 
 /// The calls of all jobs leave most of a lane's queue to writes.
@@ -40,8 +40,8 @@ async fn run_job(queues: Arc<Queues>, permits: Arc<Semaphore>, job: Job) {
             let (permit, queues) = (Arc::clone(&permits).acquire_owned().await, Arc::clone(&queues));
             calls.spawn(async move {
                 let result = match call.start {
-                    Some(start) => initialize(&queues, call.key, call.state_epoch, start).await,
-                    None => delete(&queues, call.key, call.state_epoch).await,
+                    Some(start) => initialize_for(&queues, &call.account, call.key, call.state_epoch, start).await,
+                    None => delete_for(&queues, &call.account, call.key, call.state_epoch).await,
                 };
                 drop(permit);
                 (index, result)

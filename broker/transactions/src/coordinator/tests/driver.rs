@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use odradek_coordinator::{AppendError, AppendToken, CoordinatorMachine, JournalRecord, RequestToken};
-use odradek_model::MonotonicTime;
+use odradek_model::{Account, MonotonicTime};
 
 use crate::TransactionSettings;
 use crate::coordinator::TransactionCoordinator;
@@ -61,9 +61,13 @@ impl Driver {
     }
 
     pub(super) fn request(&mut self, request: TransactionRequest) -> u64 {
+        self.request_for(&Account::COMMON, request)
+    }
+
+    pub(super) fn request_for(&mut self, account: &Account, request: TransactionRequest) -> u64 {
         self.requests += 1;
         let (now, wall_ms) = self.time();
-        let effects = self.coordinator.handle(RequestToken(self.requests), request, now, wall_ms);
+        let effects = self.coordinator.handle_for(account, RequestToken(self.requests), request, now, wall_ms);
         self.take(effects);
         self.requests
     }

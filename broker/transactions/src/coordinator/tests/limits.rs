@@ -3,8 +3,8 @@
 
 use std::ops::Range;
 
-use odradek_coordinator::{MemoryBudget, StateMemory};
-use odradek_model::ProducerIdAndEpoch;
+use odradek_coordinator::{MemoryBudget, MemoryUsage, StateMemory};
+use odradek_model::{Account, ProducerIdAndEpoch};
 
 use super::driver::{Driver, Event};
 use crate::TransactionSettings;
@@ -67,7 +67,7 @@ fn a_stalled_journal_refuses_large_records_before_small_ones() {
 fn a_full_budget_refuses_new_ids_before_transactions() {
     let mut driver = with_ids_in_budget(1_000, MemoryBudget::new(100_000));
     let ids = driver.events.iter().filter(|event| matches!(event, Event::Append(..))).count();
-    assert_eq!(ids, 258, "three quarters of the budget");
+    assert_eq!(ids, 232, "three quarters of the budget");
     assert!(add(&mut driver, 0, 0..2_000));
     assert!(!add(&mut driver, 1, 0..2_000));
     assert!(add(&mut driver, 1, 0..1));
@@ -78,6 +78,25 @@ fn a_transaction_begins_although_loaded_journals_exceed_the_budget() {
     let budget = MemoryBudget::new(100_000);
     let mut driver = with_ids_in_budget(1, budget.clone());
     let mut loaded = StateMemory::new(budget, "journal");
-    loaded.set_measured(150_000, 0);
+    loaded.set_measured(MemoryUsage::of(&Account::COMMON, 150_000, 0));
     assert!(add(&mut driver, 0, 0..1));
+}
+
+#[test]
+fn an_account_gets_only_its_share_of_ids_even_after_a_restart() {
+    fn init(driver: &mut Driver, user: &str, id: i64) -> bool {
+        let init = InitProducerId {
+            transactional_id: id.to_string().into(),
+            timeout_ms: 60_000,
+            current: None,
+            spare_producer_id: Some(id),
+        };
+        driver.events.clear();
+        driver.request_for(&Account::user(user), TransactionRequest::InitProducerId(init));
+        driver.events.iter().any(|event| matches!(event, Event::Append(..)))
+    }
+    let mut driver = with_ids_in_budget(0, MemoryBudget::new(100_000));
+    assert_eq!((100..400).filter(|id| init(&mut driver, "greedy", *id)).count(), 113, "three eighths of the budget");
+    driver.restart(true);
+    assert!(!init(&mut driver, "greedy", 400) && init(&mut driver, "greedy", 100) && init(&mut driver, "other", 400));
 }
