@@ -11,6 +11,7 @@
 //! epochs. [`BrokerSessions`] detects failed brokers, and the resulting state changes are decided as commands too.
 //! [`ActiveController`] combines these parts into a state machine that takes events and returns effects.
 
+mod account_usage;
 mod acls;
 mod active;
 mod allocate_producer_ids;
@@ -76,7 +77,7 @@ pub use heartbeat::{Heartbeat, LeaderlessLog, ReplicaLog, ReplicaLogEnd};
 pub use log_reports::leaderless_logs;
 pub use may_stop::{AffectedPartition, AffectedPartitions, MayStop, StopReason, StopVerdict, may_stop};
 pub use min_isr::{default_min_isr, default_min_isr_for_replicas, effective_min_isr};
-use odradek_model::{BrokerEpoch, ClusterId, Timestamp, TopicDefaults, TopicOverrides};
+use odradek_model::{Account, BrokerEpoch, ClusterId, Timestamp, TopicDefaults, TopicOverrides};
 use odradek_security::acl::Acl;
 pub use partition_health::PartitionHealth;
 use planted::Planted;
@@ -180,12 +181,26 @@ pub enum ControllerCommand {
         /// Random seed of replica placement.
         placement_seed: u64,
     },
+    /// A command that may use only this account's share of the cluster's capacity. It has the reply of that command.
+    ForAccount(Account, Box<ControllerCommand>),
 }
 
 impl ControllerCommand {
+    /// Charges the topics, partitions and settings that this command adds to `account`. Other commands stay as they are.
+    #[must_use]
+    pub fn for_account(self, account: Account) -> Self {
+        let is_charged = matches!(self, Self::CreateTopics(_) | Self::CreatePartitions(_) | Self::AlterSettings(_));
+        if is_charged && !account.is_common() { Self::ForAccount(account, Box::new(self)) } else { self }
+    }
+
+    fn without_account(&self) -> &Self {
+        if let Self::ForAccount(_, command) = self { command } else { self }
+    }
+
     /// The feature level below which the command is refused: it may write records that older versions do not know.
     fn needed_feature_level(&self) -> u32 {
         match self {
+            Self::ForAccount(_, command) => command.needed_feature_level(),
             Self::RegisterBroker(_)
             | Self::CreateTopics(_)
             | Self::DeleteTopics(_)
@@ -287,6 +302,15 @@ pub fn decide(
     command: &ControllerCommand,
     _now_ms: Timestamp,
 ) -> Decision<ControllerReply> {
+    decide_for(image, settings, &Account::COMMON, command)
+}
+
+fn decide_for(
+    image: &Image,
+    settings: &ControllerSettings,
+    account: &Account,
+    command: &ControllerCommand,
+) -> Decision<ControllerReply> {
     let (needed, present) = (command.needed_feature_level(), image.feature_level());
     if present < needed {
         return Decision { records: Vec::new(), reply: ControllerReply::FeatureLevelTooLow { needed, present } };
@@ -295,11 +319,12 @@ pub fn decide(
     let topic_defaults = image.topic_defaults(&configured.topic_defaults, None);
     let settings = &ControllerSettings { topic_defaults, ..configured.clone() };
     match command {
+        ControllerCommand::ForAccount(account, command) => decide_for(image, configured, account, command),
         ControllerCommand::RegisterBroker(command) => {
             register_broker::decide(image, settings, command).map(ControllerReply::RegisterBroker)
         }
         ControllerCommand::CreateTopics(command) => {
-            create_topics::decide(image, settings, command).map(ControllerReply::CreateTopics)
+            create_topics::decide(image, settings, account, command).map(ControllerReply::CreateTopics)
         }
         ControllerCommand::DeleteTopics(command) => {
             delete_topics::decide(image, command).map(ControllerReply::DeleteTopics)
@@ -320,10 +345,10 @@ pub fn decide(
             elect_leaders::decide(image, settings, command).map(ControllerReply::ElectLeaders)
         }
         ControllerCommand::CreatePartitions(command) => {
-            create_partitions::decide(image, settings, command).map(ControllerReply::CreatePartitions)
+            create_partitions::decide(image, settings, account, command).map(ControllerReply::CreatePartitions)
         }
         ControllerCommand::AlterSettings(command) => {
-            alter_settings::decide(image, configured, command).map(ControllerReply::AlterSettings)
+            alter_settings::decide(image, configured, account, command).map(ControllerReply::AlterSettings)
         }
         ControllerCommand::CreateAcls(command) => {
             acls::create(image, settings, command).map(ControllerReply::CreateAcls)

@@ -25,8 +25,8 @@ pub(crate) use client_quotas::client_quota_record;
 use deleted_topics::DeletedTopics;
 use indexes::Indexes;
 use odradek_model::{
-    BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LeaderEpoch, LogPosition, Offset, PartitionEpoch,
-    ProducerId, TopicDefaults, TopicId, TopicIdPartition, TopicName, TopicOverrides,
+    Account, BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LeaderEpoch, LogPosition, Offset,
+    PartitionEpoch, ProducerId, TopicDefaults, TopicId, TopicIdPartition, TopicName, TopicOverrides,
 };
 use odradek_security::acl::AclIndex;
 use odradek_security::quota::QuotaIndex;
@@ -35,6 +35,7 @@ use rpds::{RedBlackTreeMapSync, VectorSync};
 pub use scram_credentials::ScramUsers;
 use scram_credentials::UserCredentials;
 pub(crate) use scram_credentials::scram_credential_record;
+pub(crate) use size::topic_size;
 pub(crate) use snapshot::{acl_record, doubted_record, last_known_record, partition_record};
 use uuid::Uuid;
 
@@ -237,6 +238,8 @@ pub struct TopicImage {
     /// [`FLUSH_MESSAGES`] has been [`FLUSH_EACH`] since the topic was created. So no replica ever acknowledged a
     /// record before its fsync.
     pub always_flushed: bool,
+    /// The account that has created the topic.
+    pub(crate) account: Account,
     /// Encoded fields that this version does not know.
     unknown: Bytes,
 }
@@ -309,6 +312,8 @@ pub struct Image {
     recent_changes: RecentChanges,
     broker_settings: RedBlackTreeMapSync<BrokerSettingsScope, Arc<BTreeMap<String, String>>>,
     group_settings: RedBlackTreeMapSync<String, BTreeMap<String, String>>,
+    /// The first account that has set a value, for each group with settings. Does not list the common account.
+    group_accounts: RedBlackTreeMapSync<String, Account>,
     acls: AclIndex,
     scram_credentials: RedBlackTreeMapSync<String, UserCredentials>,
     client_quotas: QuotaIndex,

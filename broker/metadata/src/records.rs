@@ -122,7 +122,7 @@ kinds! {
     FeatureLevel(FeatureLevelRecord) = 3, fields [1];
     RegisterBroker(RegisterBrokerRecord) = 4, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17];
     UnregisterBroker(UnregisterBrokerRecord) = 5, fields [1, 2];
-    Topic(TopicRecord) = 6, fields [1, 2, 3];
+    Topic(TopicRecord) = 6, fields [1, 2, 3, 4];
     RemoveTopic(RemoveTopicRecord) = 7, fields [1];
     Partition(PartitionRecord) = 8, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15];
     TopicSetting(TopicSettingRecord) = 9, fields [1, 2, 3];
@@ -133,7 +133,7 @@ kinds! {
     ScramCredential(ScramCredentialRecord) = 20, fields [1, 2, 3, 4, 5, 6];
     RemoveScramCredential(RemoveScramCredentialRecord) = 21, fields [1, 2];
     ClientQuota(ClientQuotaRecord) = 22, fields [1, 2, 3];
-    GroupSetting(GroupSettingRecord) = 23, fields [1, 2, 3];
+    GroupSetting(GroupSettingRecord) = 23, fields [1, 2, 3, 4];
 }
 
 /// One record, with the fields that this version does not know.

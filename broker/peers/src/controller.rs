@@ -24,7 +24,7 @@ use odradek_metadata::{
     ControllerCommand, ControllerReply, FeatureLevelTooLow, Heartbeat, HeartbeatReply, Probe, StaleHeartbeat,
     TypedCommand, WrittenSnapshot, typed_reply,
 };
-use odradek_model::{BrokerId, ControllerEpoch, Offset, ProbeOutcome};
+use odradek_model::{Account, BrokerId, ControllerEpoch, Offset, ProbeOutcome};
 use odradek_net::Flow;
 use odradek_quorum::quorum::{Message, QuorumInput};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -346,7 +346,9 @@ impl ControllerHandle {
         command: ControllerCommand,
     ) -> Result<ResponseReceiver<CommittedReply>, ControllerError> {
         let (sender, reply) = oneshot::channel();
-        let command = Box::new(command);
+        let account =
+            if let Some(Flow::Principal(principal)) = client { Account::of(principal) } else { Account::COMMON };
+        let command = Box::new(command.for_account(account));
         if matches!(
             *command,
             ControllerCommand::RegisterBroker(_)

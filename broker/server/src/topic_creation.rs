@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{BrokerSettings, CreateTopics, NewTopic};
-use odradek_model::{CoordinatorKind, MANAGED_TOPICS, TopicId};
+use odradek_model::{Account, CoordinatorKind, MANAGED_TOPICS, Shares, TopicId};
 use odradek_net::ConnectionContext;
 use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_peers::PRIVATE_LISTENER;
@@ -32,8 +32,8 @@ const FORWARDING_TIMEOUT: Duration = Duration::from_secs(15);
 /// The automatic topic creations of one broker.
 #[derive(Debug)]
 pub(crate) struct TopicCreator {
-    /// The topics that are being created for clients.
-    auto_creations: Mutex<HashSet<String>>,
+    /// The topics that are being created for clients, and their number for each account.
+    auto_creations: Mutex<(HashSet<String>, Shares<Account>)>,
     /// Limits the warnings about internal topics that cannot be created.
     internal_topic_failures: LogRateLimiter,
     cluster: Arc<Cluster>,
@@ -44,7 +44,7 @@ pub(crate) struct TopicCreator {
 impl TopicCreator {
     pub(crate) fn new(cluster: &Arc<Cluster>, settings: &Arc<BrokerSettings>, random: &Arc<dyn Random>) -> Self {
         Self {
-            auto_creations: Mutex::default(),
+            auto_creations: Mutex::new((HashSet::new(), Shares::new(MAX_AUTO_CREATIONS))),
             internal_topic_failures: LogRateLimiter::default(),
             cluster: Arc::clone(cluster),
             settings: Arc::clone(settings),
@@ -58,20 +58,26 @@ impl TopicCreator {
     }
 }
 
-/// Creates a topic in the background (`auto.create.topics.enable`).
-pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, name: &str) {
+/// Creates a topic in the background (`auto.create.topics.enable`). The topic is charged to the account of `client`, or
+/// else to the common account.
+pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, client: Option<&ConnectionContext>, name: &str) {
+    let account = client.map(ConnectionContext::account).unwrap_or_default();
     {
-        let mut creations = creator.auto_creations.lock();
-        if creations.len() >= MAX_AUTO_CREATIONS || !creations.insert(name.to_owned()) {
+        let (names, shares) = &mut *creator.auto_creations.lock();
+        if names.contains(name) || shares.try_take(&account, 1).is_err() {
             return;
         }
+        names.insert(name.to_owned());
     }
+    let client = client.cloned();
     let creator = Arc::clone(creator);
     let name = name.to_owned();
     #[expect(clippy::disallowed_methods, reason = "a panic ends only this creation")]
     tokio::spawn(async move {
-        let _ = catch_panic(create_topic(&creator, &name, -1, -1, Vec::new())).await;
-        creator.auto_creations.lock().remove(&name);
+        let _ = catch_panic(create_topic(&creator, client.as_ref(), &name, -1, -1, Vec::new())).await;
+        let (names, shares) = &mut *creator.auto_creations.lock();
+        names.remove(&name);
+        shares.release(&account, 1);
     });
 }
 
@@ -87,11 +93,12 @@ pub(crate) async fn create_internal_topic(creator: &TopicCreator, kind: Coordina
     }
     let settings = settings.into_iter().map(|(name, value)| (name.to_owned(), Some(value))).collect();
     let partitions = creator.settings.number(description.partitions_setting) as i32;
-    create_topic(creator, kind.topic(), partitions, -1, settings).await;
+    create_topic(creator, None, kind.topic(), partitions, -1, settings).await;
 }
 
 async fn create_topic(
     creator: &TopicCreator,
+    client: Option<&ConnectionContext>,
     name: &str,
     partitions: i32,
     replication_factor: i16,
@@ -99,7 +106,7 @@ async fn create_topic(
 ) {
     if !creator.cluster.controller_client.is_controller() {
         let given = settings.clone();
-        match request_topic(creator, name, partitions, replication_factor, given).await {
+        match request_topic(creator, client, name, partitions, replication_factor, given).await {
             // This broker has become the controller.
             Err(_) if creator.cluster.controller_client.is_controller() => {}
             outcome => {
@@ -120,7 +127,7 @@ async fn create_topic(
         settings,
     };
     let command = CreateTopics { topics: vec![topic], validate_only: false, placement_seed: creator.random.number() };
-    match creator.cluster.execute_creation(None, command, i32::MAX).await {
+    match creator.cluster.execute_creation(client.map(ConnectionContext::flow), command, i32::MAX).await {
         Ok(outcomes) => {
             for (name, outcome) in outcomes {
                 match outcome {
@@ -151,6 +158,7 @@ fn log_refusal(creator: &TopicCreator, topic: &str, error: &str) {
 /// logged.
 async fn request_topic(
     creator: &TopicCreator,
+    client: Option<&ConnectionContext>,
     name: &str,
     partitions: i32,
     replication_factor: i16,
@@ -171,11 +179,12 @@ async fn request_topic(
         timeout_ms: FORWARDING_TIMEOUT.as_millis() as i32,
         ..CreateTopicsRequest::default()
     };
-    // The request is the broker's own, so it has no client address.
+    // Without a client the request is the broker's own, so it has no client address.
     let no_address = std::net::SocketAddr::from(([0, 0, 0, 0], 0));
     let peer = ConnectionContext::new(PRIVATE_LISTENER.into(), no_address, CancellationToken::new());
     peer.authenticate(creator.cluster.own_principal());
-    let response = creator.cluster.controller_client.request(&peer, &request, FORWARDING_TIMEOUT).await;
+    let sender = client.unwrap_or(&peer);
+    let response = creator.cluster.controller_client.request(sender, &request, FORWARDING_TIMEOUT).await;
     let (response, end) = response.map_err(|error| error.to_string())?;
     creator.cluster.metadata.wait_until_applied(end).await;
     match response.topics.first() {

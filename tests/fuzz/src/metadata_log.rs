@@ -133,6 +133,7 @@ fn records(epoch: u8) -> Vec<Record> {
             group_id: name.clone(),
             name: "consumer.session.timeout.ms".into(),
             value: Some("50000".into()),
+            account: None,
         }
         .into(),
         partition.clone().into(),

@@ -328,7 +328,7 @@ impl ActiveController {
         if matches!(command, ControllerCommand::RegisterBroker(_) | ControllerCommand::UnregisterBroker(_)) {
             self.sessions.update(&self.image, now);
         }
-        match command {
+        match command.without_account() {
             // The broker may become leader where it is the preferred one, and take replicas of internal topics.
             ControllerCommand::ChangeBrokerState(ChangeBrokerState { state: BrokerState::Unfenced, .. }) => {
                 self.maintenance_at = self.maintenance_at.min(now + AFTER_JOIN_MS);

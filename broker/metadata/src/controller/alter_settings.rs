@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_model::{
-    BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL,
+    Account, BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL,
     SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings, check_group_settings,
     dynamic_broker_setting, operator_setting,
 };
@@ -121,6 +121,7 @@ pub(super) type AlterSettingsReply = Vec<(SettingsResource, Result<(), AlterSett
 pub(super) fn decide(
     image: &Image,
     settings: &ControllerSettings,
+    account: &Account,
     command: &AlterSettings,
 ) -> Decision<AlterSettingsReply> {
     let too_many = command.resources.iter().map(|resource| resource.changes.len()).sum::<usize>() > MAX_SETTING_CHANGES;
@@ -128,7 +129,7 @@ pub(super) fn decide(
     command.resources.iter().for_each(|resource| *times.entry(&resource.resource).or_default() += 1);
     let mut records = Vec::new();
     let mut bytes_left = MAX_RECORDS_BYTES;
-    let mut headroom = Headroom::new(image, settings);
+    let mut headroom = Headroom::new(image, settings).for_account(account);
     let defaults = image.topic_defaults(&settings.topic_defaults, None);
     let reply = command
         .resources
@@ -139,7 +140,7 @@ pub(super) fn decide(
             } else if times[&changes.resource] > 1 {
                 Err(AlterSettingsError::Duplicate("the resource".to_owned()))
             } else {
-                alter(image, settings, &defaults, changes, command.validate_only).and_then(|new| {
+                alter(image, settings, account, &defaults, changes, command.validate_only).and_then(|new| {
                     let bytes = new.iter().map(Record::encoded_len).sum();
                     let rest = bytes_left.checked_sub(bytes).ok_or(AlterSettingsError::TooMany)?;
                     match &changes.resource {
@@ -165,6 +166,7 @@ pub(super) fn decide(
 fn alter(
     image: &Image,
     settings: &ControllerSettings,
+    account: &Account,
     defaults: &TopicDefaults,
     changes: &ResourceChanges,
     validate_only: bool,
@@ -185,7 +187,7 @@ fn alter(
         }
         SettingsResource::Broker(of) => alter_broker(image, settings, *of, &with_deletions(image.broker_settings(*of))),
         SettingsResource::Group(id) => {
-            alter_group(image, settings, id, &with_deletions(image.group_settings(id)), validate_only)
+            alter_group(image, settings, account, id, &with_deletions(image.group_settings(id)), validate_only)
         }
     }
 }
@@ -300,6 +302,7 @@ fn alter_broker(
 fn alter_group(
     image: &Image,
     settings: &ControllerSettings,
+    account: &Account,
     group_id: &str,
     changes: &[(String, SettingOperation)],
     validate_only: bool,
@@ -333,7 +336,8 @@ fn alter_group(
             {
                 dead_letter_topic(image, &settings.configured, topic).map_err(InvalidChange)?;
             }
-            records.push(GroupSettingRecord { group_id: group_id.to_owned(), name: name.clone(), value }.into());
+            let (group_id, account) = (group_id.to_owned(), account.name().map(str::to_owned));
+            records.push(GroupSettingRecord { group_id, name: name.clone(), value, account }.into());
         }
     }
     check_group_settings(&new_settings, &settings.configured).map_err(InvalidChange)?;

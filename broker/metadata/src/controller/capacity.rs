@@ -5,12 +5,15 @@
 //! A change must not give a broker more replicas than it can open, or make the metadata larger than fits into the
 //! broker's memory. Only growth that clients request is checked. A cluster that is already above a limit keeps its
 //! existing metadata, and deleting or shrinking that metadata is still allowed.
+//!
+//! The topics and group settings of an authenticated account may use only its share of each limit.
 
 use std::collections::BTreeMap;
 
-use odradek_model::BrokerId;
+use odradek_model::{Account, BrokerId, ShareExceeded, Shares};
 use thiserror::Error;
 
+use super::account_usage::AccountUsage;
 use super::{ControllerSettings, PlantedBug};
 use crate::records::RecordBody;
 use crate::{Image, Record};
@@ -44,6 +47,17 @@ pub enum CapacityError {
         /// Its capacity.
         limit: usize,
     },
+    /// An account would exceed its share of a broker's replicas.
+    #[error("the account would exceed its share of the replicas on broker {0} ({1}); delete topics or add brokers")]
+    ReplicaShare(BrokerId, ShareExceeded),
+    /// An account would exceed its share of the groups with settings.
+    #[error(
+        "the account would exceed its share of the groups with settings ({0}); delete the settings of unused groups"
+    )]
+    GroupShare(ShareExceeded),
+    /// An account would exceed its share of the metadata.
+    #[error("the account would exceed its share of the metadata, in bytes ({0}); delete topics or settings")]
+    MetadataShare(ShareExceeded),
     /// Too many groups would have settings.
     #[error("at most {MAX_GROUPS_WITH_SETTINGS} groups can have settings; delete the settings of unused groups")]
     Groups,
@@ -71,32 +85,80 @@ pub(super) struct Headroom<'a> {
     new_replicas: BTreeMap<BrokerId, usize>,
     /// The groups that get their first settings by these changes.
     new_groups: usize,
+    /// The usage of the request's account, with these changes.
+    own: AccountUsage,
 }
 
 impl<'a> Headroom<'a> {
     pub(super) fn new(image: &'a Image, settings: &'a ControllerSettings) -> Self {
         let reported = image.brokers().map(|broker| broker.capacity.max_metadata_bytes as usize);
         let max_size = reported.filter(|bytes| *bytes > 0).fold(MAX_METADATA_BYTES, usize::min);
-        Self { image, settings, max_size, size: image.size(), new_replicas: BTreeMap::new(), new_groups: 0 }
+        Self {
+            image,
+            settings,
+            max_size,
+            size: image.size(),
+            new_replicas: BTreeMap::new(),
+            new_groups: 0,
+            own: AccountUsage::default(),
+        }
     }
 
-    /// The number of further replicas that the broker can take.
+    /// Limits the changes of topics and groups to the share of `account`.
+    pub(super) fn for_account(self, account: &Account) -> Self {
+        Self { own: AccountUsage::measure(self.image, account), ..self }
+    }
+
+    pub(super) fn account(&self) -> &Account {
+        &self.own.account
+    }
+
+    /// The number of further replicas that the broker can take from the account.
     pub(super) fn free_replicas(&self, broker: BrokerId) -> usize {
-        self.max_replicas(broker).saturating_sub(self.replicas(broker))
+        self.replica_shares(broker).available_to(self.account())
     }
 
-    /// Takes the capacity for the records of a change of topics or partitions; all of it or none.
+    fn replica_shares(&self, broker: BrokerId) -> Shares<Account> {
+        let own = self.own.replicas.get(&broker).copied().unwrap_or(0);
+        self.own.shares(self.max_replicas(broker), self.replicas(broker), own)
+    }
+
+    /// Takes the capacity for the records of a change of one topic or its partitions; all of it or none.
     pub(super) fn take_for_topics(&mut self, records: &[Record]) -> Result<(), CapacityError> {
-        self.take(records, self.max_size - self.max_size / RESERVE_FRACTION, |_| 0)
+        let max_size = self.max_size - self.max_size / RESERVE_FRACTION;
+        if self.account().is_common() {
+            return self.take(records, max_size, |_| 0);
+        }
+        if let Some(first) = records.first() {
+            self.own.include_changed_topic(self.image, first);
+        }
+        let (growth, new_replicas) =
+            (self.size_after(records).saturating_sub(self.size), self.new_replicas_in(records));
+        let sizes = self.own.shares(max_size, self.size, self.own.size);
+        sizes.check(self.account(), growth).map_err(CapacityError::MetadataShare)?;
+        for (&broker, &new) in &new_replicas {
+            let checked = self.replica_shares(broker).check(self.account(), new);
+            checked.map_err(|exceeded| CapacityError::ReplicaShare(broker, exceeded))?;
+        }
+        self.take(records, max_size, |_| 0)?;
+        self.own.size += growth;
+        for (broker, new) in new_replicas {
+            *self.own.replicas.entry(broker).or_default() += new;
+        }
+        Ok(())
     }
 
     /// Takes the capacity for the changed settings of one group. Like topics, groups leave the reserve free.
     pub(super) fn take_for_group(&mut self, group_id: &str, records: &[Record]) -> Result<(), CapacityError> {
         let is_new = !records.is_empty() && self.image.group_settings(group_id).is_none();
-        if is_new && self.image.groups_with_settings().len() + self.new_groups >= MAX_GROUPS_WITH_SETTINGS {
+        let groups = self.image.groups_with_settings().len() + self.new_groups;
+        if is_new && groups >= MAX_GROUPS_WITH_SETTINGS {
             return Err(CapacityError::Groups);
         }
+        let shares = self.own.shares(MAX_GROUPS_WITH_SETTINGS, groups, self.own.groups);
+        shares.check(self.account(), usize::from(is_new)).map_err(CapacityError::GroupShare)?;
         self.take_for_topics(records)?;
+        self.own.groups += usize::from(is_new);
         self.new_groups += usize::from(is_new);
         Ok(())
     }
@@ -114,8 +176,7 @@ impl<'a> Headroom<'a> {
 
     /// `exempt` is the number of new replicas that a broker of some capacity takes even if it is full.
     fn take(&mut self, records: &[Record], max_size: usize, exempt: fn(usize) -> usize) -> Result<(), CapacityError> {
-        let changes = records.iter().map(|record| self.image.size_change(record));
-        let size = changes.fold(self.size, |size, change| change.applied_to(size));
+        let size = self.size_after(records);
         let max_size = if self.settings.planted.has(PlantedBug::MetadataUnlimited) { usize::MAX } else { max_size };
         if size > self.size.max(max_size) {
             return Err(CapacityError::Metadata { wanted: size, limit: max_size });
@@ -134,6 +195,10 @@ impl<'a> Headroom<'a> {
             *self.new_replicas.entry(broker).or_default() += new;
         }
         Ok(())
+    }
+
+    fn size_after(&self, records: &[Record]) -> usize {
+        records.iter().fold(self.size, |size, record| self.image.size_change(record).applied_to(size))
     }
 
     /// Replicas that a reassignment removes free nothing yet: they stay until it is complete.

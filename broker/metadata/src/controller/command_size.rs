@@ -12,6 +12,7 @@ impl ControllerCommand {
         let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
         let brokers = |ids: &Vec<i32>| size_of_val(ids.as_slice());
         match self {
+            Self::ForAccount(_, command) => command.client_bytes(),
             Self::CreateTopics(command) => list(&command.topics, |topic| {
                 let settings = list(&topic.settings, |(name, value)| name.len() + text(value));
                 topic.name.len() + settings + list(&topic.assignments, |(_, ids)| brokers(ids))

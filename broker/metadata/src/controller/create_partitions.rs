@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use odradek_model::BrokerId;
+use odradek_model::{Account, BrokerId};
 use thiserror::Error;
 
 use super::capacity::{CapacityError, Headroom};
@@ -66,11 +66,12 @@ pub(super) type CreatePartitionsReply = Vec<(String, Result<(), CreatePartitions
 pub(super) fn decide(
     image: &Image,
     settings: &ControllerSettings,
+    account: &Account,
     command: &CreatePartitions,
 ) -> Decision<CreatePartitionsReply> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     command.topics.iter().for_each(|topic| *counts.entry(&topic.topic).or_default() += 1);
-    let mut headroom = Headroom::new(image, settings);
+    let mut headroom = Headroom::new(image, settings).for_account(account);
     let mut placer = Placer::new(placement::placeable(image), command.placement_seed)
         .with_capacity(|broker| headroom.free_replicas(broker));
     // Also those that are refused afterwards, since they take the same time.

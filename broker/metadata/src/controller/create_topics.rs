@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use odradek_model::{
-    BrokerId, MANAGED_TOPICS, METADATA_TOPIC, SettingError, TopicId, TopicName, TopicNameError, TopicOverrides,
-    TopicSettings,
+    Account, BrokerId, MANAGED_TOPICS, METADATA_TOPIC, SettingError, TopicId, TopicName, TopicNameError,
+    TopicOverrides, TopicSettings,
 };
 use thiserror::Error;
 
@@ -124,6 +124,7 @@ type Outcome = Result<CreatedTopic, CreateTopicError>;
 pub(super) fn decide(
     image: &Image,
     settings: &ControllerSettings,
+    account: &Account,
     command: &CreateTopics,
 ) -> Decision<Vec<(String, Outcome)>> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -131,7 +132,7 @@ pub(super) fn decide(
         *counts.entry(&topic.name).or_default() += 1;
     }
     let too_many = total_partitions(&command.topics, settings) > MAX_PARTITIONS_PER_REQUEST;
-    let headroom = Headroom::new(image, settings);
+    let headroom = Headroom::new(image, settings).for_account(account);
     let placer = Placer::new(placement::placeable(image), command.placement_seed)
         .with_capacity(|broker| headroom.free_replicas(broker));
     let (placement_seed, forms) = (command.placement_seed, BTreeMap::new());
@@ -206,7 +207,9 @@ impl Request<'_> {
         let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
         let mut records: Vec<Record> = Vec::with_capacity(1 + overrides.len() + replicas.len());
         let always_flushed = overrides.get(FLUSH_MESSAGES).is_some_and(|value| value == FLUSH_EACH);
-        records.push(TopicRecord { id: id.clone(), name: topic.name.clone(), always_flushed }.into());
+        let is_managed = MANAGED_TOPICS.contains(&name.as_str());
+        let account = self.headroom.account().name().filter(|_| !is_managed).map(str::to_owned);
+        records.push(TopicRecord { id: id.clone(), name: topic.name.clone(), always_flushed, account }.into());
         for (name, value) in &overrides {
             let (name, value) = (name.clone(), Some(value.clone()));
             records.push(TopicSettingRecord { topic_id: id.clone(), name, value }.into());
@@ -224,7 +227,7 @@ impl Request<'_> {
             let reason = format!("the records of the request's topics would have more than {MAX_RECORDS_BYTES} bytes");
             CreateTopicError::InvalidRequest(reason)
         })?;
-        if MANAGED_TOPICS.contains(&name.as_str()) {
+        if is_managed {
             self.headroom.take_for_internal_topic(&records)?;
         } else {
             self.headroom.take_for_topics(&records)?;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_model::{
-    BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LogPosition, TopicId, TopicIdPartition, TopicName,
+    Account, BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LogPosition, TopicId, TopicIdPartition,
+    TopicName,
 };
 use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use rpds::VectorSync;
@@ -258,6 +259,7 @@ impl Image {
             partitions: VectorSync::default(),
             overrides: Arc::default(),
             always_flushed: record.always_flushed,
+            account: Account::from_name(record.account.as_deref()),
             unknown: unknown.clone(),
         };
         self.topics.insert_mut(id, Arc::new(topic));

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use odradek_model::Account;
 
 use super::Image;
 use crate::Record;
@@ -25,6 +26,11 @@ impl Image {
         !self.group_settings.ptr_eq(&earlier.group_settings)
     }
 
+    /// The groups whose settings are charged to an authenticated account.
+    pub(crate) fn groups_of(&self, account: &Account) -> impl Iterator<Item = &str> {
+        self.group_accounts.iter().filter(move |(_, of_group)| *of_group == account).map(|(id, _)| id.as_str())
+    }
+
     pub(super) fn change_group_setting(&mut self, record: &GroupSettingRecord, unknown: &Bytes) {
         let mut settings = self.group_settings(&record.group_id).cloned().unwrap_or_default();
         match &record.value {
@@ -33,8 +39,15 @@ impl Image {
         };
         if settings.is_empty() {
             self.group_settings.remove_mut(&record.group_id);
+            self.group_accounts.remove_mut(&record.group_id);
         } else {
             self.group_settings.insert_mut(record.group_id.clone(), settings);
+            if let Some(user) = &record.account
+                && record.value.is_some()
+                && !self.group_accounts.contains_key(&record.group_id)
+            {
+                self.group_accounts.insert_mut(record.group_id.clone(), Account::user(user));
+            }
         }
         let unknown = if record.value.is_some() { unknown } else { &Bytes::new() };
         self.keep_unknown("GroupSetting", &unknown_key(record), unknown);
@@ -43,7 +56,8 @@ impl Image {
     pub(super) fn group_setting_records(&self, records: &mut Vec<Record>) {
         for (group_id, settings) in &self.group_settings {
             for (name, value) in settings.clone() {
-                let record = GroupSettingRecord { group_id: group_id.clone(), name, value: Some(value) };
+                let account = self.group_accounts.get(group_id).and_then(Account::name).map(str::to_owned);
+                let record = GroupSettingRecord { group_id: group_id.clone(), name, value: Some(value), account };
                 records.push(self.with_unknown("GroupSetting", unknown_key(&record), record.into()));
             }
         }

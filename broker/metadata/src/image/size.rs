@@ -104,6 +104,12 @@ impl Image {
         }
     }
 
+    /// The size of a group's settings.
+    pub(crate) fn group_size(&self, group_id: &str) -> usize {
+        let settings = self.group_settings(group_id).into_iter().flatten();
+        settings.map(|(name, value)| group_id.len() + setting_size(name, value)).sum()
+    }
+
     /// The partition that a record names, if it exists.
     pub(crate) fn partition_of(&self, topic_id: &[u8], partition: i32) -> Option<&super::PartitionImage> {
         let topic = TopicId(Uuid::from_slice(topic_id).ok()?);
@@ -122,7 +128,7 @@ fn name_size(name: &str) -> usize {
     TOPIC_BYTES + 2 * name.len()
 }
 
-fn topic_size(topic: &TopicImage) -> usize {
+pub(crate) fn topic_size(topic: &TopicImage) -> usize {
     let settings: usize = topic.overrides.iter().map(|(name, value)| setting_size(name, value)).sum();
     name_size(&topic.name) + settings + topic.partitions.len() * PARTITION_BYTES
 }

@@ -94,6 +94,7 @@ impl Image {
             id: id.clone(),
             name: topic.name.to_string(),
             always_flushed: topic.always_flushed,
+            account: topic.account.name().map(str::to_owned),
         });
         records.push(Record { unknown: topic.unknown.clone(), ..record });
         for (name, value) in topic.overrides.as_ref() {

@@ -372,6 +372,7 @@ fn record() -> impl Strategy<Value = Record> {
         }),
         ("[a-c]", 1..3i32).prop_map(|(user, mechanism)| RemoveScramCredentialRecord { user, mechanism }.into()),
         ("[a-c]", "[a-b]", prop::option::of("[0-9]{1,3}")).prop_map(|(group_id, name, value)| GroupSettingRecord {
+            account: (name == "a").then(|| "alice".to_owned()),
             group_id,
             name,
             value

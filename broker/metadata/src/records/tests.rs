@@ -39,7 +39,7 @@ fn one_of_each() -> Vec<Record> {
             last_unfenced_registration: Some(3),
         }
         .into(),
-        TopicRecord { id: id(3), name: "t".into(), always_flushed: true }.into(),
+        TopicRecord { id: id(3), name: "t".into(), always_flushed: true, account: Some("a".into()) }.into(),
         TopicSettingRecord { topic_id: id(3), name: "retention.ms".into(), value: Some("1".into()) }.into(),
         PartitionRecord {
             topic_id: id(3),
@@ -103,7 +103,13 @@ fn one_of_each() -> Vec<Record> {
             value: Some(0.5),
         }
         .into(),
-        GroupSettingRecord { group_id: "g".into(), name: "n".into(), value: Some("v".into()) }.into(),
+        GroupSettingRecord {
+            group_id: "g".into(),
+            name: "n".into(),
+            value: Some("v".into()),
+            account: Some("a".into()),
+        }
+        .into(),
     ]
 }
 

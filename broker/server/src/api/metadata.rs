@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use odradek_metadata::{BrokerImage, Image, TopicImage};
 use odradek_model::{TopicId, TopicName};
+use odradek_net::ConnectionContext;
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
@@ -31,6 +32,7 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<MetadataResponse> {
     let (version, listener) = (context.version, Arc::clone(&context.connection.listener));
     let access = context.access.clone();
+    let creator = (!context.connection.account().is_common()).then(|| context.connection.clone());
     let topics = selected_topics(&request, version);
     let image = broker.image();
     let is_large = topics.partitions(&image) > FEW_PARTITIONS;
@@ -39,8 +41,9 @@ pub(crate) fn handle(
     let describe = {
         let broker = Arc::clone(&broker);
         move |image: Arc<Image>| {
-            let respond =
-                move || HandlerOutcome::ready(respond(&broker, &image, version, &listener, &access, &request));
+            let respond = move || {
+                HandlerOutcome::ready(respond(&broker, &image, version, &listener, &access, creator.as_ref(), &request))
+            };
             if is_large { HandlerOutcome::Expensive(Box::new(respond)) } else { respond() }
         }
     };
@@ -75,6 +78,7 @@ fn respond(
     version: i16,
     listener: &str,
     access: &Access,
+    creator: Option<&ConnectionContext>,
     request: &MetadataRequest,
 ) -> MetadataResponse {
     let mut response = MetadataResponse {
@@ -96,7 +100,7 @@ fn respond(
     }
     // A missing list stands for all topics. In version 0 an empty one does too.
     let requested = request.topics.as_ref().filter(|topics| version > 0 || !topics.is_empty());
-    let view = View { broker, image, version, listener, access };
+    let view = View { broker, image, version, listener, access, creator };
     match requested {
         None => {
             let visible = image.topics().filter(|topic| access.is_topic_visible(&topic.name, Uuid::nil()));
@@ -161,6 +165,8 @@ struct View<'a> {
     version: i16,
     listener: &'a str,
     access: &'a Access,
+    /// The client, if topics that it creates automatically are charged to its own account.
+    creator: Option<&'a ConnectionContext>,
 }
 
 impl View<'_> {
@@ -237,7 +243,7 @@ impl View<'_> {
         // Internal topics are created by their coordinators, with special settings. As in Kafka, a collision with
         // another topic's name is only logged.
         if may_create && !is_internal {
-            auto_create_topic(&self.broker.topic_creator, name);
+            auto_create_topic(&self.broker.topic_creator, self.creator, name);
         }
         MetadataResponseTopic { error_code: ErrorCode::UnknownTopicOrPartition.code(), is_internal, ..unknown }
     }

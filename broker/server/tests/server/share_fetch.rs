@@ -343,7 +343,7 @@ async fn a_new_leader_with_a_shorter_log_delivers_its_new_jobs() {
 async fn read_committed_skips_aborted_jobs() {
     let cluster = with_producer().await;
     let (name, value) = ("share.isolation.level".into(), Some("read_committed".into()));
-    cluster.shared.add(&[GroupSettingRecord { group_id: "g".into(), name, value }.into()]);
+    cluster.shared.add(&[GroupSettingRecord { group_id: "g".into(), name, value, account: None }.into()]);
     let (broker, mut a) = (cluster.broker(0), start_group(&cluster, EpochOffset::EARLIEST).await);
     assert_eq!(code(&later(&broker, &transactional_produce(), 13).await), 0);
     assert_eq!(cluster.produce(0, "plain", -1).await, 0);

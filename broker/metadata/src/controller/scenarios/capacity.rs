@@ -2,7 +2,7 @@
 //! Tests that the controller rejects changes which exceed the brokers' capacity, and that no other topic can prevent an
 //! internal topic from being created.
 
-use odradek_model::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use odradek_model::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, ShareExceeded, TRANSACTIONS_TOPIC};
 use odradek_security::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 
 use super::*;
@@ -23,6 +23,10 @@ fn with_capacity(replicas: &[u32], max_metadata_bytes: u32) -> Cluster {
 
 /// Creates topics with one replica and these numbers of partitions, in one request.
 fn create(cluster: &mut Cluster, topics: &[(&str, i32)]) -> Vec<Result<(), CreateTopicError>> {
+    create_for(cluster, Account::COMMON, topics)
+}
+
+fn create_for(cluster: &mut Cluster, account: Account, topics: &[(&str, i32)]) -> Vec<Result<(), CreateTopicError>> {
     let first_id = 1000 * cluster.image.end_offset() as u128;
     let topics = (first_id..).zip(topics).map(|(id, &(name, partitions))| NewTopic {
         name: name.into(),
@@ -33,7 +37,8 @@ fn create(cluster: &mut Cluster, topics: &[(&str, i32)]) -> Vec<Result<(), Creat
         settings: Vec::new(),
     });
     let command = CreateTopics { topics: topics.collect(), validate_only: false, placement_seed: 0 };
-    let reply = typed_reply::<CreateTopics>(cluster.decide(&command.into())).expect("supported");
+    let command = ControllerCommand::CreateTopics(command).for_account(account);
+    let reply = typed_reply::<CreateTopics>(cluster.decide(&command)).expect("supported");
     reply.into_iter().map(|(_, outcome)| outcome.map(drop)).collect()
 }
 
@@ -126,9 +131,54 @@ fn no_topic_keeps_an_internal_topic_from_being_created() {
         assert_eq!(create(&mut cluster, &[(name, 1)]), [Err(reserved)]);
     }
     // As an earlier version has accepted it.
-    let record = TopicRecord { id: vec![9; 16].into(), name: "__consumer.offsets".into(), always_flushed: false };
+    let record = TopicRecord { id: vec![9; 16].into(), name: "__consumer.offsets".into(), ..TopicRecord::default() };
     cluster.apply(&[record.into()]).expect("valid");
     assert_eq!(create(&mut cluster, &[(OFFSETS_TOPIC, 1)]), [Ok(())]);
     cluster.decide(&DeleteTopics { topics: vec![TopicReference::Name("__consumer.offsets".into())] }.into());
     assert_eq!(cluster.image.topics().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), [OFFSETS_TOPIC]);
+}
+
+fn load_from_snapshot(cluster: &mut Cluster) {
+    let image = &cluster.image;
+    cluster.image = Image::from_records(&image.to_records(), image.end_offset(), image.epoch(), 0).unwrap();
+}
+
+#[test]
+fn an_account_gets_only_its_share_of_the_replicas() {
+    let exceeded = |used, share| CapacityError::ReplicaShare(BrokerId(1), ShareExceeded { used, share, limit: 200 });
+    let mut cluster = with_capacity(&[200], 0);
+    let outcomes = create_for(&mut cluster, Account::user("greedy"), &[("a", 90), ("b", 11), ("c", 10)]);
+    assert_eq!(outcomes, [Ok(()), Err(exceeded(90, 100).into()), Ok(())]);
+    load_from_snapshot(&mut cluster);
+    assert_eq!(create_for(&mut cluster, Account::user("greedy"), &[("b", 1)]), [Err(exceeded(100, 100).into())]);
+    assert_eq!(create(&mut cluster, &[("of-operator", 40)]), [Ok(())]);
+    let mut grow = |count| {
+        let topics = vec![NewPartitions { topic: "of-operator".into(), count, assignments: None }];
+        let command = CreatePartitions { topics, validate_only: false, placement_seed: 0 };
+        let command = ControllerCommand::CreatePartitions(command).for_account(Account::user("tenant"));
+        typed_reply::<CreatePartitions>(cluster.decide(&command)).expect("supported").remove(0).1
+    };
+    assert_eq!((grow(50), grow(51)), (Ok(()), Err(exceeded(50, 50).into())));
+}
+
+#[test]
+fn an_account_gets_only_its_share_of_the_settings_of_groups() {
+    fn configure(cluster: &mut Cluster, user: &str, groups: std::ops::Range<usize>) -> usize {
+        let resources = groups.map(|group| ResourceChanges {
+            resource: SettingsResource::Group(format!("{group:013}")),
+            changes: vec![("share.auto.offset.reset".into(), SettingOperation::Set(Some("earliest".into())))],
+            replace_all: false,
+        });
+        let command = AlterSettings { resources: resources.collect(), validate_only: false };
+        let command = ControllerCommand::AlterSettings(command).for_account(Account::user(user));
+        let reply = typed_reply::<AlterSettings>(cluster.decide(&command)).expect("supported");
+        reply.iter().filter(|(_, outcome)| outcome.is_ok()).count()
+    }
+    // Each group takes 300 bytes.
+    for (max_metadata_bytes, share) in [(0, 5_000), (16_000, 25)] {
+        let mut cluster = with_capacity(&[0], max_metadata_bytes);
+        assert_eq!(configure(&mut cluster, "greedy", 0..share + 5), share);
+        load_from_snapshot(&mut cluster);
+        assert_eq!(["greedy", "other"].map(|user| configure(&mut cluster, user, 6_000..6_002)), [0, 2]);
+    }
 }
