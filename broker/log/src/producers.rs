@@ -51,7 +51,7 @@ pub struct ProducerDescription {
 }
 
 /// Producer state of one log. About 200 bytes per producer that was active within `producer.id.expiration.ms`, up to
-/// 600 if it has written to several leaders; as in Kafka there is no other limit.
+/// 600 if it has written to several leaders. The server limits how many producers an account adds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerStateManager {
     /// Boxed, since a node has room for eleven values: 1.7 KB for a log with one producer.

@@ -28,7 +28,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use odradek_model::{BrokerEpoch, BrokerId, MonotonicTime, Offset, TopicName};
+use odradek_model::{Account, BrokerEpoch, BrokerId, MonotonicTime, Offset, TopicName};
 use odradek_partition::FollowerFetch;
 
 use self::cache::SessionCache;
@@ -107,13 +107,15 @@ pub struct RequestedPartition<Topic> {
 }
 
 /// The fields of a Fetch request that its session needs, apart from the partitions.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct SessionRequest {
     pub session: FetchMetadata,
     /// Whether the request identifies topics by id.
     pub by_id: bool,
     /// The broker epoch if the client is a follower. Followers' sessions take precedence over consumers' sessions.
     pub follower_epoch: Option<BrokerEpoch>,
+    /// A consumer's new session uses this account's share of the cache.
+    pub account: Account,
 }
 
 /// What the session needs to know about the response for one partition.
@@ -148,7 +150,7 @@ enum Relation<H: SessionHost> {
     /// The request has no session.
     Sessionless,
     /// The response opens a session.
-    Full { by_id: bool, is_follower: bool },
+    Full { by_id: bool, is_follower: bool, account: Account },
     /// The request continues a session. If the session is evicted, the response is still built from it.
     Incremental {
         id: i32,
@@ -305,13 +307,15 @@ impl<H: SessionHost> FetchSessions<H> {
         forgotten: impl Iterator<Item = (H::Topic, i32)>,
         now: MonotonicTime,
     ) -> Result<StartedFetch<H>, SessionError> {
-        let SessionRequest { session: FetchMetadata { id, epoch }, by_id, follower_epoch } = request;
+        let SessionRequest { session: FetchMetadata { id, epoch }, by_id, follower_epoch, account } = request;
         let is_follower = follower_epoch.is_some();
         if epoch == OPEN || epoch == CLOSE {
             if id != NO_SESSION {
                 self.cache().remove(id, is_follower);
             }
-            let relation = if epoch == OPEN { Relation::Full { by_id, is_follower } } else { Relation::Sessionless };
+            let account = if is_follower { Account::COMMON } else { account };
+            let relation =
+                if epoch == OPEN { Relation::Full { by_id, is_follower, account } } else { Relation::Sessionless };
             return Ok((distinct_partitions::<H, P>(named), FetchContext(relation)));
         }
         let mut cache = self.cache();
@@ -365,7 +369,7 @@ impl<H: SessionHost> FetchSessions<H> {
         let (error, included) = (None, IncludedPartitions::All);
         match &context.0 {
             Relation::Sessionless => SessionOutcome { error, session_id: NO_SESSION, included, evicted: 0 },
-            Relation::Full { by_id, is_follower } => {
+            Relation::Full { by_id, is_follower, account } => {
                 let session = Session::from_first_response(*by_id, read);
                 if *is_follower {
                     let abandoned = self.cache().take_abandoned(now);
@@ -374,7 +378,7 @@ impl<H: SessionHost> FetchSessions<H> {
                 }
                 let mut cache = self.cache();
                 let evicted = cache.evictions();
-                let session_id = cache.insert(session, *is_follower, now, random).unwrap_or(NO_SESSION);
+                let session_id = cache.insert(session, *is_follower, account, now, random).unwrap_or(NO_SESSION);
                 SessionOutcome { error, session_id, included, evicted: cache.evictions() - evicted }
             }
             Relation::Incremental { id, epoch, session, watch } => {

@@ -36,6 +36,7 @@ use crate::fetch_limits::FetchLimits;
 use crate::fetch_sessions::FetchSessions;
 use crate::groups::Groups;
 use crate::metrics::Metrics;
+use crate::producer_limit::ProducerLimit;
 use crate::queues::{Queues, QueuesParts};
 use crate::refused_batches::RefusedBatches;
 use crate::request_limits::RequestLimits;
@@ -104,7 +105,8 @@ pub struct BrokerParts {
     pub peers: Arc<Peers>,
     pub reads: Arc<Budget>,
     pub fetch_limits: FetchLimits,
-    /// Bytes of memory for all groups, as many for all transactional ids, and half as many for stored share partitions.
+    /// Bytes of memory for all groups, as many each for all transactional ids and for producer state, and half as many
+    /// for stored share partitions.
     pub coordinator_memory: usize,
     pub folder: Arc<ReplicaFolder>,
     pub runtime: Handle,
@@ -141,7 +143,8 @@ impl Broker {
         let BrokerParts { id, metrics, peers, coordinator_memory, clock, random, health, failure, runtime, .. } = parts;
         let (settings, replicas) = (Arc::new(parts.settings), Arc::clone(&replica_manager.replicas));
         let publishing = Arc::default();
-        let limits = RequestLimits::new(parts.reads, parts.fetch_limits);
+        let producers = ProducerLimit::new(coordinator_memory, settings.number("producer.id.expiration.ms"));
+        let limits = RequestLimits::new(parts.reads, parts.fetch_limits, producers);
         let cluster = Arc::new(Cluster::new(ClusterParts {
             id: parts.cluster_id,
             controller: parts.controller,

@@ -4,7 +4,7 @@
 //! [`odradek_replication::FetchSessions`] makes all decisions about sessions. This module must not make any.
 use std::sync::Arc;
 
-use odradek_model::MonotonicTime;
+use odradek_model::{Account, MonotonicTime};
 use odradek_replication::{
     FetchMetadata, FetchPosition, ReadStatus, ReadSummary, SessionError, SessionHost, SessionRequest,
 };
@@ -61,6 +61,7 @@ pub(crate) fn begin_request(
     request: &FetchRequest,
     version: i16,
     is_follower: bool,
+    account: Account,
     now: MonotonicTime,
 ) -> Result<(Vec<RequestedPartition>, FetchContext), SessionError> {
     let named = request.topics.iter().map(|topic| {
@@ -72,7 +73,7 @@ pub(crate) fn begin_request(
         topic.partitions.iter().map(move |partition| (name.clone(), *partition))
     });
     let follower_epoch = is_follower.then_some(request.replica_state.replica_epoch);
-    let request = SessionRequest { session: session_of(request), by_id: version >= BY_ID, follower_epoch };
+    let request = SessionRequest { session: session_of(request), by_id: version >= BY_ID, follower_epoch, account };
     sessions.begin(request, named, forgotten, now)
 }
 
@@ -131,14 +132,14 @@ mod tests {
         let partitions = [0, 1].map(|partition| FetchPartition { partition, ..FetchPartition::default() }).to_vec();
         let topics = vec![FetchTopic { topic: "t".into(), partitions, ..FetchTopic::default() }];
         let full = FetchRequest { session_epoch: 0, topics, ..FetchRequest::default() };
-        let (requested, context) = begin_request(&sessions, &full, BY_ID - 1, false, now).unwrap();
+        let (requested, context) = begin_request(&sessions, &full, BY_ID - 1, false, Account::COMMON, now).unwrap();
         let read = requested.iter().map(|at| (at, summary_of(&PartitionData::default())));
         let session_id = sessions.end(&context, read, now, || 7).session_id;
         let forgotten_topics_data =
             vec![ForgottenTopic { topic: "t".into(), partitions: vec![0], ..ForgottenTopic::default() }];
         let next = FetchRequest { session_id, session_epoch: 1, forgotten_topics_data, ..FetchRequest::default() };
         let read = |version| {
-            let (requested, _) = begin_request(&sessions, &next, version, false, now)?;
+            let (requested, _) = begin_request(&sessions, &next, version, false, Account::COMMON, now)?;
             Ok(requested.iter().map(|at| at.partition).collect::<Vec<_>>())
         };
         assert_eq!(read(BY_ID), Err(SessionError::TopicIdMismatch));

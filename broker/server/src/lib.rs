@@ -37,7 +37,8 @@
 //! - `refused_batches` keeps a producer's later batches from overtaking a rejected one.
 //! - [`client_quotas`] throttles the clients that exceed their quotas.
 //! - [`request_limits`] holds the limits that all clients share: [`fetch_limits`] for waiting fetches, `request_memory` for
-//!   the size of one request and its response, and `request_threads` for expensive requests.
+//!   the size of one request and its response, `request_threads` for expensive requests, and `producer_limit` for the
+//!   producer state of each account.
 //!
 //! # Used by handlers and parts
 //!
@@ -64,6 +65,7 @@ mod findings;
 pub mod groups;
 pub mod http;
 pub mod metrics;
+mod producer_limit;
 pub mod queues;
 mod refused_batches;
 pub mod request;

@@ -11,6 +11,7 @@ use odradek_net::turns::Turns;
 use odradek_platform::threads::on_blocking_thread;
 
 use crate::fetch_limits::FetchLimits;
+use crate::producer_limit::ProducerLimit;
 use crate::request_memory::RequestMemory;
 use crate::request_threads::RequestThreads;
 
@@ -23,6 +24,8 @@ pub struct RequestLimits {
     pub time_lookups: Arc<Turns<Flow>>,
     /// The memory of waiting fetches, and the files that their responses keep open.
     pub(crate) fetches: FetchLimits,
+    /// The producer state that each account adds.
+    pub(crate) producers: ProducerLimit,
     /// The threads for expensive requests of clients.
     pub(crate) threads: RequestThreads,
     /// The memory that one request may need.
@@ -31,9 +34,9 @@ pub struct RequestLimits {
 
 impl RequestLimits {
     /// The number of threads and the memory of one request follow from the size of `reads`.
-    pub(crate) fn new(reads: Arc<Budget>, fetches: FetchLimits) -> Self {
+    pub(crate) fn new(reads: Arc<Budget>, fetches: FetchLimits, producers: ProducerLimit) -> Self {
         let (threads, memory) = (RequestThreads::new(Arc::clone(&reads)), RequestMemory::new(reads.total()));
-        Self { reads, time_lookups: Turns::new(1), fetches, threads, memory }
+        Self { reads, time_lookups: Turns::new(1), fetches, producers, threads, memory }
     }
 
     pub(crate) fn background_reads(&self) -> BackgroundReads {

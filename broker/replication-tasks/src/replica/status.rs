@@ -149,6 +149,11 @@ impl Drop for PartitionGuard<'_> {
 }
 
 impl Replica {
+    /// The number of producers with state in the log. Does not take the partition's lock.
+    pub fn producer_count(&self) -> usize {
+        self.status.producer_count.load(Ordering::Relaxed)
+    }
+
     /// The state for the metrics. Does not take the partition's lock.
     pub fn status(&self) -> ReplicaStatus {
         let status = &self.status;

@@ -5,12 +5,15 @@
 //! - has at most as many partitions and is older than two minutes.
 //!
 //! If there is no such session, the new one is not created.
+//!
+//! An authenticated account may use only its share of the slots and of the memory. At its share it evicts only sessions
+//! that have not been used for two minutes.
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
 use super::session::Session;
 use super::{NO_SESSION, SessionCounts, SessionHost};
-use odradek_model::MonotonicTime;
+use odradek_model::{Account, MonotonicTime, Shares};
 
 /// Minimum time without use, or since creation, before a session can be evicted
 /// (`MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
@@ -27,6 +30,7 @@ type EvictableKey = (bool, usize, i32);
 struct CachedSession<H: SessionHost> {
     session: Arc<Mutex<Session<H>>>,
     is_follower: bool,
+    account: Account,
     opened: MonotonicTime,
     used: MonotonicTime,
     /// Number of partitions and memory at the last use.
@@ -37,7 +41,7 @@ struct CachedSession<H: SessionHost> {
 /// The cache of fetch sessions.
 #[derive(Debug)]
 pub(super) struct SessionCache<H: SessionHost> {
-    max_sessions: usize,
+    slots: Shares<Account>,
     sessions: HashMap<i32, CachedSession<H>>,
     by_last_use: BTreeSet<(MonotonicTime, i32)>,
     /// Sessions that a new session of a consumer can evict.
@@ -45,20 +49,20 @@ pub(super) struct SessionCache<H: SessionHost> {
     /// Sessions that a new session of a follower can evict.
     evictable_by_followers: BTreeSet<EvictableKey>,
     partitions: usize,
-    bytes: usize,
+    bytes: Shares<Account>,
     evictions: u64,
 }
 
 impl<H: SessionHost> SessionCache<H> {
     pub(super) fn new(max_sessions: usize) -> Self {
         Self {
-            max_sessions,
+            slots: Shares::new(max_sessions),
             sessions: HashMap::new(),
             by_last_use: BTreeSet::new(),
             evictable_by_all: BTreeSet::new(),
             evictable_by_followers: BTreeSet::new(),
             partitions: 0,
-            bytes: 0,
+            bytes: Shares::new(MAX_BYTES),
             evictions: 0,
         }
     }
@@ -90,6 +94,7 @@ impl<H: SessionHost> SessionCache<H> {
         &mut self,
         session: Session<H>,
         is_follower: bool,
+        account: &Account,
         now: MonotonicTime,
         mut random: impl FnMut() -> u64,
     ) -> Option<i32> {
@@ -97,8 +102,8 @@ impl<H: SessionHost> SessionCache<H> {
         if bytes > MAX_BYTES {
             return None;
         }
-        while self.sessions.len() >= self.max_sessions || self.bytes + bytes > MAX_BYTES {
-            if !self.try_evict(is_follower, partitions, now) {
+        while self.slots.available_to(account) == 0 || self.bytes.available_to(account) < bytes {
+            if !self.try_evict(is_follower, account, partitions, now) {
                 return None;
             }
         }
@@ -110,8 +115,10 @@ impl<H: SessionHost> SessionCache<H> {
             }
         };
         let session = Arc::new(Mutex::new(session));
-        self.sessions
-            .insert(id, CachedSession { session, is_follower, opened: now, used: now, partitions: 0, bytes: 0 });
+        self.slots.add(account, 1);
+        let account = account.clone();
+        let cached = CachedSession { session, is_follower, account, opened: now, used: now, partitions: 0, bytes: 0 };
+        self.sessions.insert(id, cached);
         let is_added = self.touch(id, partitions, bytes, now);
         assert!(is_added, "there is enough memory");
         Some(id)
@@ -120,8 +127,11 @@ impl<H: SessionHost> SessionCache<H> {
     /// Updates a session's last use and its size. Returns false, without an update, if the session is too large.
     pub(super) fn touch(&mut self, id: i32, partitions: usize, bytes: usize, now: MonotonicTime) -> bool {
         let Some(cached) = self.sessions.get_mut(&id) else { return false };
-        if bytes > cached.bytes && self.bytes - cached.bytes + bytes > MAX_BYTES {
+        if bytes > cached.bytes && self.bytes.try_take(&cached.account, bytes - cached.bytes).is_err() {
             return false;
+        }
+        if bytes < cached.bytes {
+            self.bytes.release(&cached.account, cached.bytes - bytes);
         }
         // A follower sends several requests in a millisecond.
         if partitions > 0 && (cached.used, cached.partitions, cached.bytes) == (now, partitions, bytes) {
@@ -132,7 +142,6 @@ impl<H: SessionHost> SessionCache<H> {
         self.evictable_by_all.remove(&before);
         self.evictable_by_followers.remove(&before);
         self.partitions = self.partitions - cached.partitions + partitions;
-        self.bytes = self.bytes - cached.bytes + bytes;
         (cached.used, cached.partitions, cached.bytes) = (now, partitions, bytes);
         self.by_last_use.insert((now, id));
         let key = (cached.is_follower, partitions, id);
@@ -157,7 +166,8 @@ impl<H: SessionHost> SessionCache<H> {
         self.evictable_by_all.remove(&key);
         self.evictable_by_followers.remove(&key);
         self.partitions -= cached.partitions;
-        self.bytes -= cached.bytes;
+        self.bytes.release(&cached.account, cached.bytes);
+        self.slots.release(&cached.account, 1);
     }
 
     /// Removes the sessions of followers that are unused for [`MIN_EVICTION_MS`]. Each stopped fetcher leaves one, and each
@@ -173,14 +183,14 @@ impl<H: SessionHost> SessionCache<H> {
 
     /// Evicts the session that is first in the order of eviction, if a new one with this number of partitions may evict
     /// it.
-    fn try_evict(&mut self, is_follower: bool, partitions: usize, now: MonotonicTime) -> bool {
+    fn try_evict(&mut self, is_follower: bool, account: &Account, partitions: usize, now: MonotonicTime) -> bool {
         let Some((used, oldest)) = self.by_last_use.first().copied() else { return false };
         let least = if now.millis_since(used) > MIN_EVICTION_MS {
             oldest
         } else {
             let candidates = if is_follower { &self.evictable_by_followers } else { &self.evictable_by_all };
             match candidates.first() {
-                Some(least) if (is_follower, partitions, 0) >= *least => least.2,
+                Some(least) if account.is_common() && (is_follower, partitions, 0) >= *least => least.2,
                 _ => return false,
             }
         };

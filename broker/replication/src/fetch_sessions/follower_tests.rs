@@ -188,7 +188,8 @@ impl World {
         let named = fetch.named.iter().map(|request| ((), [(request.key.partition, position(request.plan))]));
         let forgotten = fetch.forgotten.iter().map(|key| ((), key.partition));
         let now = MonotonicTime(self.now);
-        let request = SessionRequest { session: fetch.session, by_id: true, follower_epoch: Some(0) };
+        let request =
+            SessionRequest { session: fetch.session, by_id: true, follower_epoch: Some(0), account: Account::COMMON };
         let (requested, context) = self.sessions.begin(request, named, forgotten, now)?;
         let read = |requested: &RequestedPartition<()>| {
             let led = self.led[&requested.partition];

@@ -35,13 +35,14 @@ struct Client {
     by_id: bool,
     is_follower: bool,
     broker_epoch: BrokerEpoch,
+    user: Option<&'static str>,
     id: i32,
     epoch: i32,
 }
 
 impl Client {
     fn new(by_id: bool) -> Self {
-        Self { by_id, is_follower: false, broker_epoch: 0, id: 0, epoch: 0 }
+        Self { by_id, is_follower: false, broker_epoch: 0, user: None, id: 0, epoch: 0 }
     }
 
     fn begin(
@@ -52,7 +53,12 @@ impl Client {
         now: i64,
     ) -> Result<StartedFetch<Host>, SessionError> {
         let (session, by_id) = (FetchMetadata { id: self.id, epoch: self.epoch }, self.by_id);
-        let request = SessionRequest { session, by_id, follower_epoch: self.is_follower.then_some(self.broker_epoch) };
+        let request = SessionRequest {
+            session,
+            by_id,
+            follower_epoch: self.is_follower.then_some(self.broker_epoch),
+            account: Account::from_name(self.user),
+        };
         let named = named.iter().map(|(partition, offset)| (*partition, position(*offset)));
         let forgotten = forgotten.iter().map(|partition| ((), *partition));
         sessions.begin(request, std::iter::once(((), named)), forgotten, MonotonicTime(now))
@@ -612,4 +618,19 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn an_account_gets_only_its_share_of_the_sessions() {
+    let sessions = FetchSessions::new(8, 30_000);
+    let open_all = |user, now| {
+        let opens = |_: &i32| {
+            let mut client = Client { user, ..Client::new(BY_ID) };
+            client.fetch(&sessions, &[(0, 0)], &[], now, |_| data(5, 0)).unwrap();
+            client.id != NO_SESSION
+        };
+        (0..10).filter(opens).count()
+    };
+    assert_eq!([Some("greedy"), Some("other"), None].map(|user| open_all(user, 0)), [4, 2, 2]);
+    assert_eq!(open_all(Some("greedy"), MIN_EVICTION_MS + 1), 4, "unused sessions make room");
 }

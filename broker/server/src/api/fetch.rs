@@ -85,7 +85,8 @@ fn start(
     follower: Option<BrokerId>,
 ) -> HandlerOutcome<FetchResponse> {
     let now = broker.platform.clock.monotonic();
-    let requested = match begin_request(&broker.fetch_sessions, request, context.version, follower.is_some(), now) {
+    let (sessions, account) = (&broker.fetch_sessions, context.connection.account());
+    let requested = match begin_request(sessions, request, context.version, follower.is_some(), account, now) {
         Ok(requested) => requested,
         Err(error) => {
             let error_code = fetch_session_code(error).code();

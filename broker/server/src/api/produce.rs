@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use odradek_log::LogAppendInfo;
 use odradek_metadata::Feature;
-use odradek_model::TopicId;
+use odradek_model::{TopicId, TopicIdPartition};
 use odradek_net::direct_wake::wake_directly;
 use odradek_net::{CloseReason, ConnectionContext};
 use odradek_partition::Acks;
@@ -29,6 +29,7 @@ use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
 use crate::error_table::{append_code, older_transaction_code, produce_code, produce_outcome_code};
 use crate::metrics::GaugeGuard;
+use crate::producer_limit::UNCOUNTED_PRODUCERS;
 use crate::refused_batches::SentBatch;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 
@@ -78,6 +79,27 @@ fn keep_order(broker: &Broker, sent: SentBatch<'_>, validated: Option<&ProducedB
     if let Some(refusal) = broker.refused_batches.take(sent, || broker.platform.clock.monotonic()) {
         batch.replica.add_early_refusal(refusal);
     }
+}
+
+/// Rejects the batch of a new producer if its account has used up its share of the producer state.
+fn check_producer_limit(
+    broker: &Broker,
+    connection: &ConnectionContext,
+    ProducedBatch { replica, batch, .. }: &ProducedBatch,
+) -> Result<(), PartitionProduceResponse> {
+    let is_counted = batch.header().has_producer_id() && replica.producer_count() >= UNCOUNTED_PRODUCERS;
+    let account = is_counted.then(|| connection.account());
+    let Some(account) = account.filter(|account| !account.is_common()) else { return Ok(()) };
+    let partition = TopicIdPartition { topic: replica.topic_id, partition: replica.index };
+    let (now, has_topic) = (broker.platform.clock.monotonic(), |id| broker.replicas.topic_by_id(id).is_some());
+    broker.limits.producers.admit(&account, partition, batch.header().producer_id, now, has_topic).map_err(|exceeded| {
+        replica.metrics.failed_produce_requests.inc();
+        let message = format!(
+            "{account} has too many idempotent producers, each counted once for each partition ({exceeded}); reuse \
+             producers, lower producer.id.expiration.ms, or give the broker more memory"
+        );
+        failed(replica.index, ErrorCode::PolicyViolation, Some(message))
+    })
 }
 
 pub(crate) fn handle(
@@ -171,6 +193,7 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
     for (topic_at, topic) in topics.into_iter().enumerate() {
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
         for (partition_at, (data, batch)) in topic.partition_data.iter().zip(batches.by_ref()).enumerate() {
+            let batch = batch.and_then(|batch| check_producer_limit(&broker, connection, &batch).map(|()| batch));
             keep_order(
                 &broker,
                 SentBatch { principal: connection.principal(), topic: &topic, data },
