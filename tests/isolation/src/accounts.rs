@@ -28,8 +28,7 @@ pub(crate) enum Account {
     /// May do everything with topics, groups and transactional ids whose names begin with [`OWN_PREFIX`], and read
     /// [`PUBLIC_TOPIC`].
     Member,
-    /// The client that must not notice an attack. May write to [`VICTIM_TOPIC`], and commit its offsets in
-    /// [`VICTIM_GROUP`].
+    /// The client that must not notice an attack. May do everything with names that begin with [`VICTIM_TOPIC`].
     Victim,
 }
 

@@ -9,6 +9,7 @@
 mod consumer_groups;
 mod controller;
 mod fetches;
+mod full_limits;
 mod held_connections;
 mod large_state;
 mod logged_in;
@@ -19,6 +20,7 @@ mod wrong_passwords;
 use crate::accounts::{Account, Endpoints};
 use crate::cluster::ending_with_this_process;
 use crate::requests::encoded_requests;
+use crate::stored_state::StoredState;
 use anyhow::{Context, Result, ensure};
 pub(crate) use consumer_groups::ConsumerGroupAttack;
 pub(crate) use controller::ControllerAttack;
@@ -71,6 +73,8 @@ pub(crate) enum Attack {
     ShareGroups(ShareGroupAttack),
     /// Builds large metadata, and repeats small requests to the controller on many connections.
     Controller(ControllerAttack),
+    /// Uses up a limit of stored state.
+    StoredState(StoredState),
     /// Opens more connections than the broker accepts.
     IdleConnections,
     /// Begins TLS handshakes and does not continue them.
@@ -86,6 +90,19 @@ pub(crate) enum Attack {
 }
 
 impl Attack {
+    /// Whether the broker holds state of the attacker after it has left.
+    pub(crate) fn leaves_state(&self) -> bool {
+        matches!(
+            self,
+            Self::LargeState(_)
+                | Self::ConsumerGroups(_)
+                | Self::StreamsGroups(_)
+                | Self::ShareGroups(_)
+                | Self::Controller(_)
+                | Self::StoredState(_)
+        )
+    }
+
     /// What the journals may grow by in an attack of this duration: a few copies of the state, and a constant rate.
     /// `None` if the attacker sends as much as the broker writes, or builds no state.
     pub(crate) fn max_journal_bytes(&self, seconds: u64) -> Option<u64> {
@@ -209,6 +226,7 @@ fn prepare(order: &Order) -> Result<Start> {
         Attack::StreamsGroups(attack) => streams_groups::build_and_repeat(sources, attack),
         Attack::ShareGroups(attack) => share_groups::build_and_repeat(sources, attack),
         Attack::Controller(attack) => controller::build_and_repeat(sources, attack),
+        Attack::StoredState(state) => full_limits::build_and_repeat(sources, state),
         Attack::WrongPasswords => wrong_passwords::send(sources),
         attack => held_connections::hold(sources, attack),
     })

@@ -6,6 +6,7 @@ use crate::attack::{
     Attack, ConsumerGroupAttack, ControllerAttack, FetchAttack, LargeState, ShareGroupAttack, StreamsGroupAttack,
 };
 use crate::requests::request_names;
+use crate::stored_state::StoredState;
 use crate::victim::Operation;
 use odradek_wire::api_versions;
 use std::net::Ipv4Addr;
@@ -94,6 +95,9 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
     }
     for (name, attack) in ShareGroupAttack::ALL {
         cases.push(Case::new(format!("share-groups/{name}"), Some(Attack::ShareGroups(attack)), Operation::WITH_QUEUE));
+    }
+    for (name, state) in StoredState::ALL {
+        cases.push(Case::new(format!("stored-state/{name}"), Some(Attack::StoredState(state)), Operation::WITH_QUEUE));
     }
     for (name, attack) in ControllerAttack::ALL {
         cases.push(Case::new(

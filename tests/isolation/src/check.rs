@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs a case: starts a cluster and the attacker, measures the victims, and compares with the limits.
 
+use crate::aftermath;
 use crate::attack::{Attack, AttackSummary, Attacker, Order};
 use crate::cases::Case;
 use crate::cluster::Cluster;
-use crate::victim::{Latencies, Measured, Operation, Victim};
+use crate::victim::{Latencies, Measured, Victim};
 use anyhow::Result;
 use serde::Serialize;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,11 +49,7 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
     let (measured, memory) = std::thread::scope(|scope| {
         let memory = scope.spawn(|| watch_memory(&cluster, &has_ended));
         let started = attacker.as_mut().map_or(Ok(()), |attacker| attacker.start(&cluster.endpoints));
-        let measured = started.map(|()| {
-            let running: Vec<_> =
-                victims.into_iter().map(|victim| scope.spawn(move || victim.measure(duration))).collect();
-            running.into_iter().map(|victim| victim.join().expect("a victim does not panic")).collect::<Vec<_>>()
-        });
+        let measured = started.map(|()| Victim::measure_all(victims, duration));
         has_ended.store(true, Ordering::Relaxed);
         (measured, memory.join().expect("reading the memory does not panic"))
     });
@@ -78,10 +75,8 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
         failures.push(format!("internal topics: {} MiB, at most {}", written >> 20, limit >> 20));
     }
     failures.extend(cluster.faults());
-    if matches!(case.attack, Some(Attack::Controller(_))) {
-        let restarted =
-            cluster.restart().and_then(|()| Victim::prepare(Operation::Produce, &cluster.endpoints, latencies));
-        failures.extend(restarted.err().map(|error| format!("after a restart: {error:#}")));
+    if case.attack.as_ref().is_some_and(Attack::leaves_state) {
+        failures.extend(aftermath::check(case, &mut cluster, latencies));
     }
     Ok(Outcome { name: case.name.clone(), victims, memory_mib, attack, failures })
 }

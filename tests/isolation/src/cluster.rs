@@ -226,20 +226,20 @@ fn set_up(administrator: &mut Connection) -> Result<()> {
     succeeded(response.results.iter().map(|result| result.error_code))
 }
 
-/// The rights of [`Account::Member`], and those of the victim as a consumer and as a client of the controller.
+/// The rights of [`Account::Member`], and those of the victim for its own names.
 fn rights_for_coordinators() -> [AclCreation; 7] {
     // `ResourceType`, `PatternType` and `AclOperation`.
     let (topic, group, transactional_id) = (2, 3, 5);
     let (literal, prefixed) = (3, 4);
-    let (all, read, create) = (2, 3, 5);
+    let (all, read) = (2, 3);
     [
         (Account::Member, topic, OWN_PREFIX, prefixed, all),
         (Account::Member, group, OWN_PREFIX, prefixed, all),
         (Account::Member, transactional_id, OWN_PREFIX, prefixed, all),
         (Account::Member, topic, PUBLIC_TOPIC, literal, read),
-        (Account::Victim, topic, VICTIM_TOPIC, literal, read),
-        (Account::Victim, topic, VICTIM_TOPIC, literal, create),
-        (Account::Victim, group, VICTIM_GROUP, prefixed, read),
+        (Account::Victim, topic, VICTIM_TOPIC, prefixed, all),
+        (Account::Victim, transactional_id, VICTIM_TOPIC, prefixed, all),
+        (Account::Victim, group, VICTIM_GROUP, prefixed, all),
     ]
     .map(|(account, resource_type, name, resource_pattern_type, operation)| AclCreation {
         resource_type,

@@ -51,8 +51,9 @@ spec:
   authorization:
     type: simple
     acls:
-    - {resource: {type: topic, name: victim}, operations: [Create, Read, Write]}
-    - {resource: {type: group, name: victim, patternType: prefix}, operations: [Read]}
+    - {resource: {type: topic, name: victim, patternType: prefix}, operations: [All]}
+    - {resource: {type: transactionalId, name: victim, patternType: prefix}, operations: [All]}
+    - {resource: {type: group, name: victim, patternType: prefix}, operations: [All]}
 ---
 apiVersion: odradek.dev/v1alpha1
 kind: User

@@ -2,6 +2,7 @@
 //! `make check-isolation`: attacks a broker in all ways that we know, and measures whether other clients notice it.
 
 mod accounts;
+mod aftermath;
 mod attack;
 mod cases;
 mod check;
@@ -11,6 +12,7 @@ mod costs;
 mod dev_cluster;
 mod report;
 mod requests;
+mod stored_state;
 mod victim;
 mod worker;
 
@@ -28,7 +30,7 @@ use victim::Latencies;
 
 const EXAMPLES: &str = "\
 Examples:
-  make check-isolation                                         all attacks, about 15 minutes
+  make check-isolation                                         all attacks, over 15 minutes
   make check-isolation ARGS=--short                            the worst ones, in less than a minute
   make check-isolation ARGS='--only Metadata,idle'             those whose name contains one of these words
   make check-isolation ARGS='--only Produce --separately'      each kind of request by itself
@@ -126,6 +128,8 @@ fn run_child(open_files: Option<u64>, command: &[OsString]) -> Result<()> {
 fn check(arguments: &Arguments) -> Result<()> {
     let mut cases = if arguments.short { cases::short() } else { cases::all(arguments.separately) };
     cases.retain(|case| cases::is_selected(&case.name, &arguments.only));
+    // The limits of `odradek dev` follow from the memory of the whole machine.
+    cases.retain(|case| !(arguments.dev && matches!(case.attack, Some(attack::Attack::StoredState(_)))));
     ensure!(!cases.is_empty(), "no attack has such a name; --list prints all names");
     if arguments.list {
         for case in &cases {

@@ -35,7 +35,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of the victim's records.
 const RECORD_BYTES: usize = 20_000;
 /// The last version of Produce that names topics.
-const PRODUCE_VERSION: i16 = 12;
+pub(crate) const PRODUCE_VERSION: i16 = 12;
 /// The last version of Fetch that names topics.
 pub(crate) const FETCH_VERSION: i16 = 12;
 /// Operations before each measurement, so that it does not contain their first, slower use.
@@ -318,13 +318,20 @@ impl Victim {
     /// Performs the operation some times.
     ///
     /// # Errors
-    /// It fails, although there is no attack yet.
+    /// It fails, although no attack is running.
     pub(crate) fn prepare(operation: Operation, endpoints: &Endpoints, latencies: Latencies) -> Result<Self> {
         let mut run = operation.client(endpoints, latencies)?;
         for _ in 0..WARM_UP {
-            run().with_context(|| format!("{} before the attack", operation.name()))?;
+            run().with_context(|| format!("{} before its measurement", operation.name()))?;
         }
         Ok(Self { operation, run })
+    }
+
+    /// Measures the victims at the same time.
+    pub(crate) fn measure_all(victims: Vec<Self>, duration: Duration) -> Vec<Measured> {
+        let running: Vec<_> =
+            victims.into_iter().map(|victim| std::thread::spawn(move || victim.measure(duration))).collect();
+        running.into_iter().map(|victim| victim.join().expect("a victim does not panic")).collect()
     }
 
     /// Performs the operation at fixed times for `duration`.
