@@ -21,7 +21,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Weak};
 
-use odradek_log::{LogAppendInfo, LogReader, ProducerDescription};
+use odradek_log::{LeaderEpochs, LogAppendInfo, LogReader, ProducerDescription};
 use odradek_metadata::ReplicaLog;
 use odradek_model::{
     BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicId, TopicIdPartition, TopicName, TopicSettings,
@@ -259,6 +259,18 @@ impl Replica {
         requested_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<(LeaderEpoch, Offset)>, LeadershipError> {
         self.lock().epoch_end(epoch, requested_epoch)
+    }
+
+    /// A view, together with the leader epochs that the log has at the same moment.
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, does not lead, or is not in the requested leader epoch.
+    pub fn view_with_epochs(
+        &self,
+        requested_epoch: LeaderEpoch,
+    ) -> Result<(PartitionView, LeaderEpochs), LeadershipError> {
+        let partition = self.lock();
+        Ok((partition.view(Some(requested_epoch))?, partition.leader_epochs()))
     }
 
     /// Notifies `notify` when there are more records to read. `None` if there are already.

@@ -12,6 +12,7 @@
 pub(crate) mod calls;
 pub mod client;
 pub(crate) mod leader;
+mod log_epochs;
 mod shards;
 
 use std::sync::Arc;

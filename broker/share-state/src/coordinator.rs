@@ -96,9 +96,10 @@ impl CoordinatorMachine for ShareCoordinator {
     fn replay(&mut self, _: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> Result<(), MalformedRecord> {
         let (record_type, key) = decode_key(key)?;
         match (record_type, value.map(|value| Value::decode(record_type, value)).transpose()?) {
-            (RecordType::Snapshot, Some(Value { snapshot_epoch, writer, sequence, change, account })) => {
+            (RecordType::Snapshot, Some(Value { snapshot_epoch, writer, sequence, change, history, account })) => {
                 let state = change.map(|change| ShareState::default().changed(&change));
-                self.entries.insert(key, Entry { writer, sequence, state, snapshot_epoch, account, ..Entry::ABSENT });
+                self.entries
+                    .insert(key, Entry { writer, sequence, state, snapshot_epoch, history, account, ..Entry::ABSENT });
             }
             (RecordType::Snapshot, None) => _ = self.entries.remove(&key),
             // Only the last update counts. If compaction has removed its snapshot, a later one follows.

@@ -5,16 +5,19 @@
 use odradek_coordinator::JournalRecord;
 use odradek_model::{Account, LeaderEpoch, Timestamp};
 
+use crate::history::{self, MAX_HISTORY_EPOCHS};
 use crate::messages::{
-    EpochOffset, Loaded, NO_LEADER_EPOCH, Operation, Outcome, ShareKey, StateEpoch, StateError, Summary, Writer,
+    EpochOffset, Loaded, LogEpochs, NO_LEADER_EPOCH, Operation, Outcome, ShareKey, StateEpoch, StateError, Summary,
+    Writer,
 };
 use crate::planted::PlantedBug;
 use crate::records::{RecordType, Value, encode_key};
 use crate::settings::ShareStateSettings;
 use crate::state::{MAX_STORED_RANGES, ShareState, StateChange, StoredRange, overlay};
 
-/// An entry with its places in the coordinator's maps, whose nodes are half full.
-const ENTRY_BYTES: usize = 512;
+/// An entry with its places in the coordinator's maps, whose nodes are half full. The longest history is included,
+/// so that a load never fails for lack of memory.
+const ENTRY_BYTES: usize = 512 + MAX_HISTORY_EPOCHS * size_of::<EpochOffset>();
 /// Each state is charged for this many ranges, so that a queue with few workers goes on when the budget is used up.
 const PREPAID_RANGES: usize = 16;
 
@@ -26,6 +29,8 @@ pub(crate) struct Entry {
     pub(crate) sequence: i64,
     /// `None` after a deletion.
     pub(crate) state: Option<ShareState>,
+    /// The epochs of the log that `state` describes. Empty if they are unknown.
+    pub(crate) history: Vec<EpochOffset>,
     pub(crate) snapshot_epoch: i32,
     /// All writes since the last snapshot. `None` if the next record must be a snapshot.
     pub(crate) update: Option<StateChange>,
@@ -44,6 +49,7 @@ impl Entry {
         writer: Writer { state_epoch: -1, leader_epoch: NO_LEADER_EPOCH, load_id: 0 },
         sequence: 0,
         state: None,
+        history: Vec::new(),
         snapshot_epoch: -1,
         update: None,
         update_cost: 0,
@@ -55,8 +61,10 @@ impl Entry {
             Operation::Initialize { state_epoch: ..0, .. } | Operation::Delete { state_epoch: ..0 } => {
                 Err(StateError::Invalid)
             }
-            Operation::Initialize { state_epoch, start } => self.initialize(state_epoch, start, settings),
-            Operation::Load { leader_epoch, epoch_end } => self.load(leader_epoch, epoch_end, settings, wall_ms),
+            Operation::Initialize { state_epoch, start, log } => self.initialize(state_epoch, start, &log, settings),
+            Operation::Load { leader_epoch, epoch_end, log } => {
+                self.load(leader_epoch, epoch_end, &log, settings, wall_ms)
+            }
             Operation::Write { writer, sequence, change } => self.write(writer, sequence, change, settings),
             Operation::Read => Ok((Outcome::Summary(self.summary()?), None)),
             Operation::Delete { state_epoch } if state_epoch < self.writer.state_epoch => Err(self.fenced()),
@@ -77,7 +85,13 @@ impl Entry {
         Self { writer, state, snapshot_epoch: self.snapshot_epoch, ..Self::ABSENT }
     }
 
-    fn initialize(&self, state_epoch: StateEpoch, start: EpochOffset, settings: &ShareStateSettings) -> Decision {
+    fn initialize(
+        &self,
+        state_epoch: StateEpoch,
+        start: EpochOffset,
+        log: &LogEpochs,
+        settings: &ShareStateSettings,
+    ) -> Decision {
         if start.offset < 0 {
             return Err(StateError::Invalid);
         }
@@ -96,13 +110,17 @@ impl Entry {
         if awaits_cut {
             return Err(StateError::Unavailable);
         }
-        Ok((Outcome::Done, Some(self.replaced(Writer { state_epoch, leader_epoch, ..self.writer }, Some(state)))))
+        let finished_below = self.state.as_ref().map_or(0, |old| old.start_offset.min(state.start_offset));
+        let history = history::continued(&self.history, finished_below, log);
+        let writer = Writer { state_epoch, leader_epoch, ..self.writer };
+        Ok((Outcome::Done, Some(Self { history, ..self.replaced(writer, Some(state)) })))
     }
 
     fn load(
         &self,
         leader_epoch: LeaderEpoch,
         epoch_end: Option<EpochOffset>,
+        log: &LogEpochs,
         settings: &ShareStateSettings,
         wall_ms: Timestamp,
     ) -> Decision {
@@ -115,12 +133,17 @@ impl Entry {
         let needs_cut = needs_cut && !settings.planted.has(PlantedBug::StateNotCut);
         if needs_cut {
             let end = epoch_end.filter(|end| end.leader_epoch == stored_epoch && end.offset >= 0);
-            state.cut(end.ok_or(StateError::EpochEndNeeded { leader_epoch: stored_epoch })?.offset);
+            let end = end.ok_or(StateError::EpochEndNeeded { leader_epoch: stored_epoch })?;
+            let divergence = history::divergence(&self.history, log);
+            let divergence = if settings.planted.has(PlantedBug::StateCutAtOneEpoch) { None } else { divergence };
+            state.cut(divergence.unwrap_or(end.offset));
         }
+        let history = history::continued(&self.history, state.start_offset, log);
         // The time keeps ids apart if the entry was lost in between.
         let load_id = self.writer.load_id.saturating_add(1).max(wall_ms);
         let writer = Writer { leader_epoch, load_id, ..self.writer };
-        Ok((Outcome::Loaded(Loaded { writer, state: state.clone() }), Some(self.replaced(writer, Some(state)))))
+        let entry = Self { history, ..self.replaced(writer, Some(state.clone())) };
+        Ok((Outcome::Loaded(Loaded { writer, state }), Some(entry)))
     }
 
     fn write(&self, writer: Writer, sequence: i64, mut change: StateChange, settings: &ShareStateSettings) -> Decision {
@@ -160,7 +183,9 @@ impl Entry {
         // the square root of n, and an update in memory is at most a quarter of the state.
         let ranges = changed.ranges.len();
         let update = update.filter(|update| self.update_cost < 2 * ranges && update.ranges.len() <= ranges / 4);
-        Ok((Outcome::Done, Some(Self { sequence, state: Some(changed), update, account: Account::COMMON, ..*self })))
+        let history = self.history.clone();
+        let account = Account::COMMON;
+        Ok((Outcome::Done, Some(Self { sequence, state: Some(changed), update, history, account, ..*self })))
     }
 
     fn summary(&self) -> Result<Summary, StateError> {
@@ -193,12 +218,14 @@ impl Entry {
             (RecordType::Snapshot, self.state.as_ref().map(ShareState::as_change))
         };
         let account = if record_type == RecordType::Snapshot { self.account.clone() } else { Account::COMMON };
+        let history = if record_type == RecordType::Snapshot { self.history.clone() } else { Vec::new() };
         let value = Value {
             snapshot_epoch: self.snapshot_epoch,
             writer: self.writer,
             sequence: self.sequence,
             change,
             account,
+            history,
         };
         let finished = self.state.as_ref().map_or(0, ShareState::finished);
         JournalRecord { key: encode_key(record_type, key), value: Some(value.encode(record_type, finished, wall_ms)) }

@@ -11,6 +11,7 @@
 
 mod coordinator;
 mod entry;
+mod history;
 mod messages;
 mod planted;
 mod records;
@@ -18,9 +19,10 @@ mod settings;
 mod state;
 
 pub use coordinator::ShareCoordinator;
+pub use history::MAX_HISTORY_EPOCHS;
 pub use messages::{
-    EpochOffset, Loaded, NO_LEADER_EPOCH, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError, StateResult,
-    Summary, Writer,
+    EpochOffset, Loaded, LogEpochs, NO_LEADER_EPOCH, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError,
+    StateResult, Summary, Writer,
 };
 pub use planted::PlantedBug;
 pub use settings::ShareStateSettings;

@@ -50,6 +50,16 @@ impl EpochOffset {
     pub const EARLIEST: Self = Self { leader_epoch: NO_LEADER_EPOCH, offset: 0 };
 }
 
+/// A leader's description of its log, from which the coordinator tells where the logs of two leaders diverge.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct LogEpochs {
+    /// The log start offset.
+    pub start: Offset,
+    /// Epochs of the log with their end offsets, in ascending order. The last one is the leader's own epoch, which ends at
+    /// `Offset::MAX`. Empty if the log is unknown, for example because its leader runs an earlier version.
+    pub ends: Vec<EpochOffset>,
+}
+
 /// Where a share partition is to start. The partition's leader turns it into an [`EpochOffset`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum StartAt {
@@ -67,13 +77,15 @@ pub enum StartAt {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Operation {
     /// Creates the state, or resets it if it has a lower epoch. Changes nothing if it has this epoch.
-    /// A reset keeps pending dead letters and the count of dead jobs. Answer: [`Outcome::Done`].
-    Initialize { state_epoch: StateEpoch, start: EpochOffset },
+    /// A reset keeps pending dead letters and the count of dead jobs. `log` is the log in which `start` was looked up.
+    /// Answer: [`Outcome::Done`].
+    Initialize { state_epoch: StateEpoch, start: EpochOffset, log: LogEpochs },
     /// Makes the caller the only writer. Answer: [`Outcome::Loaded`].
     ///
-    /// The first load of a leader epoch cuts the state at `epoch_end`: the end of the stored leader epoch in the
-    /// caller's log. [`StateError::EpochEndNeeded`] names that epoch.
-    Load { leader_epoch: LeaderEpoch, epoch_end: Option<EpochOffset> },
+    /// The first load of a leader epoch cuts the state where the caller's `log` diverges from the previous leader's.
+    /// If the epochs of either log are unknown, it cuts at `epoch_end`, the end of the stored leader epoch in the caller's
+    /// log. [`StateError::EpochEndNeeded`] names that epoch.
+    Load { leader_epoch: LeaderEpoch, epoch_end: Option<EpochOffset>, log: LogEpochs },
     /// `sequence` is positive and rises with each write of a writer; a retry may repeat it. A write that a later one has
     /// overtaken is refused. Answer: [`Outcome::Done`].
     Write { writer: Writer, sequence: i64, change: StateChange },

@@ -10,6 +10,8 @@ pub enum PlantedBug {
     AnsweredBeforeStored,
     /// A new leader keeps the state of offsets that its log has lost.
     StateNotCut,
+    /// A new leader cuts the state where the previous leader's epoch ends, although their logs diverge in an earlier epoch.
+    StateCutAtOneEpoch,
     /// A reset carries pending dead letters into a leader epoch whose log may have lost their offsets.
     ResetSkipsCut,
     /// A deletion leaves no marker.

@@ -10,7 +10,7 @@ use odradek_coordinator::{ACCOUNT_TAG, MalformedRecord, RecordReader, RecordWrit
 use odradek_model::{Account, Timestamp, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
-use crate::messages::{ShareKey, Writer};
+use crate::messages::{EpochOffset, ShareKey, Writer};
 use crate::state::{RangeState, StateChange, StoredRange};
 
 /// Kafka's `DeliveryCompleteCount`.
@@ -19,6 +19,7 @@ const LARGEST_TIMESTAMP_TAG: u32 = 10_000;
 const DEAD_TAG: u32 = 10_001;
 const LOAD_ID_TAG: u32 = 10_002;
 const SEQUENCE_TAG: u32 = 10_003;
+const HISTORY_TAG: u32 = 10_010;
 /// In a range.
 const NOT_BEFORE_TAG: u32 = 10_000;
 /// The start offset of a deletion's marker; for Kafka, a state without a start.
@@ -42,6 +43,8 @@ pub(crate) struct Value {
     pub(crate) change: Option<StateChange>,
     /// Only snapshots store it.
     pub(crate) account: Account,
+    /// Empty in an update, and in a snapshot of an earlier version.
+    pub(crate) history: Vec<EpochOffset>,
 }
 
 pub(crate) fn encode_key(record_type: RecordType, key: &ShareKey) -> Bytes {
@@ -107,9 +110,13 @@ impl Value {
             (SEQUENCE_TAG, self.sequence),
         ];
         let own = own.iter().filter(|(_, number)| *number != 0);
-        out.unsigned_varint(1 + own.clone().count() as u32 + u32::from(!self.account.is_common()));
+        let optional = u32::from(!self.history.is_empty()) + u32::from(!self.account.is_common());
+        out.unsigned_varint(1 + own.clone().count() as u32 + optional);
         tagged(&mut out, FINISHED_TAG, &i32::try_from(finished).unwrap_or(i32::MAX).to_be_bytes());
         own.for_each(|(tag, number)| tagged(&mut out, *tag, &number.to_be_bytes()));
+        if !self.history.is_empty() {
+            tagged(&mut out, HISTORY_TAG, &encode_history(&self.history));
+        }
         out.account_tag(&self.account);
         out.finish()
     }
@@ -132,12 +139,14 @@ impl Value {
         }
         let mut sequence = 0;
         let mut account = Account::COMMON;
+        let mut history = Vec::new();
         reader.tags(|tag, field| {
             match tag {
                 LARGEST_TIMESTAMP_TAG => change.largest_timestamp = field.i64()?,
                 DEAD_TAG => change.dead = field.i64()?,
                 LOAD_ID_TAG => writer.load_id = field.i64()?,
                 SEQUENCE_TAG => sequence = field.i64()?,
+                HISTORY_TAG => history = decode_history(field)?,
                 ACCOUNT_TAG => account = field.account(),
                 _ => {}
             }
@@ -147,8 +156,26 @@ impl Value {
         if !is_marker && !change.is_valid() {
             return Err(reader.malformed());
         }
-        Ok(Self { snapshot_epoch, writer, sequence, change: (!is_marker).then_some(change), account })
+        Ok(Self { snapshot_epoch, writer, sequence, change: (!is_marker).then_some(change), account, history })
     }
+}
+
+fn encode_history(history: &[EpochOffset]) -> Bytes {
+    let mut out = RecordWriter::default();
+    out.compact_count(history.len());
+    for end in history {
+        out.i32(end.leader_epoch);
+        out.i64(end.offset);
+    }
+    out.finish()
+}
+
+fn decode_history(reader: &mut RecordReader<'_>) -> Result<Vec<EpochOffset>, MalformedRecord> {
+    let mut history = Vec::new();
+    for _ in 0..reader.count(true)? {
+        history.push(EpochOffset { leader_epoch: reader.i32()?, offset: reader.i64()? });
+    }
+    Ok(history)
 }
 
 fn decode_range(reader: &mut RecordReader<'_>) -> Result<StoredRange, MalformedRecord> {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Scenarios for the share coordinator. Each scenario also runs with the planted bugs that it is meant to detect.
 
+mod divergence;
 mod journal;
 mod property;
 
@@ -17,7 +18,7 @@ use crate::*;
 const DONE: StateResult = Ok(Outcome::Done);
 
 fn initialize(state_epoch: StateEpoch, offset: i64) -> Operation {
-    Operation::Initialize { state_epoch, start: EpochOffset { leader_epoch: 0, offset } }
+    Operation::Initialize { state_epoch, start: EpochOffset { leader_epoch: 0, offset }, log: LogEpochs::default() }
 }
 
 fn write(writer: Writer, sequence: i64, start_offset: i64, ranges: &[StoredRange]) -> Operation {
@@ -51,7 +52,7 @@ fn only_the_newest_write_of_the_newest_load_is_accepted() {
         journal.fail_over();
         assert_eq!(journal.ask(write(old, 3, 9, &[])), Err(StateError::FencedLeaderEpoch));
         assert_eq!(
-            journal.ask(Operation::Load { leader_epoch: 0, epoch_end: None }),
+            journal.ask(Operation::Load { leader_epoch: 0, epoch_end: None, log: LogEpochs::default() }),
             Err(StateError::FencedLeaderEpoch)
         );
         assert_eq!(journal.ask(write(first, 3, 9, &[])), Err(StateError::FencedWriter));
@@ -72,8 +73,8 @@ fn state_ahead_of_the_log_is_cut_once_for_each_leader_epoch() {
         assert_eq!((journal.state().start_offset, journal.state().end_offset), (4, 4));
         assert_eq!(journal.ask(write(writer, 1, 50, &[])), DONE);
         let epoch_end = Some(EpochOffset { leader_epoch: 1, offset: 4 });
-        journal.ask(Operation::Load { leader_epoch: 2, epoch_end }).unwrap();
-        let with_wrong_epoch = journal.ask(Operation::Load { leader_epoch: 3, epoch_end });
+        journal.ask(Operation::Load { leader_epoch: 2, epoch_end, log: LogEpochs::default() }).unwrap();
+        let with_wrong_epoch = journal.ask(Operation::Load { leader_epoch: 3, epoch_end, log: LogEpochs::default() });
         assert_eq!(with_wrong_epoch, Err(StateError::EpochEndNeeded { leader_epoch: 2 }));
         assert_eq!(journal.state().start_offset, 50);
     });
@@ -222,7 +223,14 @@ fn records_have_the_layout_of_kafkas_schemas() {
     assert_eq!(encode_key(RecordType::Update, &key()), [&[0, 1, 0, 1, b'g'][..], &[0; 19], &[3]].concat());
     let change = StateChange { start_offset: 4, ranges: vec![StoredRange::finished(6, 7)], ..StateChange::default() };
     let writer = Writer { state_epoch: 0, leader_epoch: 3, load_id: 0 };
-    let value = Value { snapshot_epoch: 1, writer, sequence: 0, change: Some(change), account: Account::COMMON };
+    let value = Value {
+        snapshot_epoch: 1,
+        writer,
+        sequence: 0,
+        change: Some(change),
+        account: Account::COMMON,
+        history: Vec::new(),
+    };
     let (int, long) = (i32::to_be_bytes, i64::to_be_bytes);
     let rest = [&[2][..], &long(6), &long(7), &[2, 0, 0, 0], &[1, 0, 4], &int(2)].concat();
     for (record_type, bytes) in [

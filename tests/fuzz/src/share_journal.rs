@@ -10,8 +10,8 @@ use arbitrary::{Result, Unstructured};
 use odradek_coordinator::{CoordinatorMachine as _, Effect, JournalRecord, RequestToken};
 use odradek_model::{MonotonicTime, TopicId, TopicIdPartition};
 use odradek_share_state::{
-    EpochOffset, Operation, Outcome, RangeState, ShareCoordinator, ShareKey, ShareStateSettings, StateChange,
-    StateError, StateResult, StoredRange,
+    EpochOffset, LogEpochs, Operation, Outcome, RangeState, ShareCoordinator, ShareKey, ShareStateSettings,
+    StateChange, StateError, StateResult, StoredRange,
 };
 use uuid::Uuid;
 
@@ -68,11 +68,18 @@ impl Driver {
     /// Initialises, loads and writes with this state epoch and leader epoch. Damaged state may fence each step.
     fn serve(&mut self, epoch: i32) {
         let _ = self.send(Operation::Read);
-        let _ = self.send(Operation::Initialize { state_epoch: epoch, start: EpochOffset::EARLIEST });
-        let mut loaded = self.send(Operation::Load { leader_epoch: epoch, epoch_end: None });
+        let _ = self.send(Operation::Initialize {
+            state_epoch: epoch,
+            start: EpochOffset::EARLIEST,
+            log: LogEpochs::default(),
+        });
+        let ends =
+            [(epoch - 1, 20), (epoch, i64::MAX)].map(|(leader_epoch, offset)| EpochOffset { leader_epoch, offset });
+        let log = LogEpochs { start: 0, ends: ends.into() };
+        let mut loaded = self.send(Operation::Load { leader_epoch: epoch, epoch_end: None, log: log.clone() });
         if let Err(StateError::EpochEndNeeded { leader_epoch }) = loaded {
             let epoch_end = Some(EpochOffset { leader_epoch, offset: 20 });
-            loaded = self.send(Operation::Load { leader_epoch: epoch, epoch_end });
+            loaded = self.send(Operation::Load { leader_epoch: epoch, epoch_end, log });
         }
         let Ok(Outcome::Loaded(loaded)) = loaded else { return };
         for sequence in 1..=8 {

@@ -17,7 +17,8 @@ use odradek_model::{
     TopicIdPartition,
 };
 use odradek_share_state::{
-    Backlog, EpochOffset, Loaded, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError, StateResult, Summary,
+    Backlog, EpochOffset, Loaded, LogEpochs, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError,
+    StateResult, Summary,
 };
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::QueueCounts;
@@ -25,8 +26,8 @@ use odradek_wire::private::{QueueReport, ShareAnswer, ShareCall};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::encoding::{call_about, decode_result, encode_operation};
-use super::{QueuedCall, Queues, SHARE_CALL_TIMEOUT_MS};
+use self::encoding::{call_about, decode_log, decode_result, encode_operation};
+use super::{QueuedCall, Queues, SHARE_CALL_TIMEOUT_MS, log_epochs};
 use crate::topic_creation::create_internal_topic;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(SHARE_CALL_TIMEOUT_MS as u64);
@@ -89,13 +90,16 @@ async fn create_topic(queues: &Queues) {
 /// `leader_epoch`. Never returns `EpochEndNeeded`.
 pub async fn load(queues: &Queues, key: ShareKey, leader_epoch: LeaderEpoch) -> Result<Loaded, StateError> {
     retry(|| async {
-        let mut result = execute_once(queues, &key, &Operation::Load { leader_epoch, epoch_end: None }).await;
+        let replica = queues.replicas.replica(key.partition).ok_or(StateError::FencedLeaderEpoch)?;
+        let describe =
+            |stored| log_epochs::describe(&replica, leader_epoch, stored).ok_or(StateError::FencedLeaderEpoch);
+        let log = describe(leader_epoch)?;
+        let mut result = execute_once(queues, &key, &Operation::Load { leader_epoch, epoch_end: None, log }).await;
         if let Err(StateError::EpochEndNeeded { leader_epoch: stored }) = result {
-            let replica = queues.replicas.replica(key.partition).ok_or(StateError::FencedLeaderEpoch)?;
             let end = replica.epoch_end(stored, Some(leader_epoch)).or(Err(StateError::FencedLeaderEpoch))?;
             let offset = end.map_or_else(|| replica.log_end(), |(_, end)| end);
-            let epoch_end = Some(EpochOffset { leader_epoch: stored, offset });
-            result = execute_once(queues, &key, &Operation::Load { leader_epoch, epoch_end }).await;
+            let (epoch_end, log) = (Some(EpochOffset { leader_epoch: stored, offset }), describe(stored)?);
+            result = execute_once(queues, &key, &Operation::Load { leader_epoch, epoch_end, log }).await;
         }
         match result {
             Ok(Outcome::Loaded(loaded)) => Ok(loaded),
@@ -139,8 +143,8 @@ pub(crate) async fn initialize_for(
     state_epoch: StateEpoch,
     start: StartAt,
 ) -> Result<(), StateError> {
-    let start = resolve(queues, key.clone(), start).await?;
-    let operation = Operation::Initialize { state_epoch, start };
+    let (start, log) = resolve(queues, key.clone(), start).await?;
+    let operation = Operation::Initialize { state_epoch, start, log };
     retry(|| execute_once_for(queues, account, &key, &operation)).await?;
     invalidate(queues, &key, state_epoch).await
 }
@@ -183,21 +187,24 @@ async fn invalidate(queues: &Queues, key: &ShareKey, below: StateEpoch) -> Resul
     .await
 }
 
-/// Asks the partition's leader for a start.
+/// Asks the partition's leader for a start, and for the epochs of its log.
 ///
 /// # Errors
 /// Returns [`StateError::UnknownPartition`] if the partition does not exist, and [`StateError::Unavailable`] if its
 /// leader gives no usable response during the retries.
-pub async fn resolve(queues: &Queues, key: ShareKey, start: StartAt) -> Result<EpochOffset, StateError> {
+pub async fn resolve(queues: &Queues, key: ShareKey, start: StartAt) -> Result<(EpochOffset, LogEpochs), StateError> {
     let (kind, number) = match start {
-        StartAt::Earliest | StartAt::Offset(..=0) => return Ok(EpochOffset::EARLIEST),
+        StartAt::Earliest | StartAt::Offset(..=0) => return Ok((EpochOffset::EARLIEST, LogEpochs::default())),
         StartAt::Latest => (ShareCall::CLAMP_OFFSET, Offset::MAX),
         StartAt::Offset(offset) => (ShareCall::CLAMP_OFFSET, offset),
         StartAt::Time(timestamp) => (ShareCall::FIND_TIME, timestamp.max(0)),
     };
     retry(|| async {
         match ask_leader(queues, key.partition, ShareCall { number, ..call_about(&key, kind) }).await {
-            Ok(answer) => Ok(EpochOffset { leader_epoch: answer.writer.leader_epoch, offset: answer.number }),
+            Ok(answer) => {
+                let start = EpochOffset { leader_epoch: answer.writer.leader_epoch, offset: answer.number };
+                Ok((start, decode_log(answer.log.as_ref())))
+            }
             Err(ErrorCode::UnknownTopicOrPartition) => Err(StateError::UnknownPartition),
             Err(_) => Err(StateError::Unavailable),
         }

@@ -13,7 +13,7 @@ use odradek_net::CloseReason;
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression};
 use odradek_server::broker::Broker;
 use odradek_server::queues::client::{delete, execute, initialize, read};
-use odradek_share_state::{EpochOffset, Operation, ShareKey, StartAt};
+use odradek_share_state::{EpochOffset, LogEpochs, Operation, ShareKey, StartAt};
 use odradek_wire::messages::AcknowledgeType::{Accept, Release, Renew};
 use odradek_wire::messages::{
     AclCreation, CreateAclsRequest, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, EndTxnRequest,
@@ -247,7 +247,13 @@ async fn a_new_session_finds_a_reset_that_the_leader_has_missed() {
     assert_eq!(a.take().await, [(0, 0, 1)]);
     queue.add(4).await;
     let start = EpochOffset { leader_epoch: 0, offset: 4 };
-    execute(&queue.broker.queues, queue.key.clone(), Operation::Initialize { state_epoch: 2, start }).await.unwrap();
+    execute(
+        &queue.broker.queues,
+        queue.key.clone(),
+        Operation::Initialize { state_epoch: 2, start, log: LogEpochs::default() },
+    )
+    .await
+    .unwrap();
     assert_eq!(queue.worker("b").take().await, [(4, 4, 1)]);
 }
 
@@ -320,7 +326,9 @@ async fn start_group(cluster: &replicated_cluster::Cluster, start: EpochOffset) 
     let (broker, key) = (cluster.broker(0), ShareKey { group: "g".into(), partition: KEY });
     broker.queues.spawn_tasks(&Handle::current(), &cluster.tasks, &cluster.stopping);
     cluster.create(SHARE_STATE_TOPIC, TopicId(Uuid::from_u128(90)), &[0], &[]);
-    execute(&broker.queues, key.clone(), Operation::Initialize { state_epoch: 1, start }).await.unwrap();
+    execute(&broker.queues, key.clone(), Operation::Initialize { state_epoch: 1, start, log: LogEpochs::default() })
+        .await
+        .unwrap();
     Worker::new(&broker, &key, "a")
 }
 

@@ -5,7 +5,7 @@
 use odradek_metadata::BrokerState;
 use odradek_model::{SHARE_STATE_TOPIC, TopicId};
 use odradek_server::queues::client::{delete, execute, initialize, load, read};
-use odradek_share_state::{EpochOffset, Operation, ShareKey, StartAt, StateError};
+use odradek_share_state::{EpochOffset, LogEpochs, Operation, ShareKey, StartAt, StateError};
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
@@ -50,7 +50,9 @@ async fn jobs_at_the_offsets_of_lost_ones_are_not_skipped() {
     let broker = cluster.broker(0);
     assert_eq!(cluster.produce(1, "kept", -1).await, 0);
     let start = EpochOffset { leader_epoch: cluster.shared.partition().leader_epoch, offset: 3 };
-    execute(&broker.queues, key(), Operation::Initialize { state_epoch: 1, start }).await.unwrap();
+    execute(&broker.queues, key(), Operation::Initialize { state_epoch: 1, start, log: LogEpochs::default() })
+        .await
+        .unwrap();
     cluster.set_state(1, BrokerState::Fenced);
     for _ in 0..3 {
         assert_eq!(cluster.produce(0, "new", -1).await, 0);

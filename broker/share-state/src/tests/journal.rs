@@ -28,7 +28,9 @@ impl Journal {
         let (machine, now) = (ShareCoordinator::new(settings.clone()), MonotonicTime(0));
         let mut journal = Self { machine, records: Vec::new(), responses: Vec::new(), append: None, settings, now };
         journal.fail_over();
-        journal.ask(Operation::Initialize { state_epoch: 1, start: EpochOffset::EARLIEST }).unwrap();
+        journal
+            .ask(Operation::Initialize { state_epoch: 1, start: EpochOffset::EARLIEST, log: LogEpochs::default() })
+            .unwrap();
         let writer = journal.load(0, 0).writer;
         (journal, writer)
     }
@@ -71,10 +73,10 @@ impl Journal {
 
     /// Loads as a leader in whose log all earlier epochs end at `offset`.
     pub(super) fn load(&mut self, leader_epoch: i32, offset: i64) -> Loaded {
-        let mut result = self.ask(Operation::Load { leader_epoch, epoch_end: None });
+        let mut result = self.ask(Operation::Load { leader_epoch, epoch_end: None, log: LogEpochs::default() });
         if let Err(StateError::EpochEndNeeded { leader_epoch: stored }) = result {
             let epoch_end = Some(EpochOffset { leader_epoch: stored, offset });
-            result = self.ask(Operation::Load { leader_epoch, epoch_end });
+            result = self.ask(Operation::Load { leader_epoch, epoch_end, log: LogEpochs::default() });
         }
         let Ok(Outcome::Loaded(loaded)) = result else { panic!("{result:?}") };
         loaded

@@ -33,6 +33,9 @@ pub struct ShareCall {
     pub offset_epoch: i32,
     pub change: ShareChange,
     pub batch: Bytes,
+    /// The leader's log, for an initialisation or a load. Earlier versions neither send nor use it.
+    #[wire(tag = 10, tagged = "0+", nullable = "0+", default = None)]
+    pub log: Option<ShareLog>,
     /// In `INITIALIZE` and `DELETE`, the user whose share of the coordinator's memory the state uses. Null for the common
     /// account, and from an older broker.
     #[wire(nullable = "0+", tag = 30, tagged = "0+", default = None)]
@@ -73,6 +76,21 @@ pub struct ShareWriter {
     pub state_epoch: i32,
     pub leader_epoch: i32,
     pub load_id: i64,
+}
+
+/// The start offset and the latest leader epochs of a log.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct ShareLog {
+    pub start_offset: i64,
+    /// In ascending order.
+    pub epochs: Vec<ShareLogEpoch>,
+}
+
+/// A leader epoch of a log.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct ShareLogEpoch {
+    pub leader_epoch: i32,
+    pub end_offset: i64,
 }
 
 /// A write, or a whole state.
@@ -118,6 +136,9 @@ pub struct ShareAnswer {
     pub report: QueueReport,
     /// The result of `GROUP_TOPICS`.
     pub topic_ids: Vec<Uuid>,
+    /// The log in which an offset was looked up. Earlier versions do not send it.
+    #[wire(tag = 10, tagged = "0+", nullable = "0+", default = None)]
+    pub log: Option<ShareLog>,
 }
 
 impl ShareAnswer {

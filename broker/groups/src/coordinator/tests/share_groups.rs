@@ -8,7 +8,8 @@ use std::sync::Arc;
 use odradek_coordinator::{AppendError, CoordinatorMachine, Effect, MemoryBudget, RequestToken};
 use odradek_model::{Account, MonotonicTime, Offset, TopicIdPartition};
 use odradek_share_state::{
-    EpochOffset, Operation, Outcome, ShareCoordinator, ShareKey, ShareStateSettings, StartAt, StateError, StateResult,
+    EpochOffset, LogEpochs, Operation, Outcome, ShareCoordinator, ShareKey, ShareStateSettings, StartAt, StateError,
+    StateResult,
 };
 
 use super::consumer_script::{Topics, topic_id};
@@ -133,8 +134,15 @@ impl World {
             Some(StartAt::Offset(offset)) => offset,
             Some(StartAt::Latest | StartAt::Time(_)) => self.log_end,
         };
-        self.execute(key, Operation::Initialize { state_epoch, start: EpochOffset { leader_epoch: 0, offset } })
-            .map(drop)
+        self.execute(
+            key,
+            Operation::Initialize {
+                state_epoch,
+                start: EpochOffset { leader_epoch: 0, offset },
+                log: LogEpochs::default(),
+            },
+        )
+        .map(drop)
     }
 
     /// Only the first `count` calls of the next job arrive.

@@ -15,8 +15,8 @@ use odradek_wire::private::{
 
 use crate::consumer_lag;
 use crate::queues::Queues;
-use crate::queues::client::encoding::{decode_operation, encode_result, key_of};
-use crate::queues::leader;
+use crate::queues::client::encoding::{decode_operation, encode_log, encode_result, key_of};
+use crate::queues::{leader, log_epochs};
 
 /// Calls that may be slow have their own lanes. A count may wait for a load, so the two must never share one.
 pub(super) fn lane_of(call: &ShareCall) -> PeerLane {
@@ -103,7 +103,9 @@ fn find_start(
     max: Offset,
     time: Option<Timestamp>,
 ) -> Option<ShareAnswer> {
-    let view = queues.replicas.replica(partition)?.view(None).ok()?;
+    let replica = queues.replicas.replica(partition)?;
+    let view = replica.view(None).ok()?;
+    let log = log_epochs::describe(&replica, view.leader_epoch(), view.leader_epoch())?;
     let mut number = max;
     for spec in [OffsetSpec::Latest].into_iter().chain(time.map(OffsetSpec::AtTime)) {
         if let offset @ 0.. = view.list_offset(spec, Isolation::ReadUncommitted).ok()?.offset {
@@ -111,7 +113,7 @@ fn find_start(
         }
     }
     let writer = ShareWriter { leader_epoch: view.leader_epoch(), ..ShareWriter::default() };
-    Some(ShareAnswer { writer, number, ..ShareAnswer::default() })
+    Some(ShareAnswer { writer, number, log: Some(encode_log(&log)), ..ShareAnswer::default() })
 }
 
 /// What the log has from the offset of the call on, as for the lag of a consumer group.

@@ -58,6 +58,7 @@ async fn run_lane(queues: Arc<Queues>, to: BrokerId, lane: PeerLane, mut queue: 
         for QueuedCall { call, answer, .. } in waiting.filter(|queued| !queued.answer.is_closed()) {
             bytes += if call.kind == ShareCall::LOAD { LOAD_BYTES } else { size_of::<ShareCall>() };
             bytes += call.group.len() + call.batch.len() + size_of_val(&call.change.ranges[..]);
+            bytes += call.log.as_ref().map_or(0, |log| size_of_val(&log.epochs[..]));
             calls.push(call);
             callers.push(answer);
             if bytes >= FULL_REQUEST_BYTES {

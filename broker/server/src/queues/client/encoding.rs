@@ -3,11 +3,11 @@
 //! again.
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_share_state::{
-    EpochOffset, Loaded, Operation, Outcome, RangeState, ShareKey, ShareState, StateChange, StateError, StateResult,
-    StoredRange, Summary, Writer,
+    EpochOffset, Loaded, LogEpochs, Operation, Outcome, RangeState, ShareKey, ShareState, StateChange, StateError,
+    StateResult, StoredRange, Summary, Writer,
 };
 use odradek_wire::ErrorCode;
-use odradek_wire::private::{ShareAnswer, ShareCall, ShareChange, ShareRange, ShareWriter};
+use odradek_wire::private::{ShareAnswer, ShareCall, ShareChange, ShareLog, ShareLogEpoch, ShareRange, ShareWriter};
 
 pub(super) fn call_about(key: &ShareKey, kind: i8) -> ShareCall {
     let TopicIdPartition { topic, partition } = key.partition;
@@ -22,11 +22,13 @@ pub(crate) fn key_of(call: &ShareCall) -> ShareKey {
 pub(super) fn encode_operation(key: &ShareKey, operation: &Operation) -> ShareCall {
     let mut call = call_about(key, ShareCall::READ);
     match operation {
-        Operation::Initialize { state_epoch, start } => {
+        Operation::Initialize { state_epoch, start, log } => {
+            call.log = Some(encode_log(log));
             (call.kind, call.writer.state_epoch) = (ShareCall::INITIALIZE, *state_epoch);
             (call.number, call.offset_epoch) = (start.offset, start.leader_epoch);
         }
-        Operation::Load { leader_epoch, epoch_end } => {
+        Operation::Load { leader_epoch, epoch_end, log } => {
+            call.log = Some(encode_log(log));
             (call.kind, call.writer.leader_epoch) = (ShareCall::LOAD, *leader_epoch);
             (call.number, call.offset_epoch) = epoch_end.map_or((-1, -1), |end| (end.offset, end.leader_epoch));
         }
@@ -44,9 +46,10 @@ pub(super) fn encode_operation(key: &ShareKey, operation: &Operation) -> ShareCa
 pub(crate) fn decode_operation(call: &ShareCall) -> Option<Operation> {
     let writer @ Writer { state_epoch, leader_epoch, .. } = decode_writer(&call.writer);
     let offset = EpochOffset { leader_epoch: call.offset_epoch, offset: call.number };
+    let (epoch_end, log) = ((call.number >= 0).then_some(offset), decode_log(call.log.as_ref()));
     Some(match call.kind {
-        ShareCall::INITIALIZE => Operation::Initialize { state_epoch, start: offset },
-        ShareCall::LOAD => Operation::Load { leader_epoch, epoch_end: (call.number >= 0).then_some(offset) },
+        ShareCall::INITIALIZE => Operation::Initialize { state_epoch, start: offset, log },
+        ShareCall::LOAD => Operation::Load { leader_epoch, epoch_end, log },
         ShareCall::WRITE => Operation::Write { writer, sequence: call.number, change: decode_change(&call.change)? },
         ShareCall::READ => Operation::Read,
         ShareCall::DELETE => Operation::Delete { state_epoch },
@@ -115,6 +118,18 @@ pub(super) fn decode_result(operation: &Operation, answer: &ShareAnswer) -> Stat
     })
 }
 
+pub(crate) fn encode_log(log: &LogEpochs) -> ShareLog {
+    let epochs = log.ends.iter().map(|end| ShareLogEpoch { leader_epoch: end.leader_epoch, end_offset: end.offset });
+    ShareLog { start_offset: log.start, epochs: epochs.collect() }
+}
+
+pub(super) fn decode_log(log: Option<&ShareLog>) -> LogEpochs {
+    let Some(log) = log else { return LogEpochs::default() };
+    let ends =
+        log.epochs.iter().map(|epoch| EpochOffset { leader_epoch: epoch.leader_epoch, offset: epoch.end_offset });
+    LogEpochs { start: log.start_offset, ends: ends.collect() }
+}
+
 fn encode_writer(Writer { state_epoch, leader_epoch, load_id }: Writer) -> ShareWriter {
     ShareWriter { state_epoch, leader_epoch, load_id }
 }
@@ -157,12 +172,13 @@ mod tests {
         let change = StateChange { start_offset: 7, ranges, largest_timestamp: 13, dead: 14 };
         let loaded = Outcome::Loaded(Loaded { writer, state: ShareState::default().changed(&change) });
         let start = EpochOffset { leader_epoch: 15, offset: 0 };
+        let log = LogEpochs { start: 20, ends: vec![start] };
         let summary =
             Summary { state_epoch: 1, leader_epoch: 2, start_offset: 3, finished: 4, dead: 5, pending_dead_letters: 6 };
         for (operation, outcome) in [
-            (Operation::Initialize { state_epoch: 16, start }, Outcome::Done),
-            (Operation::Load { leader_epoch: 17, epoch_end: None }, loaded.clone()),
-            (Operation::Load { leader_epoch: 17, epoch_end: Some(start) }, loaded),
+            (Operation::Initialize { state_epoch: 16, start, log: log.clone() }, Outcome::Done),
+            (Operation::Load { leader_epoch: 17, epoch_end: None, log: LogEpochs::default() }, loaded.clone()),
+            (Operation::Load { leader_epoch: 17, epoch_end: Some(start), log }, loaded),
             (Operation::Write { writer, sequence: 18, change }, Outcome::Done),
             (Operation::Read, Outcome::Summary(summary)),
             (Operation::Delete { state_epoch: 19 }, Outcome::Done),
