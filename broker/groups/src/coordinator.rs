@@ -203,6 +203,8 @@ impl CoordinatorMachine for GroupCoordinator {
             if self.metadata.replace(Arc::clone(&metadata)).is_none() {
                 self.start_modern_groups();
                 self.delete_offsets_of_missing_topics(&*metadata);
+            } else if let Some(names) = changed_topics {
+                self.extend_share_groups(&names.iter().filter_map(|name| Some(metadata.topic(name)?.0)).collect());
             }
         }
         self.take_effects()

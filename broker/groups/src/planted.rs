@@ -46,6 +46,8 @@ pub enum PlantedBug {
     EndpointWithMissingPartitions,
     /// The tasks of a lost response are not sent again.
     LostTasksNotRepeated,
+    /// A share group gets state for the new partitions of a topic only while a member is subscribed to that topic.
+    PartitionsAddedOnlyForMembers,
 }
 
 /// The planted bug that is switched on, if any.

@@ -217,7 +217,13 @@ pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPl
     let offsets = match &request.target {
         Target::To(text) => {
             let position = position::parse(text).map_err(|message| Error::invalid("to", message))?;
-            let partitions = select(client, request, &committed).await?;
+            let mut partitions = select(client, request, &committed).await?;
+            if is_queue && request.topics.is_empty() {
+                // Workers read whole topics, so a purge must include the partitions that have no state yet.
+                let mut topics: Vec<_> = partitions.iter().map(|partition| partition.topic.clone()).collect();
+                topics.dedup();
+                partitions.extend(client.leaders(&topics).await?.into_keys());
+            }
             let found = client.offsets(&partitions, position).await?;
             position::check_offset(position, found.values()).map_err(|message| Error::invalid("to", message))?;
             if let Position::Offset(offset) = position {

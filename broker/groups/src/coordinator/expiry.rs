@@ -154,7 +154,7 @@ impl GroupCoordinator {
     fn collect_expired(&mut self, id: &Arc<str>, batch: &mut Tombstones) {
         let Some(group) = self.groups.get(id) else { return };
         if matches!(group, Group::Share(group) if Share::has_external_state(group.latest())) {
-            return self.with_group::<Share>(id, |this, group| group.forget_deleted_topics(&this.context(id)));
+            return self.with_group::<Share>(id, |this, group| group.compare_table_with_topics(&this.context(id)));
         }
         if self.collect_expired_offsets(id, group, batch) && group.state().is_empty() {
             if let Some(empty_since) = group.empty_since() {

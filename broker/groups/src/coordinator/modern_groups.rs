@@ -2,10 +2,11 @@
 //! Runs consumer, streams and share groups: appends their batches, sends their responses, and manages the timers of
 //! their members.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_coordinator::{JournalRecord, RequestToken};
-use odradek_model::{MonotonicTime, Timestamp};
+use odradek_model::{MonotonicTime, Timestamp, TopicId};
 use tracing::{debug, info};
 
 use super::journal_change::JournalChange;
@@ -152,6 +153,20 @@ impl GroupCoordinator {
                 }
                 group.committed.members().for_each(|(member, _)| this.update_member_timers(group, member));
             });
+        }
+    }
+
+    /// Gives share groups the new partitions of these topics. A group without members gets no heartbeat that would notice them.
+    pub(super) fn extend_share_groups(&mut self, topics: &BTreeSet<TopicId>) {
+        if topics.is_empty() {
+            return;
+        }
+        let affected = self.groups.values().filter_map(|group| match group {
+            Group::Share(group) if group.has_state_of_any(topics) => Some(Arc::clone(&group.id)),
+            _ => None,
+        });
+        for id in affected.collect::<BTreeSet<_>>() {
+            self.with_group::<Share>(&id, |this, group| group.compare_table_with_topics(&this.context(&id)));
         }
     }
 

@@ -85,8 +85,10 @@ impl GroupKind for Share {
         ShareJob::Assignment(Box::new(draft.group.clone()))
     }
 
-    /// After a failed batch the committed table leads to the same calls again.
-    fn batch_ended(_: &mut ModernGroup<Self>, _: &BTreeSet<Arc<str>>, _: bool) {}
+    /// After a failed batch the committed table leads to the same calls again, but new partitions have to be added again.
+    fn batch_ended(group: &mut ModernGroup<Self>, _: &BTreeSet<Arc<str>>, is_committed: bool) {
+        group.memory.is_table_stale |= !is_committed;
+    }
 
     fn own_bytes(group: &ModernGroup<Self>) -> usize {
         group.latest().table().bytes()

@@ -32,7 +32,7 @@ pub(crate) struct Memory {
     pub(super) next_check: Option<MonotonicTime>,
     /// Whether the next batch compares the table with the topics.
     pub(super) is_table_stale: bool,
-    /// Why new partitions of subscribed topics are not in the table.
+    /// Why new partitions are not in the table.
     pub(super) exceeded_limit: Option<String>,
     /// The number of requests that wait for calls.
     pub(super) awaiting_requests: usize,

@@ -16,6 +16,7 @@ use crate::error::{GroupError, Refusal};
 use crate::messages::{ConsumerHeartbeatResponse, OffsetsChange, ShareHeartbeat};
 use crate::modern::{Admission, CurrentAssignment, MemberState, Record, Schema};
 use crate::partitions::Partitions;
+use crate::planted::PlantedBug;
 use crate::subscription::Subscription;
 
 /// Further resets and deletions retry while this many wait for calls. Each commit looks at their partitions.
@@ -131,6 +132,38 @@ impl Draft<'_, '_> {
                     let start = if index < topic.initial_size { start } else { StartAt::Earliest };
                     topic.partitions.entry(index).or_insert(Entry::after(0, Step::Initializing(start)));
                 }
+            }
+        })
+    }
+
+    /// Adds the missing partitions that the next member would read from their first record, for all topics in the table. Their
+    /// jobs are then counted and can be reset, even if the group has no members.
+    pub(super) fn add_new_partitions(&mut self) -> Result<(), Refusal> {
+        if self.context.planted.has(PlantedBug::PartitionsAddedOnlyForMembers) {
+            return Ok(());
+        }
+        // A reset may have named only some partitions. The others start where the setting says.
+        let starts_at_earliest = self.configured_start() == StartAt::Earliest;
+        let mut missing = Vec::new();
+        for (&id, topic) in &self.group.table().topics {
+            // A deletion removes the partitions one by one, and they must not come back.
+            if let Some((current_id, size)) = self.context.metadata.topic(&topic.name)
+                && current_id == id
+                && topic.partitions.values().all(|entry| entry.step != Step::Deleting)
+            {
+                let first = if starts_at_earliest { 0 } else { topic.initial_size };
+                missing.extend(
+                    (first..size).filter(|index| !topic.partitions.contains_key(index)).map(|index| (id, index)),
+                );
+            }
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        self.extend_table(&[], missing.len(), |topics| {
+            for (id, index) in missing {
+                let topic = topics.get_mut(&id).expect("the table has the topic");
+                topic.partitions.insert(index, Entry::after(0, Step::Initializing(StartAt::Earliest)));
             }
         })
     }

@@ -2,9 +2,10 @@
 //! Calls the share coordinators to bring the state of the share partitions in line with the group's committed table of
 //! partitions. A group runs one job with such calls at a time.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_model::MonotonicTime;
+use odradek_model::{MonotonicTime, TopicId};
 use odradek_share_state::{ShareKey, StartAt, StateError};
 use tracing::warn;
 
@@ -78,10 +79,20 @@ impl ModernGroup<Share> {
         self.memory.is_table_stale = true;
     }
 
-    /// Lets the next batch remove deleted topics from the table.
-    pub(crate) fn forget_deleted_topics(&mut self, context: &Context<'_>) {
-        self.memory.is_table_stale |=
-            self.committed.table().topics.keys().any(|id| context.metadata.topic_name(*id).is_none());
+    /// Whether the table contains one of these topics.
+    pub(crate) fn has_state_of_any(&self, topics: &BTreeSet<TopicId>) -> bool {
+        self.latest().table().topics.keys().any(|id| topics.contains(id))
+    }
+
+    /// Lets the next batch remove deleted topics from the table, and add new partitions.
+    pub(crate) fn compare_table_with_topics(&mut self, context: &Context<'_>) {
+        let differs = self
+            .latest()
+            .table()
+            .topics
+            .iter()
+            .any(|(id, topic)| context.metadata.topic(&topic.name) != Some((*id, topic.partitions.len() as i32)));
+        self.memory.is_table_stale |= differs;
     }
 }
 
@@ -117,6 +128,7 @@ impl Draft<'_, '_> {
         }
         // A subscription adds all partitions that exist. So these are newer than the subscription, and so are their records.
         let added = self.add_topics(group.index().topic_names.keys().map(Arc::as_ref), StartAt::Earliest);
+        let added = added.and_then(|()| self.add_new_partitions());
         let limit = added.err().and_then(|refusal| refusal.message);
         if let Some(limit) = limit.as_ref().filter(|_| self.memory.exceeded_limit.is_none()) {
             warn!(group = %self.context.group_id, %limit, "cannot add partitions to a share group; their records wait");

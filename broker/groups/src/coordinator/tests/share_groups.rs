@@ -290,6 +290,33 @@ fn partitions_and_topics_that_come_later_start_at_their_first_record() {
 }
 
 #[test]
+fn a_group_without_members_gets_state_for_added_partitions() {
+    for (has_bug, fails_at_first) in [(false, false), (false, true), (true, false)] {
+        let mut world = World::new();
+        if has_bug {
+            world.groups.plant(crate::planted::PlantedBug::PartitionsAddedOnlyForMembers);
+        }
+        world.ask(reset(&[3, 4]));
+        world.fails_appends = fails_at_first;
+        world.set_topics(&[("t", "1:3")]);
+        world.fails_appends = false;
+        world.wait(1_000);
+        world.settle();
+        assert_eq!(world.starts("1"), if has_bug { vec![3, 4] } else { vec![3, 4, 0] });
+    }
+}
+
+#[test]
+fn a_partition_that_is_added_during_a_deletion_gets_no_state() {
+    let mut world = World::new();
+    world.ask(reset(&[3, 4]));
+    let deletion = world.send(delete_offsets());
+    world.set_topics(&[("t", "1:3")]);
+    world.settle();
+    assert_eq!((world.error(deletion), world.starts("1")), (None, vec![]));
+}
+
+#[test]
 fn late_calls_of_a_deleted_group_do_not_change_its_successor() {
     let mut world = World::new();
     assert_eq!([world.ask(reset(&[1, 1])), world.ask(reset(&[2, 2])), world.ask(delete())], [None; 3]);
