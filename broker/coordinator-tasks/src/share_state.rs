@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use odradek_model::Account;
-use odradek_share_state::{Backlog, Operation, ShareCoordinator, ShareKey, StateError, StateResult};
+use odradek_share_state::{Operation, ShareCoordinator, ShareKey, StateError, StateResult};
 
 use super::Coordinators;
 
@@ -23,15 +23,14 @@ impl ShareCoordinators {
         response.await.unwrap_or(Err(StateError::Unavailable))
     }
 
-    /// The backlogs of all share partitions. Locks one coordinator at a time, for one pass over its ranges.
-    pub fn backlogs(&self) -> Vec<(ShareKey, Backlog)> {
-        let (mut backlogs, now_ms) = (Vec::new(), self.clock.now_ms());
+    /// All share partitions that have state. Locks one coordinator at a time.
+    pub fn share_partitions(&self) -> Vec<ShareKey> {
+        let mut keys = Vec::new();
         for hosted in self.all() {
             let state = hosted.lock();
-            backlogs
-                .extend(state.coordinator.machine().states().map(|(key, state)| (key.clone(), state.backlog(now_ms))));
+            keys.extend(state.coordinator.machine().states().map(|(key, _)| key.clone()));
         }
-        backlogs
+        keys
     }
 
     /// See [`ShareCoordinator::pending_dead_letters`].

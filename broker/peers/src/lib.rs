@@ -86,7 +86,7 @@ pub enum PeerLane {
     ConsumerLag,
     /// Calls to share coordinators.
     ShareState,
-    /// Calls that initialise, reset or delete a share partition, to its leader.
+    /// Calls that initialise, reset or delete a share partition, to its leader, and previews of its stored state.
     ShareControl,
     /// Questions about share partitions for which a leader may have to read.
     ShareQuestions,

@@ -156,7 +156,7 @@ impl CoordinatorMachine for ShareCoordinator {
     ) -> Effects {
         let (key, operation) = request;
         let has_room = match operation {
-            Operation::Load { .. } => self.waiting.admits_any(),
+            Operation::Load { .. } | Operation::Preview { .. } => self.waiting.admits_any(),
             _ => self.waiting.admits(0),
         };
         if !self.is_serving || !has_room {

@@ -65,6 +65,9 @@ impl Entry {
             Operation::Load { leader_epoch, epoch_end, log } => {
                 self.load(leader_epoch, epoch_end, &log, settings, wall_ms)
             }
+            Operation::Preview { leader_epoch, epoch_end, log } => {
+                Ok((self.load(leader_epoch, epoch_end, &log, settings, wall_ms)?.0, None))
+            }
             Operation::Write { writer, sequence, change } => self.write(writer, sequence, change, settings),
             Operation::Read => Ok((Outcome::Summary(self.summary()?), None)),
             Operation::Delete { state_epoch } if state_epoch < self.writer.state_epoch => Err(self.fenced()),

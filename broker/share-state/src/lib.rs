@@ -26,7 +26,7 @@ pub use messages::{
 };
 pub use planted::PlantedBug;
 pub use settings::ShareStateSettings;
-pub use state::{Backlog, MAX_STORED_RANGES, RangeState, ShareState, StateChange, StoredRange};
+pub use state::{MAX_STORED_RANGES, RangeState, ShareState, StateChange, StoredRange};
 
 #[cfg(test)]
 mod tests;

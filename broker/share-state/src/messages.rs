@@ -86,6 +86,8 @@ pub enum Operation {
     /// If the epochs of either log are unknown, it cuts at `epoch_end`, the end of the stored leader epoch in the caller's
     /// log. [`StateError::EpochEndNeeded`] names that epoch.
     Load { leader_epoch: LeaderEpoch, epoch_end: Option<EpochOffset>, log: LogEpochs },
+    /// Returns the state that [`Self::Load`] would return, but stores nothing and gives no right to write.
+    Preview { leader_epoch: LeaderEpoch, epoch_end: Option<EpochOffset>, log: LogEpochs },
     /// `sequence` is positive and rises with each write of a writer; a retry may repeat it. A write that a later one has
     /// overtaken is refused. Answer: [`Outcome::Done`].
     Write { writer: Writer, sequence: i64, change: StateChange },

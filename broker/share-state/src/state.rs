@@ -80,17 +80,6 @@ pub struct ShareState {
     pub dead: i64,
 }
 
-/// The unfinished jobs of a [`ShareState`] at one time.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Backlog {
-    /// The first offset that can be delivered, if the log has it.
-    pub first_due: Offset,
-    /// The number of later offsets that cannot.
-    pub not_due: i64,
-    pub delayed: i64,
-    pub pending_dead_letters: i64,
-}
-
 /// A write. Offsets that it does not name keep their state. Applying it twice is the same as applying it once.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct StateChange {
@@ -170,19 +159,6 @@ impl ShareState {
     /// The number of offsets whose dead letter is not written yet.
     pub fn pending_dead_letters(&self) -> i64 {
         self.archiving().map(StoredRange::offsets).sum()
-    }
-
-    /// What waits at this time of day.
-    pub fn backlog(&self, now_ms: Timestamp) -> Backlog {
-        let available = || self.ranges.iter().filter(|range| range.state == RangeState::Available);
-        let due = || available().filter(|range| range.not_before <= now_ms);
-        let first_due = due().next().map_or(self.end_offset, |range| range.first);
-        Backlog {
-            first_due,
-            not_due: self.end_offset - first_due - due().map(StoredRange::offsets).sum::<i64>(),
-            delayed: available().filter(|range| range.not_before > now_ms).map(StoredRange::offsets).sum(),
-            pending_dead_letters: self.pending_dead_letters(),
-        }
     }
 
     fn archiving(&self) -> impl Iterator<Item = &StoredRange> {

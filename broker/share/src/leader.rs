@@ -263,6 +263,13 @@ impl<W> ShareLeader<W> {
         Ok(self.change(key, now, |partition| partition.counts(log, now)))
     }
 
+    /// The counts that [`Self::counts`] would return after loading this state. Keeps nothing and has no effects.
+    pub fn count_stored(&self, stored: &Loaded, log: LogView, config: Arc<ShareGroupConfig>, now: Now) -> Counts {
+        let mut partition = SharePartition::new(stored, config, self.context.clone());
+        partition.follow_log_start(log.start);
+        partition.counts(log, now)
+    }
+
     /// Completes an [`Effect::Load`].
     pub fn loaded(&mut self, key: &ShareKey, ticket: Ticket, result: Result<Loaded, StateError>, now: Now) {
         self.loads = self.loads.saturating_sub(1);

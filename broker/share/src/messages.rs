@@ -182,6 +182,8 @@ pub enum OldestDue {
 pub struct Counts {
     pub start_offset: Offset,
     pub waiting: i64,
+    /// The part of `waiting` that no fetch has read yet: the last offsets of the log.
+    pub unread: i64,
     pub locked: i64,
     /// In back-off, or before their timestamp. After a load, an upper bound for joined ranges.
     pub delayed: i64,

@@ -231,6 +231,7 @@ impl SharePartition {
             *count += range.jobs();
             counts.oldest_due = counts.oldest_due.or(oldest);
         }
+        counts.unread = self.unread(log.end).map_or(0, |range| range.offsets());
         counts
     }
 

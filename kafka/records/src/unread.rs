@@ -62,13 +62,29 @@ pub struct UnreadCounter {
     open: BTreeMap<ProducerId, Count>,
     /// The range has only a part of a compacted batch, whose header does not tell where the gaps are.
     has_unknown_gaps: bool,
+    includes_aborted: bool,
 }
 
 impl UnreadCounter {
     /// In a range with more than `counted_offsets`, the counter only looks for the first record.
     pub fn new(range: Range<Offset>, counted_offsets: i64) -> Self {
         let (next, committed, open) = (range.start, Count::default(), BTreeMap::new());
-        Self { range, counted_offsets, next, batches: 0, committed, open, has_unknown_gaps: false }
+        Self {
+            range,
+            counted_offsets,
+            next,
+            batches: 0,
+            committed,
+            open,
+            has_unknown_gaps: false,
+            includes_aborted: false,
+        }
+    }
+
+    /// Counts for a `read_uncommitted` consumer, which also receives the records of aborted transactions.
+    #[must_use]
+    pub fn including_aborted(self) -> Self {
+        Self { includes_aborted: true, ..self }
     }
 
     /// The offset whose batch the counter needs next; `None` if it is done.
@@ -96,7 +112,7 @@ impl UnreadCounter {
                 let (records, offsets) = (i64::from(header.record_count), i64::from(header.last_offset_delta) + 1);
                 let in_range = self.next - from;
                 self.has_unknown_gaps |= records < offsets && in_range < offsets;
-                let count = if header.is_transactional() {
+                let count = if header.is_transactional() && !self.includes_aborted {
                     self.open.entry(header.producer_id).or_default()
                 } else {
                     &mut self.committed
@@ -132,7 +148,7 @@ impl UnreadCounter {
     /// The part of the range from this offset on, to look for its first record.
     #[must_use]
     pub fn rest_from(&self, offset: Offset) -> Self {
-        Self::new(offset..self.range.end, 0)
+        Self { includes_aborted: self.includes_aborted, ..Self::new(offset..self.range.end, 0) }
     }
 
     /// What the batches so far tell. A transaction whose marker was not among them counts as open.

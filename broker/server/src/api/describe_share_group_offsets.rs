@@ -139,7 +139,7 @@ async fn answer_all(broker: &Arc<Broker>, groups: &mut [DescribedGroup]) {
 async fn answer(broker: &Broker, key: ShareKey) -> DescribedPartition {
     let none = without_offset(key.partition.partition, ErrorCode::None);
     let leader_epoch = broker.image().partition(key.partition).map_or(-1, |partition| partition.leader_epoch);
-    if let Ok(report) = client::counts(&broker.queues, key.clone()).await {
+    if let Ok(report) = client::measure(&broker.queues, &key).await {
         return DescribedPartition {
             start_offset: report.start_offset,
             leader_epoch,

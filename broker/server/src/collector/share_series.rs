@@ -8,6 +8,7 @@ use odradek_model::{Timestamp, TopicName};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_share_state::ShareKey;
 use odradek_wire::messages::QueueCounts;
+use odradek_wire::private::QueueReport;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -22,7 +23,7 @@ const MAX_CALLS: usize = 256;
 /// The last measurement.
 #[derive(Debug, Default)]
 pub(super) struct QueueMeasurement {
-    partitions: BTreeMap<ShareKey, QueueCounts>,
+    partitions: BTreeMap<ShareKey, QueueReport>,
     /// Share partitions beyond the limits, or without any answer yet.
     omitted: usize,
     measured_ms: Timestamp,
@@ -31,25 +32,23 @@ pub(super) struct QueueMeasurement {
 /// Measures once. What a leader does not answer stays as it is in `previous`.
 pub(super) async fn measure(sources: &MetricSources, previous: &QueueMeasurement) -> QueueMeasurement {
     let coordinators = Arc::clone(&sources.queues.coordinators);
-    let mut backlogs = on_blocking_thread(move || coordinators.backlogs()).await;
-    let (all, measured_ms) = (backlogs.len(), sources.replicas.clock.now_ms());
-    backlogs.retain(|(key, _)| key.group.len() <= MAX_GROUP_ID_BYTES);
+    let mut keys = on_blocking_thread(move || coordinators.share_partitions()).await;
+    let (all, measured_ms) = (keys.len(), sources.replicas.clock.now_ms());
+    keys.retain(|key| key.group.len() <= MAX_GROUP_ID_BYTES);
     // New groups cannot displace those that have series.
-    backlogs.sort_by_cached_key(|(key, _)| !previous.partitions.contains_key(key));
-    backlogs.truncate(MAX_GROUP_TOPICS);
-    let known = backlogs.iter().filter_map(|(key, _)| Some((key.clone(), previous.partitions.get(key)?.clone())));
+    keys.sort_by_cached_key(|key| !previous.partitions.contains_key(key));
+    keys.truncate(MAX_GROUP_TOPICS);
+    let known = keys.iter().filter_map(|key| Some((key.clone(), previous.partitions.get(key)?.clone())));
     let mut partitions: BTreeMap<_, _> = known.collect();
     // If the time is too short for all, others are left out next time.
-    let first = (sources.random.number() as usize).checked_rem(backlogs.len()).unwrap_or(0);
-    backlogs.rotate_left(first);
+    let first = (sources.random.number() as usize).checked_rem(keys.len()).unwrap_or(0);
+    keys.rotate_left(first);
     let ask_leaders = async {
-        let (mut calls, mut backlogs) = (JoinSet::new(), backlogs.into_iter());
+        let (mut calls, mut keys) = (JoinSet::new(), keys.into_iter());
         loop {
-            for (key, stored) in backlogs.by_ref().take(MAX_CALLS - calls.len()) {
+            for key in keys.by_ref().take(MAX_CALLS - calls.len()) {
                 let queues = Arc::clone(&sources.queues);
-                calls.spawn(
-                    async move { client::measure(&queues, &key, stored).await.ok().map(|counts| (key, counts)) },
-                );
+                calls.spawn(async move { client::measure(&queues, &key).await.ok().map(|report| (key, report)) });
             }
             let Some(called) = calls.join_next().await else { return };
             partitions.extend(called.ok().flatten());
@@ -80,9 +79,9 @@ pub(super) fn write(text: &mut Exposition, sources: &MetricSources, queues: &Que
 
     let image = sources.replicas.image();
     let mut topics = BTreeMap::<(&str, &TopicName), Vec<&QueueCounts>>::new();
-    for (key, counts) in &queues.partitions {
+    for (key, report) in &queues.partitions {
         if let Some(topic) = image.topic_by_id(key.partition.topic) {
-            topics.entry((&key.group, &topic.name)).or_default().push(counts);
+            topics.entry((&key.group, &topic.name)).or_default().push(&report.counts);
         }
     }
     let mut sum = |name, help, count: fn(&QueueCounts) -> i64| {

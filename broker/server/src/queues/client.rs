@@ -17,11 +17,9 @@ use odradek_model::{
     TopicIdPartition,
 };
 use odradek_share_state::{
-    Backlog, EpochOffset, Loaded, LogEpochs, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError,
-    StateResult, Summary,
+    EpochOffset, Loaded, LogEpochs, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError, StateResult, Summary,
 };
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::QueueCounts;
 use odradek_wire::private::{QueueReport, ShareAnswer, ShareCall};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -89,17 +87,41 @@ async fn create_topic(queues: &Queues) {
 /// Fails if the share coordinator stays unavailable or rejects the load, or if this broker no longer leads in
 /// `leader_epoch`. Never returns `EpochEndNeeded`.
 pub async fn load(queues: &Queues, key: ShareKey, leader_epoch: LeaderEpoch) -> Result<Loaded, StateError> {
+    request_state(queues, key, leader_epoch, |leader_epoch, epoch_end, log| Operation::Load {
+        leader_epoch,
+        epoch_end,
+        log,
+    })
+    .await
+}
+
+/// The state that [`load`] would return, without a write. A coordinator of an earlier version answers [`StateError::Invalid`].
+pub(crate) async fn preview(queues: &Queues, key: ShareKey, leader_epoch: LeaderEpoch) -> Result<Loaded, StateError> {
+    request_state(queues, key, leader_epoch, |leader_epoch, epoch_end, log| Operation::Preview {
+        leader_epoch,
+        epoch_end,
+        log,
+    })
+    .await
+}
+
+async fn request_state(
+    queues: &Queues,
+    key: ShareKey,
+    leader_epoch: LeaderEpoch,
+    operation: fn(LeaderEpoch, Option<EpochOffset>, LogEpochs) -> Operation,
+) -> Result<Loaded, StateError> {
     retry(|| async {
         let replica = queues.replicas.replica(key.partition).ok_or(StateError::FencedLeaderEpoch)?;
         let describe =
             |stored| log_epochs::describe(&replica, leader_epoch, stored).ok_or(StateError::FencedLeaderEpoch);
         let log = describe(leader_epoch)?;
-        let mut result = execute_once(queues, &key, &Operation::Load { leader_epoch, epoch_end: None, log }).await;
+        let mut result = execute_once(queues, &key, &operation(leader_epoch, None, log)).await;
         if let Err(StateError::EpochEndNeeded { leader_epoch: stored }) = result {
             let end = replica.epoch_end(stored, Some(leader_epoch)).or(Err(StateError::FencedLeaderEpoch))?;
             let offset = end.map_or_else(|| replica.log_end(), |(_, end)| end);
             let (epoch_end, log) = (Some(EpochOffset { leader_epoch: stored, offset }), describe(stored)?);
-            result = execute_once(queues, &key, &Operation::Load { leader_epoch, epoch_end, log }).await;
+            result = execute_once(queues, &key, &operation(leader_epoch, epoch_end, log)).await;
         }
         match result {
             Ok(Outcome::Loaded(loaded)) => Ok(loaded),
@@ -231,20 +253,10 @@ pub(crate) async fn group_topics(queues: &Queues, group: &str) -> Result<Vec<Top
     .await
 }
 
-/// As [`counts`], but loads nothing: a share partition without workers is counted from its stored backlog and its log.
-pub(crate) async fn measure(queues: &Queues, key: &ShareKey, stored: Backlog) -> Result<QueueCounts, ErrorCode> {
-    let call = ShareCall { number: stored.first_due, ..call_about(key, ShareCall::MEASURE) };
-    let ShareAnswer { number, report, .. } = ask_leader(queues, key.partition, call).await?;
-    if number != ShareAnswer::NOT_LOADED {
-        return Ok(report.counts);
-    }
-    let Backlog { not_due, delayed, pending_dead_letters, .. } = stored;
-    Ok(QueueCounts {
-        waiting: report.lag.saturating_sub(not_due).max(0),
-        delayed,
-        pending_dead_letters,
-        ..report.counts
-    })
+/// As [`counts`], but a share partition without workers is not loaded, so that watching a queue writes nothing.
+pub(crate) async fn measure(queues: &Queues, key: &ShareKey) -> Result<QueueReport, ErrorCode> {
+    let answer = ask_leader(queues, key.partition, call_about(key, ShareCall::MEASURE)).await?;
+    if answer.number == ShareAnswer::NOT_LOADED { counts(queues, key.clone()).await } else { Ok(answer.report) }
 }
 
 /// Appends a batch with acks=all. One attempt; after an error the batch may still be appended.

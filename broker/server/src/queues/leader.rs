@@ -5,19 +5,17 @@
 //! - `driver` calls a share leader and carries out its effects.
 //! - `tasks` informs the share leaders of timers, metadata changes and closed connections.
 //! - `dead_letters` builds and appends dead letters.
+//! - `report` completes the counts of jobs from the log.
 mod dead_letters;
 mod driver;
+mod report;
 mod tasks;
 
 use std::sync::Arc;
 
-use odradek_model::{Offset, Timestamp};
-use odradek_platform::threads::finished;
-use odradek_records::UnreadCounter;
-use odradek_share::OldestDue;
-use odradek_share_state::{ShareKey, StateEpoch};
+use odradek_share::ShareError;
+use odradek_share_state::{ShareKey, StateEpoch, StateError};
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::QueueCounts;
 use odradek_wire::private::QueueReport;
 use tokio::time::{Instant, timeout_at};
 
@@ -26,7 +24,7 @@ pub(crate) use self::driver::{Driver, LedLog, Subscription, group_config};
 pub(super) use self::tasks::spawn_tasks;
 pub(crate) use self::tasks::watch_connection;
 use super::Queues;
-use super::client::TIMEOUT;
+use super::client::{TIMEOUT, preview};
 use crate::error_table::share_code;
 
 /// Drops a cached share partition whose state epoch is below this one.
@@ -48,44 +46,24 @@ pub(crate) async fn counts(queues: &Arc<Queues>, key: ShareKey) -> Result<QueueR
         }
         timeout_at(deadline, subscription.notify.notified()).await.or(Err(ErrorCode::RequestTimedOut))?;
     };
-    let oldest = match counts.oldest_due {
-        Some(OldestDue::Offset(offset)) => first_timestamp(queues, log, offset, deadline).await?,
-        Some(OldestDue::Time(timestamp)) => Some(timestamp),
-        None => None,
-    };
-    Ok(QueueReport {
-        start_offset: counts.start_offset,
-        lag: counts.lag(),
-        counts: QueueCounts {
-            waiting: counts.waiting,
-            locked: counts.locked,
-            delayed: counts.delayed,
-            dead: counts.dead,
-            pending_dead_letters: counts.pending_dead_letters,
-            oldest_due_timestamp_ms: oldest
-                .filter(|at| (0..=queues.replicas.clock.now_ms()).contains(at))
-                .unwrap_or(-1),
-        },
-    })
+    report::complete(queues, counts, log, deadline).await
 }
 
-/// The timestamp of the first record from `offset` on, as for the lag of a consumer group. Fetches report a damaged log.
-async fn first_timestamp(
-    queues: &Queues,
-    log: LedLog,
-    offset: Offset,
-    deadline: Instant,
-) -> Result<Option<Timestamp>, ErrorCode> {
-    finished(queues.lag.thread.run(move || {
-        // The caller has given up, so the thread's queue empties quickly after a slow disk.
-        if Instant::now() >= deadline {
-            return Err(ErrorCode::RequestTimedOut);
-        }
-        let bounds = log.bounds();
-        let found = log.replica.count_unread(&UnreadCounter::new(offset.max(bounds.start)..bounds.end, 0));
-        Ok(found.ok().and_then(|found| found.first).map(|(_, timestamp)| timestamp))
-    }))
-    .await
+/// Counts the jobs of a share partition that is not loaded, from a preview of its stored state.
+pub(crate) async fn count_stored(queues: &Arc<Queues>, key: ShareKey) -> Result<QueueReport, ErrorCode> {
+    let (config, deadline) = (group_config(queues, &key.group), Instant::now() + TIMEOUT);
+    let replica = queues.replicas.replica(key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
+    // The view is older than the state, so a job that is finished and deleted in between does not look unfinished.
+    let log = LedLog::new(replica, &config)?;
+    let previewed = preview(queues, key.clone(), log.view.leader_epoch()).await;
+    let stored = match previewed {
+        Ok(stored) => stored,
+        Err(StateError::Invalid) => return counts(queues, key).await,
+        Err(error) => return Err(share_code(ShareError::State(error))),
+    };
+    let counted =
+        Driver::of(queues, &key.group).call(|leader, now| leader.count_stored(&stored, log.bounds(), config, now));
+    report::complete(queues, counted, log, deadline).await
 }
 
 /// Whether this broker has the share partition in memory.

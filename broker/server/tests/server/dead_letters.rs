@@ -163,7 +163,7 @@ async fn a_queue_without_workers_is_measured_without_a_load() {
     let delayed = StoredRange { not_before, delivery_count: 1, ..StoredRange::undelivered(0, 0) };
     store(&queue, vec![delayed, StoredRange::finished(2, 3)]).await;
     let journal = records(&queue, "__share_group_state");
-    has_series(&queue, &[("waiting_records", 3), ("delayed_records", 1), ("oldest_due_age_seconds", 7)]).await;
+    has_series(&queue, &[("waiting_records", 3), ("delayed_records", 1), ("oldest_due_age_seconds", 9)]).await;
     assert_eq!(records(&queue, "__share_group_state"), journal);
     let mut worker = queue.worker("w");
     worker.take().await;

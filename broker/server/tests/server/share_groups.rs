@@ -163,6 +163,16 @@ async fn resets_and_deletions_have_reached_the_leader_when_they_are_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_reset_creates_a_queue_whose_backlog_is_described_without_a_write() {
+    let (cluster, _) = cluster(&[]).await;
+    assert_eq!(reset(&cluster, "alice", "open", 0).await, 0);
+    let written = || cluster.broker.replicas.topic("__share_group_state").unwrap().partition(0).unwrap().log_end();
+    let before = written();
+    assert_eq!(offsets(&cluster, "alice", None).await, Ok(vec![[0, 3, 0]]));
+    assert_eq!(written(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_group_is_described_with_its_type_and_keeps_it_without_members() {
     let (cluster, _) = cluster(&[]).await;
     join(&cluster).await;

@@ -65,9 +65,10 @@ impl ShareCall {
     pub const APPEND_DEAD_LETTERS: i8 = 9;
     /// To the group coordinator: the topics for which the group has state. Topic and partition are unused.
     pub const GROUP_TOPICS: i8 = 10;
-    /// To the leader: as `COUNT` if the share partition is loaded. Otherwise the report has the lag and the timestamp of
-    /// the offset in `number`.
+    /// To the leader: count the jobs without loading the share partition.
     pub const MEASURE: i8 = 11;
+    /// To the coordinator: as `LOAD`, but without any change. Earlier versions reject it as invalid.
+    pub const PREVIEW: i8 = 12;
 }
 
 /// The epochs that fence a write.
@@ -142,7 +143,8 @@ pub struct ShareAnswer {
 }
 
 impl ShareAnswer {
-    /// The `number` of an answer to `MEASURE` for a share partition that is not loaded.
+    /// The `number` with which an earlier version answers `MEASURE` for a share partition that is not loaded. The report is
+    /// then incomplete.
     pub const NOT_LOADED: i64 = -1;
 }
 

@@ -8,20 +8,16 @@ use odradek_model::{Account, Offset, SHARE_STATE_TOPIC, Timestamp, TopicIdPartit
 use odradek_partition::{Isolation, OffsetSpec};
 use odradek_peers::PeerLane;
 use odradek_wire::ErrorCode;
-use odradek_wire::private::{
-    ConsumerLagRequest, ConsumerLagResponse, LedPartition, ShareAnswer, ShareCall, ShareCallsRequest,
-    ShareCallsResponse, ShareWriter, UnreadOffset,
-};
+use odradek_wire::private::{ShareAnswer, ShareCall, ShareCallsRequest, ShareCallsResponse, ShareWriter};
 
-use crate::consumer_lag;
 use crate::queues::Queues;
 use crate::queues::client::encoding::{decode_operation, encode_log, encode_result, key_of};
 use crate::queues::{leader, log_epochs};
 
-/// Calls that may be slow have their own lanes. A count may wait for a load, so the two must never share one.
+/// Calls that may be slow have their own lanes. A count may wait for a load or a preview, so it never shares their lanes.
 pub(super) fn lane_of(call: &ShareCall) -> PeerLane {
     match call.kind {
-        ShareCall::CLAMP_OFFSET | ShareCall::INVALIDATE => PeerLane::ShareControl,
+        ShareCall::CLAMP_OFFSET | ShareCall::INVALIDATE | ShareCall::PREVIEW => PeerLane::ShareControl,
         ShareCall::FIND_TIME | ShareCall::COUNT | ShareCall::MEASURE | ShareCall::GROUP_TOPICS => {
             PeerLane::ShareQuestions
         }
@@ -66,7 +62,9 @@ pub(super) async fn answer(queues: &Arc<Queues>, call: ShareCall) -> ShareAnswer
             let found = queues.reads.run(move || find_start(&this, key.partition, Offset::MAX, Some(call.number)));
             found.await.ok_or(ErrorCode::OffsetNotAvailable)
         }
-        ShareCall::MEASURE if !leader::is_loaded(queues, &key) => measure_log(queues, &call).await,
+        ShareCall::MEASURE if !leader::is_loaded(queues, &key) => {
+            leader::count_stored(queues, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })
+        }
         ShareCall::COUNT | ShareCall::MEASURE => {
             leader::counts(queues, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })
         }
@@ -114,25 +112,6 @@ fn find_start(
     }
     let writer = ShareWriter { leader_epoch: view.leader_epoch(), ..ShareWriter::default() };
     Some(ShareAnswer { writer, number, log: Some(encode_log(&log)), ..ShareAnswer::default() })
-}
-
-/// What the log has from the offset of the call on, as for the lag of a consumer group.
-async fn measure_log(queues: &Queues, call: &ShareCall) -> Result<ShareAnswer, ErrorCode> {
-    let request = ConsumerLagRequest {
-        partitions: vec![LedPartition { topic_id: call.topic_id, partition: call.partition }],
-        offsets: vec![UnreadOffset { position: 0, offset: call.number }],
-    };
-    let response = consumer_lag::answer(&queues.lag, Arc::new(request)).await;
-    let mut answer = ShareAnswer { number: ShareAnswer::NOT_LOADED, ..ShareAnswer::default() };
-    match (&response.partitions[..], &response.timestamps[..]) {
-        (_, [ConsumerLagResponse::NO_RECORD]) => {}
-        ([range], &[timestamp]) if timestamp != ConsumerLagResponse::UNREADABLE => {
-            answer.report.lag = range.high_watermark - call.number.max(range.log_start_offset);
-            answer.report.counts.oldest_due_timestamp_ms = timestamp.max(-1);
-        }
-        _ => return Err(ErrorCode::OffsetNotAvailable),
-    }
-    Ok(answer)
 }
 
 fn failed(code: ErrorCode) -> ShareAnswer {

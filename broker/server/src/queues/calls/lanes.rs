@@ -56,7 +56,8 @@ async fn run_lane(queues: Arc<Queues>, to: BrokerId, lane: PeerLane, mut queue: 
         let (mut calls, mut callers, mut bytes) = (Vec::new(), Vec::new(), 0);
         let waiting = std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok()));
         for QueuedCall { call, answer, .. } in waiting.filter(|queued| !queued.answer.is_closed()) {
-            bytes += if call.kind == ShareCall::LOAD { LOAD_BYTES } else { size_of::<ShareCall>() };
+            let returns_state = matches!(call.kind, ShareCall::LOAD | ShareCall::PREVIEW);
+            bytes += if returns_state { LOAD_BYTES } else { size_of::<ShareCall>() };
             bytes += call.group.len() + call.batch.len() + size_of_val(&call.change.ranges[..]);
             bytes += call.log.as_ref().map_or(0, |log| size_of_val(&log.epochs[..]));
             calls.push(call);

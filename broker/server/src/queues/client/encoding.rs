@@ -27,9 +27,10 @@ pub(super) fn encode_operation(key: &ShareKey, operation: &Operation) -> ShareCa
             (call.kind, call.writer.state_epoch) = (ShareCall::INITIALIZE, *state_epoch);
             (call.number, call.offset_epoch) = (start.offset, start.leader_epoch);
         }
-        Operation::Load { leader_epoch, epoch_end, log } => {
+        Operation::Load { leader_epoch, epoch_end, log } | Operation::Preview { leader_epoch, epoch_end, log } => {
+            let kind = if matches!(operation, Operation::Load { .. }) { ShareCall::LOAD } else { ShareCall::PREVIEW };
             call.log = Some(encode_log(log));
-            (call.kind, call.writer.leader_epoch) = (ShareCall::LOAD, *leader_epoch);
+            (call.kind, call.writer.leader_epoch) = (kind, *leader_epoch);
             (call.number, call.offset_epoch) = epoch_end.map_or((-1, -1), |end| (end.offset, end.leader_epoch));
         }
         Operation::Write { writer, sequence, change } => {
@@ -50,6 +51,7 @@ pub(crate) fn decode_operation(call: &ShareCall) -> Option<Operation> {
     Some(match call.kind {
         ShareCall::INITIALIZE => Operation::Initialize { state_epoch, start: offset, log },
         ShareCall::LOAD => Operation::Load { leader_epoch, epoch_end, log },
+        ShareCall::PREVIEW => Operation::Preview { leader_epoch, epoch_end, log },
         ShareCall::WRITE => Operation::Write { writer, sequence: call.number, change: decode_change(&call.change)? },
         ShareCall::READ => Operation::Read,
         ShareCall::DELETE => Operation::Delete { state_epoch },
@@ -103,7 +105,7 @@ pub(super) fn decode_result(operation: &Operation, answer: &ShareAnswer) -> Stat
     let writer = decode_writer(&answer.writer);
     Ok(match operation {
         Operation::Initialize { .. } | Operation::Write { .. } | Operation::Delete { .. } => Outcome::Done,
-        Operation::Load { .. } => {
+        Operation::Load { .. } | Operation::Preview { .. } => {
             let change = decode_change(&answer.state).ok_or(StateError::Invalid)?;
             Outcome::Loaded(Loaded { writer, state: ShareState::default().changed(&change) })
         }
@@ -178,6 +180,7 @@ mod tests {
         for (operation, outcome) in [
             (Operation::Initialize { state_epoch: 16, start, log: log.clone() }, Outcome::Done),
             (Operation::Load { leader_epoch: 17, epoch_end: None, log: LogEpochs::default() }, loaded.clone()),
+            (Operation::Preview { leader_epoch: 17, epoch_end: Some(start), log: log.clone() }, loaded.clone()),
             (Operation::Load { leader_epoch: 17, epoch_end: Some(start), log }, loaded),
             (Operation::Write { writer, sequence: 18, change }, Outcome::Done),
             (Operation::Read, Outcome::Summary(summary)),
