@@ -88,6 +88,14 @@ impl Entry {
         Self { writer, state, snapshot_epoch: self.snapshot_epoch, ..Self::ABSENT }
     }
 
+    /// A copy of the state. A start at offset 0 that no leader has looked up stands for the start of `log`: the records
+    /// before it may have been deleted long before the group existed, and must not count as removed jobs.
+    fn state_in(&self, log: &LogEpochs) -> Option<ShareState> {
+        let state = self.state.as_ref()?;
+        let starts_with_log = self.history.is_empty() && state.end_offset == 0 && log.start > 0;
+        Some(if starts_with_log { state.reset(log.start) } else { state.clone() })
+    }
+
     fn initialize(
         &self,
         state_epoch: StateEpoch,
@@ -104,7 +112,10 @@ impl Entry {
         if state_epoch <= self.writer.state_epoch {
             return Err(self.fenced());
         }
-        let state = self.state.as_ref().unwrap_or(&ShareState::default()).reset(start.offset);
+        let old = self.state_in(log).unwrap_or_else(|| ShareState::starting_at(log.start));
+        // Without workers, no leader has stored the jobs that the log has deleted.
+        let removed = old.removed.saturating_add(old.available_below(log.start));
+        let state = ShareState { removed, ..old.reset(start.offset) };
         // No cut moves offset 0, so the epoch can stay that of the pending dead letters.
         let leader_epoch = if start == EpochOffset::EARLIEST { self.writer.leader_epoch } else { start.leader_epoch };
         // The letters are offsets of the stored leader epoch. The leader's next load cuts them, and then the retry succeeds.
@@ -113,7 +124,7 @@ impl Entry {
         if awaits_cut {
             return Err(StateError::Unavailable);
         }
-        let finished_below = self.state.as_ref().map_or(0, |old| old.start_offset.min(state.start_offset));
+        let finished_below = old.start_offset.min(state.start_offset);
         let history = history::continued(&self.history, finished_below, log);
         let writer = Writer { state_epoch, leader_epoch, ..self.writer };
         Ok((Outcome::Done, Some(Self { history, ..self.replaced(writer, Some(state)) })))
@@ -127,7 +138,7 @@ impl Entry {
         settings: &ShareStateSettings,
         wall_ms: Timestamp,
     ) -> Decision {
-        let mut state = self.state.clone().ok_or(StateError::NotInitialized)?;
+        let mut state = self.state_in(log).ok_or(StateError::NotInitialized)?;
         let stored_epoch = self.writer.leader_epoch;
         if leader_epoch < stored_epoch {
             return Err(StateError::FencedLeaderEpoch);
@@ -180,7 +191,7 @@ impl Entry {
             let earlier = &update.ranges[..];
             let earlier = if settings.planted.has(PlantedBug::UpdatesNotCumulative) { &[] } else { earlier };
             let ranges = overlay(earlier.iter().copied(), &change.ranges, changed.start_offset);
-            StateChange { start_offset: changed.start_offset, ranges, ..change }
+            StateChange { start_offset: changed.start_offset, ranges, removed: changed.removed, ..change }
         });
         // A snapshot follows when the updates have cost as much as it does. For n ranges, a small write then costs about
         // the square root of n, and an update in memory is at most a quarter of the state.

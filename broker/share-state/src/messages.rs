@@ -63,13 +63,13 @@ pub struct LogEpochs {
 /// Where a share partition is to start. The partition's leader turns it into an [`EpochOffset`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum StartAt {
-    /// [`EpochOffset::EARLIEST`]; needs no leader.
+    /// The log start offset, or [`EpochOffset::EARLIEST`] if the partition has no leader.
     Earliest,
     /// The high watermark.
     Latest,
     /// The first record with this timestamp or a later one, else the high watermark.
     Time(Timestamp),
-    /// This offset, but at most the high watermark.
+    /// This offset, but at least the log start offset and at most the high watermark.
     Offset(Offset),
 }
 
@@ -77,8 +77,8 @@ pub enum StartAt {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Operation {
     /// Creates the state, or resets it if it has a lower epoch. Changes nothing if it has this epoch.
-    /// A reset keeps pending dead letters and the count of dead jobs. `log` is the log in which `start` was looked up.
-    /// Answer: [`Outcome::Done`].
+    /// A reset keeps pending dead letters and the counts of dead and removed jobs. `log` is the log in which `start` was
+    /// looked up. Answer: [`Outcome::Done`].
     Initialize { state_epoch: StateEpoch, start: EpochOffset, log: LogEpochs },
     /// Makes the caller the only writer. Answer: [`Outcome::Loaded`].
     ///

@@ -19,6 +19,7 @@ const LARGEST_TIMESTAMP_TAG: u32 = 10_000;
 const DEAD_TAG: u32 = 10_001;
 const LOAD_ID_TAG: u32 = 10_002;
 const SEQUENCE_TAG: u32 = 10_003;
+const REMOVED_TAG: u32 = 10_009;
 const HISTORY_TAG: u32 = 10_010;
 /// In a range.
 const NOT_BEFORE_TAG: u32 = 10_000;
@@ -108,6 +109,7 @@ impl Value {
             (DEAD_TAG, change.dead),
             (LOAD_ID_TAG, self.writer.load_id),
             (SEQUENCE_TAG, self.sequence),
+            (REMOVED_TAG, change.removed),
         ];
         let own = own.iter().filter(|(_, number)| *number != 0);
         let optional = u32::from(!self.history.is_empty()) + u32::from(!self.account.is_common());
@@ -146,6 +148,7 @@ impl Value {
                 DEAD_TAG => change.dead = field.i64()?,
                 LOAD_ID_TAG => writer.load_id = field.i64()?,
                 SEQUENCE_TAG => sequence = field.i64()?,
+                REMOVED_TAG => change.removed = field.i64()?,
                 HISTORY_TAG => history = decode_history(field)?,
                 ACCOUNT_TAG => account = field.account(),
                 _ => {}

@@ -78,6 +78,8 @@ pub struct ShareState {
     pub largest_timestamp: Timestamp,
     /// Jobs that were rejected or used up their attempts.
     pub dead: i64,
+    /// Jobs that the log deleted while they were unfinished.
+    pub removed: i64,
 }
 
 /// A write. Offsets that it does not name keep their state. Applying it twice is the same as applying it once.
@@ -91,6 +93,8 @@ pub struct StateChange {
     pub largest_timestamp: Timestamp,
     /// Replaces [`ShareState::dead`].
     pub dead: i64,
+    /// Raises [`ShareState::removed`]. A leader of an earlier version always sends 0.
+    pub removed: i64,
 }
 
 impl StateChange {
@@ -118,7 +122,14 @@ impl ShareState {
         let mut ranges = overlay(self.ranges.iter().copied().chain([added]), &change.ranges, start_offset);
         ranges.retain(|range| range.state != RangeState::Finished);
         ranges.shrink_to_fit();
-        Self { start_offset, end_offset, ranges, largest_timestamp: change.largest_timestamp, dead: change.dead }
+        Self {
+            start_offset,
+            end_offset,
+            ranges,
+            largest_timestamp: change.largest_timestamp,
+            dead: change.dead,
+            removed: self.removed.max(change.removed),
+        }
     }
 
     /// Forgets the offsets from `end` on: the log has lost them, and has or will have other records there.
@@ -136,7 +147,7 @@ impl ShareState {
     pub fn reset(&self, offset: Offset) -> Self {
         let ranges: Vec<_> = self.archiving().copied().collect();
         let start_offset = ranges.first().map_or(offset, |range| range.first.min(offset));
-        let change = StateChange { start_offset, ranges, largest_timestamp: 0, dead: self.dead };
+        let change = StateChange { start_offset, ranges, largest_timestamp: 0, dead: self.dead, removed: self.removed };
         Self { start_offset, ..Self::starting_at(offset) }.changed(&change)
     }
 
@@ -148,6 +159,7 @@ impl ShareState {
             ranges: overlay([all].into_iter(), &self.ranges, self.start_offset),
             largest_timestamp: self.largest_timestamp,
             dead: self.dead,
+            removed: self.removed,
         }
     }
 
@@ -159,6 +171,13 @@ impl ShareState {
     /// The number of offsets whose dead letter is not written yet.
     pub fn pending_dead_letters(&self) -> i64 {
         self.archiving().map(StoredRange::offsets).sum()
+    }
+
+    /// The number of offsets below `end` that still have to be delivered.
+    pub(crate) fn available_below(&self, end: Offset) -> i64 {
+        let available = self.ranges.iter().filter(|range| range.state == RangeState::Available && range.first < end);
+        let in_ranges: i64 = available.map(|range| end.min(range.last + 1) - range.first).sum();
+        in_ranges + (end.max(self.end_offset) - self.end_offset)
     }
 
     fn archiving(&self) -> impl Iterator<Item = &StoredRange> {

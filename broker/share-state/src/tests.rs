@@ -22,7 +22,7 @@ fn initialize(state_epoch: StateEpoch, offset: i64) -> Operation {
 }
 
 fn write(writer: Writer, sequence: i64, start_offset: i64, ranges: &[StoredRange]) -> Operation {
-    let change = StateChange { start_offset, ranges: ranges.into(), largest_timestamp: 77, dead: 3 };
+    let change = StateChange { start_offset, ranges: ranges.into(), largest_timestamp: 77, dead: 3, removed: 0 };
     Operation::Write { writer, sequence, change }
 }
 
@@ -134,6 +134,24 @@ fn a_reset_keeps_pending_dead_letters() {
         assert_eq!(state.ranges, [letter(2), StoredRange::undelivered(6, 7), letter(8)]);
         assert_eq!(journal.ask(write(writer, 1, 9, &[])), DONE);
         assert_eq!(journal.machine.pending_dead_letters(), []);
+    });
+}
+
+#[test]
+fn removed_jobs_survive_resets_failovers_and_leaders_that_do_not_count_them() {
+    check(&[], |journal, _| {
+        let reset = |state_epoch, offset| {
+            let log = LogEpochs { start: offset, ends: vec![EpochOffset { leader_epoch: 0, offset: i64::MAX }] };
+            Operation::Initialize { state_epoch, start: EpochOffset { leader_epoch: 0, offset }, log }
+        };
+        assert_eq!(journal.ask(reset(2, 100)), DONE);
+        assert_eq!(journal.state().removed, 0, "no leader had looked up the previous start");
+        assert_eq!(journal.ask(reset(3, 105)), DONE);
+        let writer = journal.load(0, 0).writer;
+        assert_eq!(journal.ask(write(writer, 1, 105, &[StoredRange::finished(107, 108)])), DONE);
+        assert_eq!(journal.ask(reset(4, 110)), DONE);
+        journal.fail_over();
+        assert_eq!(journal.state().removed, 5 + 3);
     });
 }
 

@@ -190,6 +190,8 @@ pub struct Counts {
     /// Rejected or out of attempts, including `pending_dead_letters`.
     pub dead: i64,
     pub pending_dead_letters: i64,
+    /// Deleted from the log while they were unfinished.
+    pub removed: i64,
     pub oldest_due: Option<OldestDue>,
 }
 

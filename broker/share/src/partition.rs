@@ -42,6 +42,7 @@ pub(crate) struct SharePartition {
     /// No record above the start that was handed out has a later timestamp.
     largest_timestamp: Timestamp,
     dead: i64,
+    removed: i64,
     /// No lock is expired before this time.
     next_expiry: MonotonicTime,
     /// No delayed range is read before this time.
@@ -89,6 +90,7 @@ impl SharePartition {
             ranges: Ranges::new(list, loaded.state.end_offset),
             largest_timestamp: loaded.state.largest_timestamp,
             dead: loaded.state.dead,
+            removed: loaded.state.removed,
             next_expiry: NEVER,
             reread_at: AT_ONCE,
             writes: Writes::default(),
@@ -118,11 +120,16 @@ impl SharePartition {
         needs_write
     }
 
-    /// Finishes the offsets that the log has deleted. Locks can still be acknowledged, and dead letters are still written.
+    /// Finishes the offsets that the log has deleted, and counts them as removed. Locks can still be acknowledged, and dead
+    /// letters are still written.
     pub(crate) fn follow_log_start(&mut self, log_start: Offset) {
         if log_start > self.ranges.start() {
             let deleted = self.ranges.within(0, log_start - 1).filter(Range::is_waiting).chain(self.unread(log_start));
-            let changes: Vec<_> = deleted.map(|range| Range::finished(range.first, range.last)).collect();
+            let mut changes: Vec<_> = deleted.collect();
+            for range in &mut changes {
+                self.removed = self.removed.saturating_add(range.jobs());
+                *range = Range::finished(range.first, range.last);
+            }
             self.apply(&changes);
         }
     }
@@ -150,7 +157,13 @@ impl SharePartition {
             start_offset
         };
         let ranges = dirty.iter().map(|range| self.stored_form(range)).collect();
-        let change = StateChange { start_offset, ranges, largest_timestamp: self.largest_timestamp, dead: self.dead };
+        let change = StateChange {
+            start_offset,
+            ranges,
+            largest_timestamp: self.largest_timestamp,
+            dead: self.dead,
+            removed: self.removed,
+        };
         Operation::Write { writer: self.writer, sequence: self.writes.sent, change }
     }
 
@@ -216,7 +229,8 @@ impl SharePartition {
     }
 
     pub(crate) fn counts(&self, log: LogView, now: Now) -> Counts {
-        let mut counts = Counts { start_offset: self.ranges.start(), dead: self.dead, ..Counts::default() };
+        let mut counts =
+            Counts { start_offset: self.ranges.start(), dead: self.dead, removed: self.removed, ..Counts::default() };
         for range in self.ranges.all().iter().copied().chain(self.unread(log.end)) {
             let is_due = self.due_time(&range) <= now.wall;
             let offset = Some(OldestDue::Offset(range.first));

@@ -166,6 +166,24 @@ groups:
     annotations:
       summary: "Queue {{ $labels.group }} has an unfinished job in topic {{ $labels.topic }} that is {{ $value | humanizeDuration }} old."
       runbook_url: docs/guides/alerts.md#odradekoldjobs
+  # The count is stored, and moves between brokers with its coordinator. So it is compared with the earlier values of all brokers,
+  # which also finds jobs that retention removes right after an outage.
+  - alert: OdradekJobsRemoved
+    expr: |
+      sum by (namespace, odradek_cluster, group, topic) (
+        max by (namespace, odradek_cluster, group, topic, partition) (
+          max_over_time(odradek_share_removed_records{group!~".+[.]redrive"}[10m])
+        ) > 0
+        unless
+        max by (namespace, odradek_cluster, group, topic, partition) (max_over_time(odradek_share_removed_records[10m]))
+        <= max by (namespace, odradek_cluster, group, topic, partition) (max_over_time(odradek_share_removed_records[1h] offset 1h))
+      )
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Retention or a trim has removed unfinished jobs of queue {{ $labels.group }} from topic {{ $labels.topic }}."
+      runbook_url: docs/guides/alerts.md#odradekjobsremoved
   # A busy queue can have pending letters at every scrape, so writes must fail too.
   - alert: OdradekDeadLettersNotWritten
     expr: |

@@ -12,9 +12,12 @@ use crate::settings;
 
 pub(super) fn text(group: &DescribedGroup) -> String {
     let (mut text, is_queue) = (heading(group), group.group_type == "share");
-    if let Some(Jobs { waiting, locked, delayed, dead, oldest_age_ms, .. }) = group.queue {
+    if let Some(Jobs { waiting, locked, delayed, dead, removed, oldest_age_ms, .. }) = group.queue {
         let oldest = oldest_age_ms.map(|ms| format!("; the oldest is {} old", format_duration(ms))).unwrap_or_default();
         let _ = writeln!(text, "jobs: {waiting} waiting, {locked} locked, {delayed} delayed, {dead} dead{oldest}");
+        if removed > 0 {
+            let _ = writeln!(text, "unfinished jobs that retention or a trim has removed: {removed}");
+        }
     }
     for verdict in &group.verdicts {
         let _ = writeln!(text, "\n{}\n  {}", escaped(&verdict.summary), escaped(&verdict.explanation));
@@ -115,10 +118,14 @@ fn job_table(partitions: &[GroupPartition]) -> String {
             or_dash(row.queue.map(|jobs| jobs.locked)),
             or_dash(row.queue.map(|jobs| jobs.delayed)),
             or_dash(row.queue.map(|jobs| jobs.dead)),
+            or_dash(row.queue.map(|jobs| jobs.removed)),
             or_dash(row.queue.and_then(|jobs| jobs.oldest_age_ms).map(format_duration)),
         ]
     });
-    output::table(["TOPIC", "PARTITION", "START", "END", "LAG", "WAITING", "LOCKED", "DELAYED", "DEAD", "OLDEST"], rows)
+    output::table(
+        ["TOPIC", "PARTITION", "START", "END", "LAG", "WAITING", "LOCKED", "DELAYED", "DEAD", "REMOVED", "OLDEST"],
+        rows,
+    )
 }
 
 fn partition_table(partitions: &[GroupPartition]) -> String {

@@ -62,6 +62,23 @@ fn a_worker_takes_only_the_jobs_that_it_prints_from_all_leaders() {
 }
 
 #[test]
+fn jobs_that_a_trim_removes_are_counted_with_and_without_workers() {
+    let dev = start(&[]);
+    let trim = |offset: &str| dev.ok(&["topic", "trim", "t:0", "--before", offset, "--yes"]);
+    dev.ok_with(&["produce", "t", "-p0"], "job\n".repeat(10).as_bytes());
+    // The first two records are deleted before the queue exists, so they were never its jobs.
+    trim("2");
+    dev.ok(&["group", "reset", "q", "--topic=t", "--to=beginning", "--yes"]);
+    trim("5");
+    assert_eq!(await_jobs(&dev, [5, 0, 0, 0])["queue"]["removed"], 3);
+    work(&dev, &["-n1"]);
+    trim("8");
+    dev.ok(&["group", "reset", "q", "--to=end", "--yes"]);
+    assert_has(&dev.ok(&["group", "describe", "q"]), "a trim has removed: 5");
+    assert_has(&Console::of(&dev).get("/group?name=q", NOTHING).body, "Removed</dt><dd>5<");
+}
+
+#[test]
 fn a_job_that_cannot_be_printed_is_delivered_again() {
     let dev = start(&[]);
     dev.ok(&["produce", "t", "--value=a"]);

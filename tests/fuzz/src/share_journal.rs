@@ -87,7 +87,13 @@ impl Driver {
             let first = sequence * 4;
             let ranges =
                 vec![StoredRange { first, last: first + 1, state, delivery_count: 1, not_before: sequence % 2 }];
-            let change = StateChange { start_offset: sequence, ranges, largest_timestamp: sequence, dead: sequence };
+            let change = StateChange {
+                start_offset: sequence,
+                ranges,
+                largest_timestamp: sequence,
+                dead: sequence,
+                removed: sequence,
+            };
             let _ = self.send(Operation::Write { writer: loaded.writer, sequence, change });
         }
     }

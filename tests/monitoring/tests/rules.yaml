@@ -355,6 +355,38 @@ tests:
         summary: Queue stopped has an unfinished job in topic jobs that is 27m 0s old.
         runbook_url: docs/guides/alerts.md#odradekoldjobs
 
+- name: the count of removed jobs rises, and does not just move to another broker
+  interval: 1m
+  input_series:
+  - series: odradek_share_removed_records{odradek_cluster="bad",instance="bad-0-0",group="late",topic="jobs",partition="0"}
+    values: 2x70 stale
+  - series: odradek_share_removed_records{odradek_cluster="bad",instance="bad-1-0",group="late",topic="jobs",partition="0"}
+    values: _x75 7x80
+  - series: odradek_share_removed_records{odradek_cluster="bad",instance="bad-0-0",group="new",topic="jobs",partition="0"}
+    values: _x75 1x80
+  - series: odradek_share_removed_records{odradek_cluster="bad",instance="bad-0-0",group="moved",topic="jobs",partition="0"}
+    values: 2x70 stale
+  - series: odradek_share_removed_records{odradek_cluster="bad",instance="bad-1-0",group="moved",topic="jobs",partition="0"}
+    values: _x75 2x80
+  - series: odradek_share_removed_records{odradek_cluster="bad",instance="bad-0-0",group="healthy",topic="jobs",partition="0"}
+    values: _x75 0x80
+  - series: odradek_share_removed_records{odradek_cluster="bad",instance="bad-0-0",group="late.redrive",topic="dlq.jobs",partition="0"}
+    values: 0+1x155
+  alert_rule_test:
+  - {alertname: OdradekJobsRemoved, eval_time: 70m, exp_alerts: []}
+  - alertname: OdradekJobsRemoved
+    eval_time: 80m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, group: late, topic: jobs}
+      exp_annotations:
+        summary: Retention or a trim has removed unfinished jobs of queue late from topic jobs.
+        runbook_url: docs/guides/alerts.md#odradekjobsremoved
+    - exp_labels: {severity: warning, odradek_cluster: bad, group: new, topic: jobs}
+      exp_annotations:
+        summary: Retention or a trim has removed unfinished jobs of queue new from topic jobs.
+        runbook_url: docs/guides/alerts.md#odradekjobsremoved
+  - {alertname: OdradekJobsRemoved, eval_time: 140m, exp_alerts: []}
+
 - name: dead letters are pending, and their writes fail
   interval: 1m
   input_series:

@@ -144,6 +144,11 @@ rows:
     queries:
     - legend: "{{group}}: {{topic}}"
       expr: topk(20, sum by (group, topic) (odradek_share_pending_dead_letters{$scope,group=~"$group",topic=~"$topic"}))
+  - title: Removed jobs
+    description: The total number of jobs that retention or a trim deleted while they were unfinished. The 20 largest.
+    queries:
+    - legend: "{{group}}: {{topic}}"
+      expr: topk(20, sum by (group, topic) (odradek_share_removed_records{$scope,group=~"$group",topic=~"$topic"}))
   - title: Failures
     description: Of all queues of the cluster.
     unit: ops

@@ -145,6 +145,7 @@ async fn answer(broker: &Broker, key: ShareKey) -> DescribedPartition {
             leader_epoch,
             lag: report.lag,
             queue: Some(report.counts),
+            removed: report.removed,
             ..none
         };
     }

@@ -84,6 +84,16 @@ pub(super) fn write(text: &mut Exposition, sources: &MetricSources, queues: &Que
             topics.entry((&key.group, &topic.name)).or_default().push(&report.counts);
         }
     }
+    // For each partition, because a sum would rise when this broker becomes the coordinator of another partition.
+    let mut removed =
+        text.gauge("odradek_share_removed_records", "Records that were deleted while they were unfinished");
+    for (key, report) in &queues.partitions {
+        if let Some(topic) = image.topic_by_id(key.partition.topic) {
+            let partition = key.partition.partition.to_string();
+            let labels = [("group", &*key.group), ("topic", topic.name.as_str()), ("partition", partition.as_str())];
+            removed.series(&labels, report.removed);
+        }
+    }
     let mut sum = |name, help, count: fn(&QueueCounts) -> i64| {
         let mut family = text.gauge(name, help);
         for ((group, topic), partitions) in &topics {

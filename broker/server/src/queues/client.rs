@@ -216,7 +216,7 @@ async fn invalidate(queues: &Queues, key: &ShareKey, below: StateEpoch) -> Resul
 /// leader gives no usable response during the retries.
 pub async fn resolve(queues: &Queues, key: ShareKey, start: StartAt) -> Result<(EpochOffset, LogEpochs), StateError> {
     let (kind, number) = match start {
-        StartAt::Earliest | StartAt::Offset(..=0) => return Ok((EpochOffset::EARLIEST, LogEpochs::default())),
+        StartAt::Earliest | StartAt::Offset(..=0) => (ShareCall::CLAMP_OFFSET, 0),
         StartAt::Latest => (ShareCall::CLAMP_OFFSET, Offset::MAX),
         StartAt::Offset(offset) => (ShareCall::CLAMP_OFFSET, offset),
         StartAt::Time(timestamp) => (ShareCall::FIND_TIME, timestamp.max(0)),
@@ -226,6 +226,9 @@ pub async fn resolve(queues: &Queues, key: ShareKey, start: StartAt) -> Result<(
             Ok(answer) => {
                 let start = EpochOffset { leader_epoch: answer.writer.leader_epoch, offset: answer.number };
                 Ok((start, decode_log(answer.log.as_ref())))
+            }
+            Err(ErrorCode::LeaderNotAvailable) if (kind, number) == (ShareCall::CLAMP_OFFSET, 0) => {
+                Ok((EpochOffset::EARLIEST, LogEpochs::default()))
             }
             Err(ErrorCode::UnknownTopicOrPartition) => Err(StateError::UnknownPartition),
             Err(_) => Err(StateError::Unavailable),

@@ -190,6 +190,8 @@ fn the_log_start_finishes_all_but_locked_jobs() {
     queue.acknowledge(a, 0, 0, &[ACCEPT]).unwrap();
     queue.acknowledge(a, 2, 2, &[RELEASE]).unwrap();
     assert_eq!((queue.drain(a), queue.stored.start_offset), (vec![], 6));
+    queue.writer.leader_epoch += 1;
+    assert_eq!((queue.counts().removed, queue.stored.removed), (4, 4), "all but the two accepted jobs");
 }
 
 #[test]

@@ -23,15 +23,17 @@ pub struct Jobs {
     pub dead: i64,
     /// Dead letters that the brokers have not written yet.
     pub pending_dead_letters: i64,
+    /// Deleted by retention or a trim while they were unfinished, in total. A reset does not lower it.
+    pub removed: i64,
     /// Age of the first unfinished job that is due, in milliseconds. Null without one, or if it is unknown.
     pub oldest_age_ms: Option<i64>,
 }
 
 impl Jobs {
-    pub(super) fn new(counts: &QueueCounts, now: Timestamp) -> Self {
+    pub(super) fn new(counts: &QueueCounts, removed: i64, now: Timestamp) -> Self {
         let QueueCounts { waiting, locked, delayed, dead, pending_dead_letters, oldest_due_timestamp_ms } = *counts;
         let oldest_age_ms = (oldest_due_timestamp_ms >= 0).then(|| (now - oldest_due_timestamp_ms).max(0));
-        Self { waiting, locked, delayed, dead, pending_dead_letters, oldest_age_ms }
+        Self { waiting, locked, delayed, dead, pending_dead_letters, removed, oldest_age_ms }
     }
 
     /// The jobs that workers have, or could get.
@@ -46,6 +48,7 @@ impl Jobs {
             delayed: self.delayed.saturating_add(other.delayed),
             dead: self.dead.saturating_add(other.dead),
             pending_dead_letters: self.pending_dead_letters.saturating_add(other.pending_dead_letters),
+            removed: self.removed.saturating_add(other.removed),
             oldest_age_ms: self.oldest_age_ms.max(other.oldest_age_ms),
         }
     }

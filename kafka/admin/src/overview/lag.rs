@@ -103,7 +103,7 @@ impl LagAccuracy {
 impl PartitionLag {
     pub(super) fn of_queue(topic: &str, found: &DescribeShareGroupOffsetsResponsePartition, now: Timestamp) -> Self {
         let known = |number: i64| (found.error_code == 0 && number >= 0).then_some(number);
-        let (lag, queue) = (known(found.lag), found.queue.as_ref().map(|counts| Jobs::new(counts, now)));
+        let (lag, queue) = (known(found.lag), found.queue.as_ref().map(|counts| Jobs::new(counts, found.removed, now)));
         let is_idle = queue.map(Jobs::due).or(lag) == Some(0);
         let age = if is_idle { Some(0) } else { queue.and_then(|jobs| jobs.oldest_age_ms) };
         Self {

@@ -76,6 +76,9 @@ pub struct DescribeShareGroupOffsetsResponsePartition {
     /// Only from Odradek, and only if the partition's leader has responded.
     #[wire(tag = 10000, tagged = "0+", nullable = "0+", default = None)]
     pub queue: Option<QueueCounts>,
+    /// Only together with `queue`: the total number of jobs that retention or DeleteRecords removed while they were unfinished.
+    #[wire(tag = 10001, tagged = "0+")]
+    pub removed: i64,
 }
 
 /// The offsets of a share partition by state.

@@ -53,7 +53,7 @@ impl ShareCall {
     pub const READ: i8 = 3;
     /// To the coordinator: the state epoch of `writer`.
     pub const DELETE: i8 = 4;
-    /// To the leader: the lower one of `number` and the high watermark.
+    /// To the leader: `number`, but at least the log start offset and at most the high watermark.
     pub const CLAMP_OFFSET: i8 = 5;
     /// To the leader: the offset for the timestamp in `number`.
     pub const FIND_TIME: i8 = 6;
@@ -101,6 +101,9 @@ pub struct ShareChange {
     pub largest_timestamp: i64,
     pub dead: i64,
     pub ranges: Vec<ShareRange>,
+    /// Jobs that the log deleted while they were unfinished.
+    #[wire(tag = 10, tagged = "0+")]
+    pub removed: i64,
 }
 
 /// Offsets with the same state.
@@ -155,4 +158,7 @@ pub struct QueueReport {
     /// The number of unfinished offsets.
     pub lag: i64,
     pub counts: QueueCounts,
+    /// Jobs that the log deleted while they were unfinished.
+    #[wire(tag = 0, tagged = "0+")]
+    pub removed: i64,
 }

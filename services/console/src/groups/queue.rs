@@ -10,11 +10,12 @@ use crate::html::{Column, Table, link, section};
 use crate::measurements::optional;
 use crate::{format, urls};
 
-const LABELS: [&str; 5] = ["Waiting", "Locked", "Delayed", "Dead", "Oldest job"];
+const LABELS: [&str; 6] = ["Waiting", "Locked", "Delayed", "Dead", "Removed", "Oldest job"];
 
 /// In the order of [`LABELS`].
 fn cells(jobs: Option<Jobs>) -> impl Iterator<Item = Markup> {
-    let counts = jobs.map_or([None; 4], |jobs| [jobs.waiting, jobs.locked, jobs.delayed, jobs.dead].map(Some));
+    let counts =
+        jobs.map_or([None; 5], |jobs| [jobs.waiting, jobs.locked, jobs.delayed, jobs.dead, jobs.removed].map(Some));
     let age = jobs.and_then(|jobs| jobs.oldest_age_ms).map(format::duration);
     counts.into_iter().map(|count| count.map(format::number)).chain([age]).map(optional)
 }

@@ -93,8 +93,8 @@ pub(super) async fn answer(queues: &Arc<Queues>, call: ShareCall) -> ShareAnswer
     answer.unwrap_or_else(failed)
 }
 
-/// The lowest of the high watermark, `max`, and the offset for `time`. Blocks for a time. `None` if this broker does not
-/// lead, does not know the high watermark yet, or cannot read the log.
+/// The lowest of the high watermark, `max`, and the offset for `time`, but at least the log start offset. Blocks for a time.
+/// `None` if this broker does not lead, does not know the high watermark yet, or cannot read the log.
 fn find_start(
     queues: &Queues,
     partition: TopicIdPartition,
@@ -106,12 +106,15 @@ fn find_start(
     let log = log_epochs::describe(&replica, view.leader_epoch(), view.leader_epoch())?;
     let mut number = max;
     for spec in [OffsetSpec::Latest].into_iter().chain(time.map(OffsetSpec::AtTime)) {
-        if let offset @ 0.. = view.list_offset(spec, Isolation::ReadUncommitted).ok()?.offset {
+        // The start of the log does not depend on the high watermark, which a new leader may not know yet.
+        if number > log.start
+            && let offset @ 0.. = view.list_offset(spec, Isolation::ReadUncommitted).ok()?.offset
+        {
             number = number.min(offset);
         }
     }
     let writer = ShareWriter { leader_epoch: view.leader_epoch(), ..ShareWriter::default() };
-    Some(ShareAnswer { writer, number, log: Some(encode_log(&log)), ..ShareAnswer::default() })
+    Some(ShareAnswer { writer, number: number.max(log.start), log: Some(encode_log(&log)), ..ShareAnswer::default() })
 }
 
 fn failed(code: ErrorCode) -> ShareAnswer {

@@ -140,7 +140,9 @@ fn decode_writer(&ShareWriter { state_epoch, leader_epoch, load_id }: &ShareWrit
     Writer { state_epoch, leader_epoch, load_id }
 }
 
-fn encode_change(&StateChange { start_offset, ref ranges, largest_timestamp, dead }: &StateChange) -> ShareChange {
+fn encode_change(
+    &StateChange { start_offset, ref ranges, largest_timestamp, dead, removed }: &StateChange,
+) -> ShareChange {
     let ranges = ranges.iter().map(|&StoredRange { first, last, state, delivery_count, not_before }| ShareRange {
         first,
         last,
@@ -148,17 +150,17 @@ fn encode_change(&StateChange { start_offset, ref ranges, largest_timestamp, dea
         delivery_count,
         not_before,
     });
-    ShareChange { start_offset, largest_timestamp, dead, ranges: ranges.collect() }
+    ShareChange { start_offset, largest_timestamp, dead, removed, ranges: ranges.collect() }
 }
 
 fn decode_change(
-    &ShareChange { start_offset, largest_timestamp, dead, ref ranges }: &ShareChange,
+    &ShareChange { start_offset, largest_timestamp, dead, removed, ref ranges }: &ShareChange,
 ) -> Option<StateChange> {
     let ranges = ranges.iter().map(|&ShareRange { first, last, state, delivery_count, not_before }| {
         Some(StoredRange { first, last, state: RangeState::from_code(state)?, delivery_count, not_before })
     });
     let ranges = ranges.collect::<Option<_>>()?;
-    Some(StateChange { start_offset, ranges, largest_timestamp, dead }).filter(StateChange::is_valid)
+    Some(StateChange { start_offset, ranges, largest_timestamp, dead, removed }).filter(StateChange::is_valid)
 }
 
 #[cfg(test)]
@@ -171,7 +173,7 @@ mod tests {
         let writer = Writer { state_epoch: 2, leader_epoch: 3, load_id: 4 };
         let delayed = StoredRange { delivery_count: 5, not_before: 6, ..StoredRange::undelivered(8, 9) };
         let ranges = vec![delayed, StoredRange::finished(11, 12)];
-        let change = StateChange { start_offset: 7, ranges, largest_timestamp: 13, dead: 14 };
+        let change = StateChange { start_offset: 7, ranges, largest_timestamp: 13, dead: 14, removed: 21 };
         let loaded = Outcome::Loaded(Loaded { writer, state: ShareState::default().changed(&change) });
         let start = EpochOffset { leader_epoch: 15, offset: 0 };
         let log = LogEpochs { start: 20, ends: vec![start] };

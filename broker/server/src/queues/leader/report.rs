@@ -41,6 +41,7 @@ pub(super) async fn complete(
     Ok(QueueReport {
         start_offset: counts.start_offset,
         lag: counts.lag(),
+        removed: counts.removed,
         counts: QueueCounts {
             waiting: counts.waiting - without_job,
             locked: counts.locked,
