@@ -28,6 +28,8 @@ metadata:
 spec:
   clusterRef:
     name: demo
+  # The queue exists and reports its backlog before the first worker starts.
+  queueTopics: [emails]
   config:
     # Workers also get the jobs that were written before the first of them started.
     share.auto.offset.reset: earliest

@@ -53,6 +53,12 @@ pub struct GroupSpec {
     #[schemars(schema_with = "schema::settings")]
     pub config: BTreeMap<String, Value>,
 
+    /// Makes the group a queue (a share group) for these topics, which reports its backlog before the first worker starts.
+    /// share.auto.offset.reset then defaults to earliest. The progress of an existing queue is never changed or deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9._-]+$")), extend("x-kubernetes-list-type" = "set"))]
+    pub queue_topics: Vec<String>,
+
     /// If true, the operator does not change the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,

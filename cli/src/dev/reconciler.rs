@@ -229,7 +229,9 @@ impl Reconciler {
             managed.progress = match &outcome {
                 GroupOutcome::Applied(GroupState::Complete) => Progress::Done,
                 GroupOutcome::Applied(_) if awaits_topics => Progress::Pending,
-                GroupOutcome::Retrying { .. } => Progress::Pending,
+                GroupOutcome::Applied(GroupState::CreatingQueue(_)) | GroupOutcome::Retrying { .. } => {
+                    Progress::Pending
+                }
                 _ => Progress::Refused,
             };
             let status = group::status::status(&managed.resource, &outcome, &Time(Timestamp::now()));

@@ -108,6 +108,21 @@ pub trait KafkaGroups: Send + Sync {
         group: &'a str,
         changes: &'a BTreeMap<String, Option<String>>,
     ) -> KafkaFuture<'a, ()>;
+    /// The topics of a share group, each with whether all its partitions have start offsets. Empty for any other group.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request.
+    fn queue_topics<'a>(&'a self, cluster: &'a ClusterKey, group: &'a str) -> KafkaFuture<'a, BTreeMap<String, bool>>;
+    /// Adds topics to a share group as its first worker would, and creates a missing group. Never changes existing state.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the group has another type.
+    fn add_queue_topics<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        group: &'a str,
+        topics: &'a [String],
+    ) -> KafkaFuture<'a, ()>;
     /// Deletes a group with its offsets and settings; false if it has neither.
     ///
     /// # Errors

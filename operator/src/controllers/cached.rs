@@ -68,6 +68,7 @@ impl Cached for Group {
     fn reduce(&mut self) -> bool {
         let is_topic = |name: &str| TopicName::new(name).is_ok();
         self.spec.config.retain(|name, value| name == DEAD_LETTER_TOPIC && value.as_str().is_some_and(is_topic));
+        self.spec.queue_topics = Vec::new();
         reduce(&mut self.metadata, self.status.as_mut().map(|status| &mut status.conditions));
         true
     }

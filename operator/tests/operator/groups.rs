@@ -43,6 +43,7 @@ async fn groups() {
     scenario!(a_status_with_another_name_deletes_no_group(&test));
     scenario!(a_deletion_waits_for_a_pause_and_for_members(&test));
     scenario!(a_team_needs_the_prefixes_of_group_and_dead_letter_topic(&test));
+    scenario!(a_team_gets_a_queue_only_for_its_own_topics(&test));
     controllers.abort();
 }
 
@@ -217,4 +218,18 @@ async fn a_team_needs_the_prefixes_of_group_and_dead_letter_topic(test: &TestEnv
     delete(&team, "a-jobs").await;
     until_deleted(&team, "a-jobs").await;
     assert_eq!(settings(test, "a-jobs"), config, "a team without access has deleted the group");
+}
+
+async fn a_team_gets_a_queue_only_for_its_own_topics(test: &TestEnvironment) {
+    let team = test.beside("team-q").await;
+    let access = json!([{"namespaces": {"from": "All"}, "prefixes": {"groups": ["q-"], "topics": ["q-"]}}]);
+    let patch = Patch::Merge(json!({"spec": {"access": access}}));
+    test.api::<Cluster>().patch("c", &PatchParams::default(), &patch).await.unwrap();
+    create(&team, "q-workers", json!({"queueTopics": ["dlq.jobs"]}), "Stalled/QueueTopicRefused").await;
+    edit(&team, "q-workers", json!({"queueTopics": ["q-jobs"]})).await.unwrap();
+    wait(&team, "q-workers", "Reconciling/QueueTopicMissing").await;
+    team.create::<Topic>(&manifest("Topic", "q-jobs", json!({}))).await;
+    wait(&team, "q-workers", READY).await;
+    assert_eq!(test.kafka.with_group(HOME, "c", "q-workers", |group| group.queue_topics.clone()), ["q-jobs"]);
+    assert_eq!(settings(test, "q-workers"), json!({RESET: "earliest"}));
 }

@@ -16,6 +16,7 @@ fn a_worker_of_the_sample_gets_earlier_jobs_and_leaves_dead_letters() {
     let dev = Dev::start(&[&file("samples/cluster"), &file("queue"), ONE_OFFSETS_PARTITION, ONE_STATE_PARTITION]);
     let config = Path::new(dev.ready["users"]["mailer"].as_str().unwrap()).join("client.properties");
     succeed(&config, &["produce", "emails", "-p0"], "a\nb\nc\n");
+    crate::assert_has(&succeed(&config, &["group", "describe", "mailers"], ""), "jobs: 3 waiting");
     assert_eq!(succeed(&config, &["consume", "emails", "--queue=mailers", "-n2"], ""), "a\nb\n");
     succeed(&config, &["consume", "emails", "--queue=mailers", "-n1", "--acknowledge=reject"], "");
     let letters = || succeed(&config, &["consume", "dlq.emails", "--exit-at-end"], "");

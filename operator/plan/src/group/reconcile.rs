@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use odradek_crds::Group;
 use odradek_model::DEAD_LETTER_TOPIC;
 
+use super::queue;
 use super::status::{GroupOutcome, GroupState};
 use super::validate::ValidatedGroup;
 use crate::kafka::{Kafka, KafkaError};
@@ -14,17 +15,25 @@ use crate::managed::resource::ManagedResource;
 use crate::managed::settings;
 use crate::pause::Observation;
 
-/// Changes the settings that differ from the spec. `changes` gets what has changed, also if a later step fails.
+/// Changes the settings that differ from the spec, and creates the queue. `changes` gets what has changed, even if a later step fails.
 pub async fn reconcile(
     group: &Group,
     valid: &ValidatedGroup,
     kafka: &dyn Kafka,
     changes: &mut Vec<KafkaChange>,
 ) -> GroupOutcome {
-    apply(group, valid, kafka, changes).await.unwrap_or_else(|error| GroupOutcome::of_error(&error))
+    let outcome = match apply(group, valid, kafka, changes).await {
+        // After the settings, which decide where the queue starts and where its failed jobs go.
+        Ok(GroupOutcome::Applied(GroupState::Complete)) => {
+            queue::create(group, &valid.cluster, kafka, changes).await.map(GroupOutcome::Applied)
+        }
+        other => other,
+    };
+    outcome.unwrap_or_else(|error| GroupOutcome::of_error(&error))
 }
 
-/// Checks whether the group of a paused Group has its settings, with any values, and whether its dead letter topic exists.
+/// Checks whether the group of a paused Group has its settings, with any values, and whether its dead letter topic and
+/// its queue exist.
 ///
 /// # Errors
 /// Fails if the brokers cannot be reached or reject a request.
@@ -36,6 +45,12 @@ pub async fn observe(group: &Group, valid: &ValidatedGroup, kafka: &dyn Kafka) -
     let topic = current.get(DEAD_LETTER_TOPIC).map_or("", String::as_str);
     if !topic.is_empty() && kafka.topic(&valid.cluster, topic).await?.is_none() {
         return Ok(Observation::missing(&format!("dead letter topic {topic}")));
+    }
+    if !group.spec.queue_topics.is_empty() {
+        let current = kafka.queue_topics(&valid.cluster, group.group_name()).await?;
+        if let Some(topic) = group.spec.queue_topics.iter().find(|topic| !current.contains_key(*topic)) {
+            return Ok(Observation::missing(&format!("queue for topic {topic}")));
+        }
     }
     Ok(Observation::Works)
 }

@@ -19,6 +19,12 @@ pub enum GroupState {
     DeadLetterTopicMissing(String),
     /// `spec.access` of the Cluster or the brokers refuse the dead letter topic; with the message.
     DeadLetterTopicRefused(String),
+    /// A topic in `spec.queueTopics` does not exist; with the message.
+    QueueTopicMissing(String),
+    /// The brokers have not stored the start offsets of the queue yet; with the message.
+    CreatingQueue(String),
+    /// The brokers refuse the queue, for example because the group has another type; with the message.
+    QueueRefused(String),
 }
 
 /// Computes the status.
@@ -33,6 +39,9 @@ pub fn status(group: &Group, outcome: &GroupOutcome, now: &Time) -> GroupStatus 
         GroupState::Complete => summary::reconciled("the settings of the group match the spec"),
         GroupState::DeadLetterTopicMissing(message) => summary::reconciling("DeadLetterTopicMissing", &partly(message)),
         GroupState::DeadLetterTopicRefused(message) => summary::stalled("DeadLetterTopicRefused", &partly(message)),
+        GroupState::QueueTopicMissing(message) => summary::reconciling("QueueTopicMissing", message),
+        GroupState::CreatingQueue(message) => summary::reconciling("CreatingQueue", message),
+        GroupState::QueueRefused(message) => summary::stalled("QueueRefused", message),
     });
     let applied = matches!(outcome, Outcome::Applied(_)).then(|| group.group_name().to_owned());
     GroupStatus {

@@ -34,7 +34,8 @@ impl ValidatedGroup {
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Groups for the same group.
 ///
 /// # Errors
-/// Fails if the Cluster does not admit the Group, another Group manages the same group, or `spec.config` is invalid.
+/// Fails if the Cluster does not admit the Group or its topics, another Group manages the same group, or
+/// `spec.config` is invalid.
 pub fn validate(
     group: &Group,
     siblings: &[Arc<Group>],
@@ -42,10 +43,15 @@ pub fn validate(
 ) -> Result<ValidatedGroup, Vec<ValidationError>> {
     // First, since `claim` reads the reason of the first error from the status.
     let mut errors = Vec::from_iter(check_owner(group, siblings, cluster).err());
-    let config = settings::group_settings(&group.spec.config).unwrap_or_else(|faults| {
+    let mut config = settings::group_settings(&group.spec.config).unwrap_or_else(|faults| {
         errors.push(invalid(group, &faults));
         BTreeMap::default()
     });
+    if !group.spec.queue_topics.is_empty() {
+        // Otherwise the queue would lack the jobs that producers write before the operator has created it.
+        config.entry("share.auto.offset.reset".to_owned()).or_insert_with(|| "earliest".to_owned());
+        errors.extend(check_queue_topics(group, cluster).err());
+    }
     if !errors.is_empty() {
         return Err(errors);
     }
@@ -57,6 +63,16 @@ pub fn validate(
         valid.dead_letter_refusal = access.err().map(|error| error.message);
     }
     Ok(valid)
+}
+
+/// The brokers check only the permissions of the operator, which may read every topic.
+fn check_queue_topics(group: &Group, cluster: &ClusterState) -> Result<(), ValidationError> {
+    let ClusterState::Exists(cluster) = cluster else { return Ok(()) };
+    let mut names = vec![(NameKind::Group, group.group_name())];
+    names.extend(group.spec.queue_topics.iter().map(|topic| (NameKind::Topic, topic.as_str())));
+    let access = reference::check_access(cluster, &cluster_key(group), &group.namespace().unwrap_or_default(), &names);
+    // With the reason of an access error, the Group would lose its claim to the group.
+    access.map(drop).map_err(|error| ValidationError { reason: "QueueTopicRefused", ..error })
 }
 
 /// The dead letter topic as the spec has it, without validation.

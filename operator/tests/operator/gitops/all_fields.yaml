@@ -158,6 +158,7 @@ metadata:
 spec:
   clusterRef: {name: all, namespace: all-fields-server-side}
   groupName: All Fields
+  queueTopics: [All_Fields]
   deletionPolicy: Retain
   paused: false
   config: {share.delivery.count.limit: 3, share.delay.by.timestamp: false, share.auto.offset.reset: earliest}

@@ -11,6 +11,8 @@ use super::{FakeKafka, alter, key};
 pub(crate) struct FakeGroup {
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) has_members: bool,
+    /// Lists a topic once for each time that it was added.
+    pub(crate) queue_topics: Vec<String>,
 }
 
 impl FakeKafka {
@@ -63,6 +65,28 @@ impl KafkaGroups for FakeKafka {
                 alter(&mut state.groups.entry((cluster.clone(), group.into())).or_default().settings, changes);
                 Ok(())
             })?
+        })
+    }
+
+    fn queue_topics<'a>(&'a self, cluster: &'a ClusterKey, group: &'a str) -> KafkaFuture<'a, BTreeMap<String, bool>> {
+        Box::pin(async move {
+            self.reached(cluster, |state| {
+                let found = state.groups.entry((cluster.clone(), group.into())).or_default();
+                found.queue_topics.iter().map(|topic| (topic.clone(), true)).collect()
+            })
+        })
+    }
+
+    fn add_queue_topics<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        group: &'a str,
+        topics: &'a [String],
+    ) -> KafkaFuture<'a, ()> {
+        Box::pin(async move {
+            self.reached(cluster, |state| {
+                state.groups.entry((cluster.clone(), group.into())).or_default().queue_topics.extend_from_slice(topics);
+            })
         })
     }
 
