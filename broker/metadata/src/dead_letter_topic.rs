@@ -3,8 +3,9 @@
 //! and again before each write.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use odradek_model::{BROKER_SETTINGS, TopicName};
+use odradek_model::{BROKER_SETTINGS, TopicDefaults, TopicName, TopicSettings};
 
 use crate::{Image, TopicImage};
 
@@ -21,7 +22,7 @@ pub fn dead_letter_topic<'a>(
     image: &'a Image,
     configured: &BTreeMap<String, String>,
     name: &str,
-) -> Result<&'a TopicImage, String> {
+) -> Result<&'a Arc<TopicImage>, String> {
     check_name(configured, name)?;
     let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
     match image.topic(name) {
@@ -29,6 +30,12 @@ pub fn dead_letter_topic<'a>(
         Some(_) => Err(format!("dead letter topic {name} needs the setting {ACCEPTS_DEAD_LETTERS}=true")),
         None => Err(format!("dead letter topic {name} does not exist; create it with {ACCEPTS_DEAD_LETTERS}=true")),
     }
+}
+
+/// Whether the topic is compacted, by its own setting or by default. A group cannot choose such a topic for its dead
+/// letters, but the topic or the default can change later.
+pub fn is_compacted(topic: &TopicImage, defaults: &TopicDefaults) -> bool {
+    TopicSettings::resolve(&topic.overrides, defaults).is_ok_and(|settings| settings.cleanup.compact)
 }
 
 /// Whether the topic is missing, and brokers with this configuration create it.

@@ -47,7 +47,7 @@ pub use controller::{
     default_min_isr, default_min_isr_for_replicas, default_replication_factor, effective_min_isr,
     is_topic_setting_supported, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
 };
-pub use dead_letter_topic::{ACCEPTS_DEAD_LETTERS, creates_dead_letter_topic, dead_letter_topic};
+pub use dead_letter_topic::{ACCEPTS_DEAD_LETTERS, creates_dead_letter_topic, dead_letter_topic, is_compacted};
 pub use feature::{Feature, SUPPORTED_FEATURE_LEVEL};
 pub use image::{
     ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Doubt, Endpoint, Image,

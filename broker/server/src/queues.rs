@@ -12,6 +12,7 @@
 pub(crate) mod calls;
 pub mod client;
 pub(crate) mod leader;
+mod letter_target;
 mod log_epochs;
 mod shards;
 

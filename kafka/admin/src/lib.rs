@@ -19,6 +19,7 @@ mod error;
 pub mod group;
 mod invisible;
 pub mod json_scanner;
+mod letter_marks;
 pub mod overview;
 pub mod position;
 pub mod quota;

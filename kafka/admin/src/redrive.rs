@@ -26,6 +26,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use crate::command::Command;
 use crate::error::{Error, topic_name};
 use crate::group;
+use crate::letter_marks::key_of_job;
 use crate::overview::REDRIVE_SUFFIX;
 use crate::position::now_ms;
 use crate::settings::{self, dead_letter_topic};
@@ -278,10 +279,10 @@ impl Redrive {
         let (copy, own) =
             (Bytes::copy_from_slice, record.headers.iter().filter(|one| !one.key.starts_with(HEADER_PREFIX)));
         let headers: Vec<_> = own.map(|one| (copy(one.key), one.value.map(copy))).collect();
-        if record.key.is_none() && record.value.is_none() && headers.is_empty() {
+        if key_of_job(record).is_none() && record.value.is_none() && headers.is_empty() {
             return Letter::WithoutContent;
         }
-        let (key, value) = (record.key.map(copy), record.value.map(copy));
+        let (key, value) = (key_of_job(record).map(copy), record.value.map(copy));
         Letter::Job(target, NewRecord { key, value, headers, timestamp: record.timestamp })
     }
 

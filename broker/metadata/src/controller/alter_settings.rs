@@ -24,7 +24,7 @@ use super::internal_topics::{CLEANUP_POLICY, check_cleanup_policy};
 use super::partition_change::leave_elr;
 use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value, validate_topic_settings};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning};
-use crate::dead_letter_topic::{creates_dead_letter_topic, dead_letter_topic};
+use crate::dead_letter_topic::{creates_dead_letter_topic, dead_letter_topic, is_compacted};
 use crate::image::partition_record;
 use crate::records::{GroupSettingRecord, TopicSettingRecord};
 use crate::{BrokerSettingsScope, Feature, Image, PartitionImage, Record, TopicImage};
@@ -334,7 +334,12 @@ fn alter_group(
             if let Some(topic) = value.as_deref().filter(|topic| name == DEAD_LETTER_TOPIC && !topic.is_empty())
                 && !(validate_only && creates_dead_letter_topic(image, &settings.configured, topic))
             {
-                dead_letter_topic(image, &settings.configured, topic).map_err(InvalidChange)?;
+                let found = dead_letter_topic(image, &settings.configured, topic).map_err(InvalidChange)?;
+                if is_compacted(found, &image.topic_defaults(&settings.topic_defaults, None)) {
+                    return Err(InvalidChange(format!(
+                        "dead letter topic {topic} needs cleanup.policy=delete, since compaction removes letters"
+                    )));
+                }
             }
             let (group_id, account) = (group_id.to_owned(), account.name().map(str::to_owned));
             records.push(GroupSettingRecord { group_id, name: name.clone(), value, account }.into());

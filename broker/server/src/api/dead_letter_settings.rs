@@ -114,7 +114,10 @@ impl Administrator {
             partitions: -1,
             replication_factor: -1,
             assignments: Vec::new(),
-            settings: vec![(ACCEPTS_DEAD_LETTERS.to_owned(), Some("true".to_owned()))],
+            settings: vec![
+                (ACCEPTS_DEAD_LETTERS.to_owned(), Some("true".to_owned())),
+                ("cleanup.policy".to_owned(), Some("delete".to_owned())),
+            ],
         };
         let command =
             CreateTopics { topics: vec![topic], validate_only, placement_seed: broker.platform.random.number() };

@@ -14,6 +14,7 @@ use odradek_share_state::{Operation, RangeState, StartAt, StateChange, StoredRan
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::AcknowledgeType::Reject;
 
+use crate::group_settings::set;
 use crate::settings::{SET, TOPIC, alter_one, changes};
 use crate::share_fetch::Queue;
 use crate::support::collector;
@@ -132,6 +133,18 @@ async fn a_letter_stays_pending_until_its_topic_takes_it() {
     set_topic(&queue, "dead", ENABLE, "true").await;
     wait_for_start(&queue, 1).await;
     assert!(matches!(records(&queue, "dead")[..], [(_, None, _)]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compacted_topic_cannot_be_chosen_and_later_compaction_stalls_nothing() {
+    let queue = with_dead_letters().await;
+    set_topic(&queue, "dead", "cleanup.policy", "compact").await;
+    let refusal = alter_one(&queue.served.cluster, set("other", TOPIC_NAME, "dead")).await;
+    assert!(refusal.1.contains("cleanup.policy=delete"), "{refusal:?}");
+    queue.add(1).await;
+    reject(&queue, 0, 0).await;
+    wait_for_start(&queue, 1).await;
+    assert_eq!(records(&queue, "dead")[0].2, "t|0|0|g|1|rejected by a worker|true");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,6 @@ mod batch;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_metadata::dead_letter_topic;
 use odradek_model::{Offset, ShareGroupConfig, StoredCompression, TopicIdPartition};
 use odradek_partition::Acks;
 use odradek_records::{MAX_DECOMPRESSED_BYTES, ProduceRules, validate_produced};
@@ -22,6 +21,7 @@ use tokio::time::timeout;
 use self::batch::Origin;
 use crate::error_table::{append_code, produce_code, produce_outcome_code};
 use crate::queues::client::{self, TIMEOUT};
+use crate::queues::letter_target::LetterTarget;
 use crate::queues::{MAX_LETTER_BYTES, Queues};
 
 /// Writes one batch with the first of these ascending letters. Returns the offset below which all are done.
@@ -36,14 +36,12 @@ async fn write_batch(queues: &Arc<Queues>, key: &ShareKey, letters: &[Letter]) -
     let Some(name) = config.dead_letter_topic.filter(|name| name != replica.topic.as_str()) else {
         return Ok(letters.last().map_or(0, |letter| letter.last + 1));
     };
-    let target = dead_letter_topic(&queues.replicas.image(), &queues.settings.configured, &name).map(|topic| {
-        let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-        TopicIdPartition { topic: topic.id, partition: key.partition.partition % partitions }
-    })?;
+    let target = LetterTarget::find(&queues.replicas.image(), &queues.settings, &name, key.partition.partition)?;
     let origin = Origin {
         replica,
         group: Arc::clone(&key.group),
         copies: config.copy_record,
+        needs_keys: target.is_compacted,
         now_ms: queues.replicas.clock.now_ms(),
     };
     let letters = letters.to_vec();
@@ -52,10 +50,8 @@ async fn write_batch(queues: &Arc<Queues>, key: &ShareKey, letters: &[Letter]) -
     if let Some(batch) = built.batch {
         let memory = queues.letter_bytes.try_acquire_many(batch.len() as u32);
         let _memory = memory.or(Err("too many dead letters wait for their partitions"))?;
-        client::append_dead_letters(queues, target, batch).await.map_err(|code| match code {
-            ErrorCode::InvalidRecord => format!("{name} refuses a letter; a compacted topic takes none without a key"),
-            code => format!("cannot append to {name}-{}: {code}", target.partition),
-        })?;
+        let appended = client::append_dead_letters(queues, target.partition, batch).await;
+        appended.map_err(|code| format!("cannot append to {}: {code}", target.topic.name))?;
         queues.metrics.share.dead_letters.inc_by(built.count as u64);
     }
     Ok(built.done_below)

@@ -31,6 +31,8 @@ pub(super) struct Origin {
     pub(super) group: Arc<str>,
     /// `errors.deadletterqueue.copy.record.enable`.
     pub(super) copies: bool,
+    /// Whether the dead letter topic is compacted, and so rejects a letter without a key.
+    pub(super) needs_keys: bool,
     /// The timestamp of the letters. With that of an old job, retention could delete its letter at once.
     pub(super) now_ms: Timestamp,
 }
@@ -72,6 +74,9 @@ impl Origin {
         let content = if self.copies { job } else { Err("errors.deadletterqueue.copy.record.enable is false") };
         let [partition, offset, count] =
             [self.replica.index.into(), offset, letter.delivery_count.into()].map(|number: i64| number.to_string());
+        let (key, value) = content.map_or((None, None), |job| (job.key, job.value));
+        let generated_key = (self.needs_keys && key.is_none())
+            .then(|| format!("{}:{}:{partition}:{offset}", self.group, self.replica.topic.as_str()));
         let added = [
             ("__dlq.errors.topic", self.replica.topic.as_str()),
             ("__dlq.errors.partition", &partition),
@@ -84,9 +89,10 @@ impl Origin {
             ),
         ];
         let added = added.into_iter().chain(content.err().map(|reason| ("__dlq.errors.content.omitted", reason)));
+        let added = added.chain(generated_key.is_some().then_some(("__dlq.errors.key.generated", "true")));
         let added = added.map(|(key, value)| RecordHeader { key: key.as_bytes(), value: Some(value.as_bytes()) });
         let own = job.iter().flat_map(|job| job.headers.iter()).filter(|header| self.copies || names_group(header));
-        let (key, value) = content.map_or((None, None), |job| (job.key, job.value));
+        let key = key.or(generated_key.as_deref().map(str::as_bytes));
         builder.append(self.now_ms, key, value, &own.chain(added).collect::<Vec<_>>());
     }
 
