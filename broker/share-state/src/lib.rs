@@ -13,6 +13,7 @@ mod coordinator;
 mod entry;
 mod history;
 mod messages;
+mod payer;
 mod planted;
 mod records;
 mod settings;
@@ -24,6 +25,7 @@ pub use messages::{
     EpochOffset, Loaded, LogEpochs, NO_LEADER_EPOCH, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError,
     StateResult, Summary, Writer,
 };
+pub use payer::Payer;
 pub use planted::PlantedBug;
 pub use settings::ShareStateSettings;
 pub use state::{MAX_STORED_RANGES, RangeState, ShareState, StateChange, StoredRange};

@@ -11,6 +11,7 @@ use odradek_model::{Account, Timestamp, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
 use crate::messages::{EpochOffset, ShareKey, Writer};
+use crate::payer::Payer;
 use crate::state::{RangeState, StateChange, StoredRange};
 
 /// Kafka's `DeliveryCompleteCount`.
@@ -21,6 +22,7 @@ const LOAD_ID_TAG: u32 = 10_002;
 const SEQUENCE_TAG: u32 = 10_003;
 const REMOVED_TAG: u32 = 10_009;
 const HISTORY_TAG: u32 = 10_010;
+const PAYER_TAG: u32 = 10_020;
 /// In a range.
 const NOT_BEFORE_TAG: u32 = 10_000;
 /// The start offset of a deletion's marker; for Kafka, a state without a start.
@@ -112,12 +114,20 @@ impl Value {
             (REMOVED_TAG, change.removed),
         ];
         let own = own.iter().filter(|(_, number)| *number != 0);
-        let optional = u32::from(!self.history.is_empty()) + u32::from(!self.account.is_common());
+        let has_payer = change.payer != Payer::default();
+        let optional =
+            u32::from(!self.history.is_empty()) + u32::from(has_payer) + u32::from(!self.account.is_common());
         out.unsigned_varint(1 + own.clone().count() as u32 + optional);
         tagged(&mut out, FINISHED_TAG, &i32::try_from(finished).unwrap_or(i32::MAX).to_be_bytes());
         own.for_each(|(tag, number)| tagged(&mut out, *tag, &number.to_be_bytes()));
         if !self.history.is_empty() {
             tagged(&mut out, HISTORY_TAG, &encode_history(&self.history));
+        }
+        if has_payer {
+            let mut payer = RecordWriter::default();
+            payer.plain_text(change.payer.user());
+            payer.plain_text(&change.payer.client_id);
+            tagged(&mut out, PAYER_TAG, &payer.finish());
         }
         out.account_tag(&self.account);
         out.finish()
@@ -150,6 +160,7 @@ impl Value {
                 SEQUENCE_TAG => sequence = field.i64()?,
                 REMOVED_TAG => change.removed = field.i64()?,
                 HISTORY_TAG => history = decode_history(field)?,
+                PAYER_TAG => change.payer = Payer::new(field.text(false)?, field.text(false)?),
                 ACCOUNT_TAG => account = field.account(),
                 _ => {}
             }

@@ -3,6 +3,8 @@
 
 use odradek_model::{Offset, Timestamp};
 
+use crate::payer::Payer;
+
 /// Most unfinished ranges of a share partition: 10,000 locks (Kafka's highest limit), 4,000 waiting ranges and a reserve.
 /// With a finished range behind each, a snapshot has 16,384 x (31 + 20) = 836 KB, which fits into a batch of 1 MiB.
 pub const MAX_STORED_RANGES: usize = 16_384;
@@ -74,6 +76,8 @@ pub struct ShareState {
     pub end_offset: Offset,
     /// Unfinished, ascending, disjoint, between start and end. Equal neighbours are joined.
     pub ranges: Vec<StoredRange>,
+    /// The client that is charged for the pending dead letters and the ranges.
+    pub payer: Payer,
     /// The largest timestamp that delayed delivery has handed out, or 0.
     pub largest_timestamp: Timestamp,
     /// Jobs that were rejected or used up their attempts.
@@ -89,6 +93,8 @@ pub struct StateChange {
     pub start_offset: Offset,
     /// Ascending and disjoint. They replace what is stored for their offsets.
     pub ranges: Vec<StoredRange>,
+    /// Replaces [`ShareState::payer`].
+    pub payer: Payer,
     /// Replaces [`ShareState::largest_timestamp`].
     pub largest_timestamp: Timestamp,
     /// Replaces [`ShareState::dead`].
@@ -126,6 +132,7 @@ impl ShareState {
             start_offset,
             end_offset,
             ranges,
+            payer: change.payer.clone(),
             largest_timestamp: change.largest_timestamp,
             dead: change.dead,
             removed: self.removed.max(change.removed),
@@ -147,7 +154,14 @@ impl ShareState {
     pub fn reset(&self, offset: Offset) -> Self {
         let ranges: Vec<_> = self.archiving().copied().collect();
         let start_offset = ranges.first().map_or(offset, |range| range.first.min(offset));
-        let change = StateChange { start_offset, ranges, largest_timestamp: 0, dead: self.dead, removed: self.removed };
+        let change = StateChange {
+            start_offset,
+            ranges,
+            payer: self.payer.clone(),
+            largest_timestamp: 0,
+            dead: self.dead,
+            removed: self.removed,
+        };
         Self { start_offset, ..Self::starting_at(offset) }.changed(&change)
     }
 
@@ -157,6 +171,7 @@ impl ShareState {
         StateChange {
             start_offset: self.start_offset,
             ranges: overlay([all].into_iter(), &self.ranges, self.start_offset),
+            payer: self.payer.clone(),
             largest_timestamp: self.largest_timestamp,
             dead: self.dead,
             removed: self.removed,

@@ -22,7 +22,14 @@ fn initialize(state_epoch: StateEpoch, offset: i64) -> Operation {
 }
 
 fn write(writer: Writer, sequence: i64, start_offset: i64, ranges: &[StoredRange]) -> Operation {
-    let change = StateChange { start_offset, ranges: ranges.into(), largest_timestamp: 77, dead: 3, removed: 0 };
+    let change = StateChange {
+        start_offset,
+        ranges: ranges.into(),
+        payer: Payer::default(),
+        largest_timestamp: 77,
+        dead: 3,
+        removed: 0,
+    };
     Operation::Write { writer, sequence, change }
 }
 

@@ -12,7 +12,7 @@ use crate::messages::{Now, ShareError};
 /// Memory of a range: 48 bytes, and up to a third of spare capacity.
 pub const RANGE_BYTES: usize = 64;
 /// Ranges that a share partition may have even if other groups have used up the broker's: 4 KiB.
-const GUARANTEED_RANGES: i64 = 64;
+pub(crate) const GUARANTEED_RANGES: i64 = 64;
 /// Delayed ranges are read again at 64 MB/s, counted after decompression: about a tenth of a core.
 const REREAD_BYTES_PER_MICROSECOND: i64 = 64;
 /// Unused time of that rate which is saved up, so that small reads never pause.

@@ -177,10 +177,16 @@ impl<W> ShareLeader<W> {
             let result = if batches.is_empty() { Ok(()) } else { Err(ShareError::InvalidRecordState) };
             return self.outbox.answer([waiter], result);
         };
+        let letters_before = partition.totals().archiving_records;
         match partition.acknowledge(id.owner, batches, may_renew, now) {
             Ok(true) => waiters.push(waiter),
             Ok(false) => self.outbox.answer([waiter], Ok(())),
             Err(error) => return self.outbox.answer([waiter], Err(error)),
+        }
+        if partition.totals().archiving_records > letters_before
+            && let Some(payer) = self.sessions.payer(id)
+        {
+            partition.payer = payer.clone();
         }
         self.advance(key, now);
     }
@@ -231,6 +237,7 @@ impl<W> ShareLeader<W> {
     ) -> Vec<Acquired> {
         let Ok(Some(partition)) = self.sessions.partition(id, key) else { return Vec::new() };
         partition.has_acquired = true;
+        self.charge_fetch(id, key);
         let acquired =
             self.change(key, now, |partition| partition.acquire(id.owner, offer, demand, now)).unwrap_or_default();
         if let Some((lowest, highest)) = acquired.first().zip(acquired.last())
@@ -240,6 +247,15 @@ impl<W> ShareLeader<W> {
             (*first, *last) = (lowest.first.min(*first), highest.last.max(*last));
         }
         acquired
+    }
+
+    /// Makes the client of a fetch the payer of the share partition.
+    fn charge_fetch(&mut self, id: SessionId, key: &ShareKey) {
+        let partition = self.entries.get_mut(key).and_then(Entry::partition);
+        let (Some(partition), Some(payer)) = (partition, self.sessions.payer(id)) else { return };
+        if partition.totals().archiving_records == 0 && partition.payer != *payer {
+            partition.payer = payer.clone();
+        }
     }
 
     /// Undoes the result of one [`Self::acquire`] whose response was never sent.

@@ -42,6 +42,8 @@ pub struct SessionRequest<'a> {
     pub epoch: i32,
     /// `None` if clients cannot be told apart; only the broker's limits apply then.
     pub account: Option<&'a str>,
+    /// Selects the client's quotas. The session keeps the id from its first request.
+    pub client_id: &'a str,
     /// Unique in this process.
     pub connection: u64,
 }

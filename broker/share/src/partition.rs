@@ -13,10 +13,10 @@ mod planted;
 use std::sync::Arc;
 
 use odradek_model::{MonotonicTime, Offset, ShareGroupConfig, Timestamp};
-use odradek_share_state::{Loaded, Operation, RangeState, StateChange, StoredRange, Writer};
+use odradek_share_state::{Loaded, Operation, Payer, RangeState, StateChange, StoredRange, Writer};
 
 pub(crate) use self::plan::NextRead;
-use crate::budget::Budget;
+use crate::budget::{Budget, GUARANTEED_RANGES};
 use crate::messages::{AT_ONCE, Counts, Letter, LogView, NEVER, Now, OldestDue};
 use crate::planted::{Planted, PlantedBug};
 use crate::ranges::{Range, Ranges, State, Totals};
@@ -37,6 +37,8 @@ pub(crate) struct Context {
 pub(crate) struct SharePartition {
     pub(crate) config: Arc<ShareGroupConfig>,
     pub(crate) writer: Writer,
+    /// The client that fetched last. While dead letters are pending, only a client that causes another one replaces it.
+    pub(crate) payer: Payer,
     context: Context,
     ranges: Ranges,
     /// No record above the start that was handed out has a later timestamp.
@@ -86,6 +88,7 @@ impl SharePartition {
         Self {
             config,
             writer: loaded.writer,
+            payer: loaded.state.payer.clone(),
             context,
             ranges: Ranges::new(list, loaded.state.end_offset),
             largest_timestamp: loaded.state.largest_timestamp,
@@ -160,11 +163,19 @@ impl SharePartition {
         let change = StateChange {
             start_offset,
             ranges,
+            payer: self.stored_payer(),
             largest_timestamp: self.largest_timestamp,
             dead: self.dead,
             removed: self.removed,
         };
         Operation::Write { writer: self.writer, sequence: self.writes.sent, change }
+    }
+
+    /// Writes name the payer only if the next leader would have something to charge, so that most of them stay small.
+    fn stored_payer(&self) -> Payer {
+        let totals = self.totals();
+        let is_needed = totals.archiving_records > 0 || totals.waiting_ranges > GUARANTEED_RANGES;
+        if is_needed { self.payer.clone() } else { Payer::default() }
     }
 
     fn stored_form(&self, range: &Range) -> StoredRange {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_model::{Offset, TopicIdPartition};
-use odradek_share_state::ShareKey;
+use odradek_share_state::{Payer, ShareKey};
 
 use crate::budget::{Budget, Usage};
 use crate::messages::{Owner, SessionId, SessionRequest, ShareError, Ticket};
@@ -28,6 +28,7 @@ struct Session {
     group: Arc<str>,
     member: Arc<str>,
     account: Option<String>,
+    payer: Payer,
     connection: u64,
     opened: Ticket,
     next_epoch: i32,
@@ -99,6 +100,7 @@ impl Sessions {
             group: request.group.into(),
             member: request.member.into(),
             account: request.account.map(str::to_owned),
+            payer: Payer::new(request.account.unwrap_or_default(), request.client_id),
             connection: request.connection,
             opened,
             next_epoch: 1,
@@ -117,6 +119,10 @@ impl Sessions {
             .get_mut(&id.owner)
             .filter(|session| session.opened == id.opened)
             .ok_or(ShareError::SessionNotFound)
+    }
+
+    pub(crate) fn payer(&self, id: SessionId) -> Option<&Payer> {
+        self.by_owner.get(&id.owner).map(|session| &session.payer)
     }
 
     pub(crate) fn is_open(&self, id: SessionId) -> bool {

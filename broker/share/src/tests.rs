@@ -2,6 +2,7 @@
 //! Tests of the share leader against an in-memory log and state store, and searches through the possible histories of
 //! one share partition.
 
+mod accounts;
 mod delays;
 mod deliveries;
 mod histories;

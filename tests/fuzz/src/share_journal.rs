@@ -93,6 +93,7 @@ impl Driver {
                 largest_timestamp: sequence,
                 dead: sequence,
                 removed: sequence,
+                ..StateChange::default()
             };
             let _ = self.send(Operation::Write { writer: loaded.writer, sequence, change });
         }

@@ -88,7 +88,14 @@ impl Session {
         let client = context.client();
         let account = if let Flow::Principal(principal) = &client { Some(principal.name.as_str()) } else { None };
         let (shard, connection) = (broker.queues.shards.index_of(group), context.connection);
-        let request = SessionRequest { group, member, epoch, account, connection: connection.end.id() };
+        let request = SessionRequest {
+            group,
+            member,
+            epoch,
+            account,
+            client_id: context.client_id(),
+            connection: connection.end.id(),
+        };
         let id = Driver::new(&broker.queues, shard).call(|leader, _| {
             leader.session(&request).inspect(|id| {
                 if !connection.end.has_lost_response() {

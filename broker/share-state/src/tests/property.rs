@@ -40,6 +40,8 @@ proptest! {
             }
             start = change.start_offset.max(start);
             model[..start as usize].fill(finished);
+            let payer = Payer::new(["", "alice"][usize::from(event % 2)], ["", "a", "b"][usize::from(event % 3)]);
+            change.payer = payer.clone();
             journal.send(Operation::Write { writer, sequence, change });
             journal.complete(match event {
                 0 | 1 => Err(AppendError::TimedOut),
@@ -56,6 +58,7 @@ proptest! {
             }
             let state = journal.state();
             prop_assert_eq!(state.start_offset, start);
+            prop_assert_eq!(state.reset(0).payer, payer);
             prop_assert_eq!(&(0..OFFSETS).map(|offset| at(&state, offset)).collect::<Vec<_>>(), &model);
         }
     }

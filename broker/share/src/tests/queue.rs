@@ -29,7 +29,7 @@ pub(super) fn partition(partition: i32) -> TopicIdPartition {
 }
 
 pub(super) fn request(member: &str, epoch: i32) -> SessionRequest<'_> {
-    SessionRequest { group: "g", member, epoch, account: Some("team"), connection: 1 }
+    SessionRequest { group: "g", member, epoch, account: Some("team"), client_id: member, connection: 1 }
 }
 
 pub(super) struct Queue {

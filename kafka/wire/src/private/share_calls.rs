@@ -104,6 +104,11 @@ pub struct ShareChange {
     /// Jobs that the log deleted while they were unfinished.
     #[wire(tag = 10, tagged = "0+")]
     pub removed: i64,
+    /// The user that is charged for the share partition. Empty for the common account, and from an older broker.
+    #[wire(tag = 20, tagged = "0+")]
+    pub payer_user: Text,
+    #[wire(tag = 21, tagged = "0+")]
+    pub payer_client_id: Text,
 }
 
 /// Offsets with the same state.

@@ -3,8 +3,8 @@
 //! again.
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_share_state::{
-    EpochOffset, Loaded, LogEpochs, Operation, Outcome, RangeState, ShareKey, ShareState, StateChange, StateError,
-    StateResult, StoredRange, Summary, Writer,
+    EpochOffset, Loaded, LogEpochs, Operation, Outcome, Payer, RangeState, ShareKey, ShareState, StateChange,
+    StateError, StateResult, StoredRange, Summary, Writer,
 };
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{ShareAnswer, ShareCall, ShareChange, ShareLog, ShareLogEpoch, ShareRange, ShareWriter};
@@ -141,7 +141,7 @@ fn decode_writer(&ShareWriter { state_epoch, leader_epoch, load_id }: &ShareWrit
 }
 
 fn encode_change(
-    &StateChange { start_offset, ref ranges, largest_timestamp, dead, removed }: &StateChange,
+    &StateChange { start_offset, ref ranges, ref payer, largest_timestamp, dead, removed }: &StateChange,
 ) -> ShareChange {
     let ranges = ranges.iter().map(|&StoredRange { first, last, state, delivery_count, not_before }| ShareRange {
         first,
@@ -150,17 +150,27 @@ fn encode_change(
         delivery_count,
         not_before,
     });
-    ShareChange { start_offset, largest_timestamp, dead, removed, ranges: ranges.collect() }
+    let (payer_user, payer_client_id) = (payer.user().into(), (&*payer.client_id).into());
+    ShareChange {
+        start_offset,
+        largest_timestamp,
+        dead,
+        removed,
+        ranges: ranges.collect(),
+        payer_user,
+        payer_client_id,
+    }
 }
 
 fn decode_change(
-    &ShareChange { start_offset, largest_timestamp, dead, removed, ref ranges }: &ShareChange,
+    &ShareChange { start_offset, largest_timestamp, dead, removed, ref ranges, ref payer_user, ref payer_client_id }: &ShareChange,
 ) -> Option<StateChange> {
     let ranges = ranges.iter().map(|&ShareRange { first, last, state, delivery_count, not_before }| {
         Some(StoredRange { first, last, state: RangeState::from_code(state)?, delivery_count, not_before })
     });
     let ranges = ranges.collect::<Option<_>>()?;
-    Some(StateChange { start_offset, ranges, largest_timestamp, dead, removed }).filter(StateChange::is_valid)
+    let payer = Payer::new(payer_user, payer_client_id);
+    Some(StateChange { start_offset, ranges, payer, largest_timestamp, dead, removed }).filter(StateChange::is_valid)
 }
 
 #[cfg(test)]
@@ -173,7 +183,14 @@ mod tests {
         let writer = Writer { state_epoch: 2, leader_epoch: 3, load_id: 4 };
         let delayed = StoredRange { delivery_count: 5, not_before: 6, ..StoredRange::undelivered(8, 9) };
         let ranges = vec![delayed, StoredRange::finished(11, 12)];
-        let change = StateChange { start_offset: 7, ranges, largest_timestamp: 13, dead: 14, removed: 21 };
+        let change = StateChange {
+            start_offset: 7,
+            ranges,
+            payer: Payer::new("alice", "app"),
+            largest_timestamp: 13,
+            dead: 14,
+            removed: 21,
+        };
         let loaded = Outcome::Loaded(Loaded { writer, state: ShareState::default().changed(&change) });
         let start = EpochOffset { leader_epoch: 15, offset: 0 };
         let log = LogEpochs { start: 20, ends: vec![start] };
