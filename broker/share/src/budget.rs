@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The limits that apply to all share leaders of a broker together, such as the number of sessions and ranges.
+//! The limits that apply to all share leaders of a broker together, such as the number of sessions and ranges. Each
+//! account has a share of each limit.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::Arc;
 
-use odradek_model::MonotonicTime;
-use parking_lot::{Mutex, MutexGuard};
+use odradek_model::{Account, MonotonicTime, Shares};
+use parking_lot::Mutex;
 
 use crate::messages::{Now, ShareError};
 
@@ -23,8 +24,7 @@ const REREAD_BURST_MS: i64 = 250;
 pub struct Limits {
     /// `group.share.max.share.sessions`.
     pub max_sessions: usize,
-    pub max_sessions_per_account: usize,
-    /// Partitions in all sessions, of about 64 bytes each. An account may have half of them.
+    /// Partitions in all sessions, of about 64 bytes each.
     pub max_session_partitions: usize,
     /// Ranges of all share partitions, of [`RANGE_BYTES`] each. Each locked record counts, since it can become a range.
     pub max_ranges: usize,
@@ -37,7 +37,6 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             max_sessions: 2000,
-            max_sessions_per_account: 1000,
             max_session_partitions: 500_000,
             max_ranges: 200_000_000 / RANGE_BYTES,
             max_waiting_ranges: 4000,
@@ -52,96 +51,91 @@ pub(crate) struct Usage {
     pub(crate) partitions: usize,
 }
 
-impl Usage {
-    fn plus(self, other: Self) -> Self {
-        Self { sessions: self.sessions + other.sessions, partitions: self.partitions + other.partitions }
-    }
-
-    fn minus(self, other: Self) -> Self {
-        Self { sessions: self.sessions - other.sessions, partitions: self.partitions - other.partitions }
-    }
+#[derive(Debug)]
+struct SessionShares {
+    sessions: Shares<Account>,
+    partitions: Shares<Account>,
 }
 
-#[derive(Debug, Default)]
-struct Ledger {
-    total: Usage,
-    accounts: BTreeMap<String, Usage>,
-    /// Monotonic microseconds until which past reads have used the rate.
-    rereads_until: Option<i64>,
-}
+/// The monotonic microseconds until which the past reads of each group have used its part of the rate. A group is
+/// listed only until that time has passed.
+type Rereads = BTreeMap<Account, BTreeMap<Arc<str>, i64>>;
 
 /// How much of the [`Limits`] is in use. Concurrent leaders can exceed `max_ranges` by one fetch each.
 #[derive(Debug)]
 pub struct Budget {
     pub(crate) limits: Limits,
-    ranges: AtomicI64,
-    ledger: Mutex<Ledger>,
+    ranges: Mutex<Shares<Account>>,
+    sessions: Mutex<SessionShares>,
+    rereads: Mutex<Rereads>,
 }
 
 impl Budget {
     /// A budget of which nothing is used.
     pub fn new(limits: Limits) -> Self {
-        Self { limits, ranges: AtomicI64::new(0), ledger: Mutex::default() }
+        let (sessions, partitions) = (Shares::new(limits.max_sessions), Shares::new(limits.max_session_partitions));
+        Self {
+            limits,
+            ranges: Mutex::new(Shares::new(limits.max_ranges)),
+            sessions: Mutex::new(SessionShares { sessions, partitions }),
+            rereads: Mutex::default(),
+        }
     }
 
     /// Open sessions.
     pub fn sessions(&self) -> usize {
-        self.ledger().total.sessions
+        self.sessions.lock().sessions.used()
     }
 
     /// What counts against [`Limits::max_ranges`].
     pub fn ranges(&self) -> usize {
-        self.ranges.load(Relaxed) as usize
+        self.ranges.lock().used()
     }
 
-    pub(crate) fn add_ranges(&self, difference: i64) {
-        self.ranges.fetch_add(difference, Relaxed);
+    pub(crate) fn add_ranges(&self, account: &Account, difference: i64) {
+        let (mut ranges, count) = (self.ranges.lock(), difference.unsigned_abs() as usize);
+        if difference < 0 {
+            ranges.release(account, count);
+        } else {
+            ranges.add(account, count);
+        }
     }
 
-    /// The ranges that a share partition may add to its `own`.
-    pub(crate) fn spare_ranges(&self, own: i64) -> i64 {
-        let spare = self.limits.max_ranges.saturating_sub(self.ranges());
+    /// The ranges that a share partition of this account may add to its `own`.
+    pub(crate) fn spare_ranges(&self, account: &Account, own: i64) -> i64 {
+        let spare = self.ranges.lock().available_to(account);
         i64::try_from(spare).unwrap_or(i64::MAX).max(GUARANTEED_RANGES - own)
     }
 
     pub(crate) fn reserve(&self, account: Option<&str>, usage: Usage) -> Result<(), ShareError> {
-        let (mut ledger, limits) = (self.ledger(), self.limits);
-        let total = ledger.total.plus(usage);
-        if total.sessions > limits.max_sessions || total.partitions > limits.max_session_partitions {
-            return Err(ShareError::SessionLimitReached);
-        }
-        if let Some(account) = account {
-            let own = ledger.accounts.get(account).copied().unwrap_or_default().plus(usage);
-            if own.sessions > limits.max_sessions_per_account || own.partitions > limits.max_session_partitions / 2 {
-                return Err(ShareError::SessionLimitReached);
-            }
-            ledger.accounts.insert(account.to_owned(), own);
-        }
-        ledger.total = total;
+        let (account, mut shares) = (account.map_or(Account::COMMON, Account::user), self.sessions.lock());
+        shares.sessions.check(&account, usage.sessions).or(Err(ShareError::SessionLimitReached))?;
+        shares.partitions.try_take(&account, usage.partitions).or(Err(ShareError::SessionLimitReached))?;
+        shares.sessions.add(&account, usage.sessions);
         Ok(())
     }
 
     pub(crate) fn release(&self, account: Option<&str>, usage: Usage) {
-        let mut ledger = self.ledger();
-        ledger.total = ledger.total.minus(usage);
-        if let Some((account, own)) = account.and_then(|account| ledger.accounts.remove_entry(account))
-            && own != usage
-        {
-            ledger.accounts.insert(account, own.minus(usage));
-        }
+        let (account, mut shares) = (account.map_or(Account::COMMON, Account::user), self.sessions.lock());
+        shares.sessions.release(&account, usage.sessions);
+        shares.partitions.release(&account, usage.partitions);
     }
 
-    /// Counts a read of delayed ranges, and returns when its share partition may read the next. So partitions take turns.
-    pub(crate) fn charge_reread(&self, bytes: usize, now: Now) -> MonotonicTime {
-        let mut ledger = self.ledger();
+    /// Counts a read of delayed ranges, and returns when its share partition may read the next. The accounts that are
+    /// reading have equal parts of the rate, and so have the groups within an account. A group thus waits only for its
+    /// own reads.
+    pub(crate) fn charge_reread(&self, account: &Account, group: &Arc<str>, bytes: usize, now: Now) -> MonotonicTime {
         let earliest = now.after(-REREAD_BURST_MS).0.saturating_mul(1000);
-        let start = ledger.rereads_until.map_or(earliest, |until| until.max(earliest));
-        let until = start.saturating_add(bytes as i64 / REREAD_BYTES_PER_MICROSECOND);
-        ledger.rereads_until = Some(until);
-        MonotonicTime(until / 1000)
-    }
-
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock()
+        let mut rereads = self.rereads.lock();
+        rereads.retain(|_, groups| {
+            groups.retain(|_, until| *until > earliest);
+            !groups.is_empty()
+        });
+        let accounts = rereads.len() + usize::from(!rereads.contains_key(account));
+        let groups = rereads.entry(account.clone()).or_default();
+        let parts = accounts * (groups.len() + usize::from(!groups.contains_key(group)));
+        let until = groups.entry(Arc::clone(group)).or_insert(earliest);
+        *until = until.saturating_add((bytes as i64 / REREAD_BYTES_PER_MICROSECOND).saturating_mul(parts as i64));
+        MonotonicTime(*until / 1000)
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use odradek_model::{LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig};
+use odradek_model::{Account, LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig};
 use odradek_share_state::{Operation, Outcome, ShareKey, StateError, StateResult};
 
 use crate::budget::Budget;
@@ -90,6 +90,8 @@ pub(crate) struct Entry<W> {
     pub(crate) timer: MonotonicTime,
     /// Its part of the budget.
     pub(crate) reserved_ranges: i64,
+    /// The account whose share contains `reserved_ranges`.
+    pub(crate) account: Account,
     state_call: Call<StateCall<W>>,
     letter_call: Call<Vec<Letter>>,
 }
@@ -107,6 +109,7 @@ impl<W> Entry<W> {
             keep_until: AT_ONCE,
             timer: NEVER,
             reserved_ranges: 0,
+            account: Account::COMMON,
             state_call: Call::new(),
             letter_call: Call::new(),
         }
@@ -117,9 +120,15 @@ impl<W> Entry<W> {
     }
 
     pub(crate) fn update_budget(&mut self, budget: &Budget) {
+        if let Phase::Loaded(partition) = &self.phase
+            && partition.payer.account != self.account
+        {
+            budget.add_ranges(&self.account, -self.reserved_ranges);
+            (self.account, self.reserved_ranges) = (partition.payer.account.clone(), 0);
+        }
         let reserved = self.partition().map_or(0, |partition| partition.totals().reserved_ranges());
         if reserved != self.reserved_ranges {
-            budget.add_ranges(reserved - self.reserved_ranges);
+            budget.add_ranges(&self.account, reserved - self.reserved_ranges);
             self.reserved_ranges = reserved;
         }
     }

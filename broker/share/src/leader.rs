@@ -240,6 +240,7 @@ impl<W> ShareLeader<W> {
         self.charge_fetch(id, key);
         let acquired =
             self.change(key, now, |partition| partition.acquire(id.owner, offer, demand, now)).unwrap_or_default();
+        self.charge_reread(key, offer, now);
         if let Some((lowest, highest)) = acquired.first().zip(acquired.last())
             && let Some(unconfirmed) = self.sessions.unconfirmed(id.owner)
         {
@@ -255,6 +256,16 @@ impl<W> ShareLeader<W> {
         let (Some(partition), Some(payer)) = (partition, self.sessions.payer(id)) else { return };
         if partition.totals().archiving_records == 0 && partition.payer != *payer {
             partition.payer = payer.clone();
+        }
+    }
+
+    /// If the offer comes from delayed ranges, postpones their next read according to its cost.
+    fn charge_reread(&mut self, key: &ShareKey, offer: &Offer, now: Now) {
+        if offer.plan.delayed_from.is_some()
+            && let Some(partition) = self.entries.get_mut(key).and_then(Entry::partition)
+        {
+            let account = &partition.payer.account;
+            partition.reread_at = self.context.budget.charge_reread(account, &key.group, offer.cost_bytes(), now);
         }
     }
 
@@ -390,7 +401,7 @@ impl<W> ShareLeader<W> {
     fn unload(&mut self, key: &ShareKey, error: ShareError) {
         let Some(entry) = self.entries.remove(key) else { return };
         self.timers.remove(&(entry.timer, key.clone()));
-        self.context.budget.add_ranges(-entry.reserved_ranges);
+        self.context.budget.add_ranges(&entry.account, -entry.reserved_ranges);
         entry.fail_waiters(error, &mut self.outbox);
         self.outbox.effects.push(Effect::Wake(key.clone()));
     }

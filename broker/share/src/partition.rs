@@ -48,7 +48,7 @@ pub(crate) struct SharePartition {
     /// No lock is expired before this time.
     next_expiry: MonotonicTime,
     /// No delayed range is read before this time.
-    reread_at: MonotonicTime,
+    pub(crate) reread_at: MonotonicTime,
     writes: Writes,
     /// Only for [`PlantedBug::LockExpiresWhileStoring`].
     #[cfg(any(test, feature = "planted-bugs"))]
@@ -267,11 +267,6 @@ impl SharePartition {
             State::Delayed { not_before, .. } if self.config.delay_by_timestamp => not_before,
             _ => 0,
         }
-    }
-
-    #[cfg(test)]
-    pub(crate) fn end_reread_pause(&mut self) {
-        self.reread_at = AT_ONCE;
     }
 
     /// All that can differ between two histories of a search.

@@ -51,7 +51,6 @@ impl Shards {
         let (max_sessions, defaults) = (settings.number("group.share.max.share.sessions") as usize, Limits::default());
         let budget = Arc::new(Budget::new(Limits {
             max_sessions,
-            max_sessions_per_account: max_sessions.div_ceil(2),
             max_ranges: defaults.max_ranges.min(range_bytes / RANGE_BYTES),
             ..defaults
         }));

@@ -59,9 +59,6 @@ impl SharePartition {
         {
             *next = run;
         }
-        if offer.plan.delayed_from.is_some() {
-            self.reread_at = self.context.budget.charge_reread(offer.cost_bytes(), now);
-        }
         self.largest_timestamp = largest_timestamp;
         self.apply(&changes);
         let locked = changes.iter().filter(|range| range.owner().is_some());

@@ -124,7 +124,7 @@ impl SharePartition {
 
     pub(super) fn spare_ranges(&self) -> i64 {
         let own = self.totals().reserved_ranges();
-        self.context.budget.spare_ranges(own).min(MAX_RANGES - own).max(0)
+        self.context.budget.spare_ranges(&self.payer.account, own).min(MAX_RANGES - own).max(0)
     }
 
     pub(super) fn spare_waiting_ranges(&self) -> i64 {

@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Which client is charged for a share partition, and what one account leaves to the others.
 
+use std::sync::Arc;
+
+use odradek_model::Account;
 use odradek_share_state::Payer;
 
-use super::queue::{ACCEPT, Queue, REJECT};
+use super::queue::{ACCEPT, Queue, REJECT, request};
+use crate::{Budget, Limits, SessionRequest};
 
 #[test]
 fn the_rejecting_client_pays_until_its_letter_is_written() {
@@ -20,4 +24,26 @@ fn the_rejecting_client_pays_until_its_letter_is_written() {
     queue.letters_end = 1;
     queue.sleep(1000);
     assert_eq!(queue.stored.payer, Payer::default());
+}
+
+#[test]
+fn an_account_leaves_ranges_to_the_others() {
+    let budget = Arc::new(Budget::new(Limits { max_ranges: 1000, ..Limits::default() }));
+    for (account, expected) in [(Some("first"), 500), (Some("second"), 250), (None, 250)] {
+        let (mut queue, _) = Queue::with_budget(1000, budget.clone());
+        let id = queue.leader.session(&SessionRequest { account, ..request("b", 0) }).unwrap();
+        queue.leader.update_session(id, &[queue.key.partition], &[]).unwrap();
+        assert_eq!(queue.fetch(id, 1000), [(0, expected - 1, 1)]);
+    }
+}
+
+#[test]
+fn a_group_does_not_wait_for_the_rereads_of_others() {
+    let (queue, _) = Queue::new(0);
+    let must_wait = |user: &str, group: &str, bytes| {
+        queue.budget.charge_reread(&Account::user(user), &Arc::from(group), bytes, queue.now) > queue.now.monotonic
+    };
+    assert!((0..100).all(|group| must_wait("greedy", &group.to_string(), 60_000_000)));
+    assert!(!must_wait("greedy", "small", 10_000));
+    assert!(!must_wait("other", "large", 1_000_000));
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_model::TimestampType;
+use odradek_model::{Account, TimestampType};
 use odradek_records::{Batch, BatchOptions, Compression, HEADER_BYTES};
 
 use super::queue::{ACCEPT, Queue, RELEASE, START};
@@ -116,7 +116,7 @@ fn beyond_the_rate_of_rereads_a_partition_waits_for_its_turn() {
     queue.log.append(&[START + 1; 2]);
     queue.drain(a);
     queue.sleep(1);
-    queue.budget.charge_reread(64_000_000, queue.now);
+    queue.budget.charge_reread(&Account::user("team"), &queue.key.group, 64_000_000, queue.now);
     assert_eq!((queue.fetch(a, 1), queue.fetch(a, 1)), (vec![(0, 0, 1)], vec![]));
     queue.sleep(1000);
     assert_eq!(queue.drain(a), [1]);

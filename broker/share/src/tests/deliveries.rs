@@ -196,7 +196,7 @@ fn the_log_start_finishes_all_but_locked_jobs() {
 
 #[test]
 fn a_full_budget_slows_other_groups_but_stops_none() {
-    let budget = Arc::new(Budget::new(Limits { max_ranges: 600, ..Limits::default() }));
+    let budget = Arc::new(Budget::new(Limits { max_ranges: 2 * 600, ..Limits::default() }));
     let (mut victim, a) = Queue::with_budget(1000, budget.clone());
     victim.fetch(a, 300);
     victim.acknowledge(a, 0, 299, &[RELEASE, RELEASE, ACCEPT].repeat(100)).unwrap();

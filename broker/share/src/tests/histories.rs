@@ -182,8 +182,6 @@ impl<'a> World<'a> {
         let mut demand = Demand::new(records, true);
         let offer = self.setup.log.read(plan, &demand);
         let acquired = self.partition.acquire(owner, &offer, &mut demand, self.now);
-        // All histories have one budget, whose rate must not connect them.
-        self.partition.end_reread_pause();
         let offsets: Vec<_> = acquired.iter().flat_map(|range| range.first..=range.last).collect();
         require(offsets.len() <= records as usize, "a fetch exceeds its record limit")?;
         for offset in &offsets {

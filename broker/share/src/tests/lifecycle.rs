@@ -38,8 +38,7 @@ fn locks_outlive_a_replaced_connection_and_a_forgotten_partition_but_not_the_ses
 
 #[test]
 fn sessions_and_their_partitions_are_limited() {
-    let limits =
-        Limits { max_sessions: 2, max_sessions_per_account: 1, max_session_partitions: 4, ..Limits::default() };
+    let limits = Limits { max_sessions: 2, max_session_partitions: 4, ..Limits::default() };
     let (mut queue, _) = Queue::with_budget(0, Arc::new(Budget::new(limits)));
     for _ in 0..2 {
         let a = queue.join("a");
