@@ -38,6 +38,7 @@ use accounts::Accounts;
 pub use describing::{GroupDescription, GroupSummary, MemberDescription};
 use expiry::Cleanups;
 use journalling::InFlightAppend;
+pub use modern_heartbeat::MAX_SHARE_GROUP_ID_BYTES;
 use odradek_coordinator::{
     AppendError, AppendToken, BytesInFlight, ClusterMetadata, CoordinatorMachine, Effect, JournalValue, MemoryUsage,
     RequestToken, RewriteLimit, StateMemory, Timers,

@@ -41,7 +41,8 @@ mod unstored;
 pub use assignors::Assignor;
 pub use consumer::{ConsumerGroupDescription, ConsumerMemberDescription};
 pub use coordinator::{
-    CommittedTopic, GroupCoordinator, GroupDescription, GroupEffect, GroupSize, GroupSummary, MemberDescription,
+    CommittedTopic, GroupCoordinator, GroupDescription, GroupEffect, GroupSize, GroupSummary, MAX_SHARE_GROUP_ID_BYTES,
+    MemberDescription,
 };
 pub use error::{GroupError, Refusal};
 pub use heartbeat_interval::MemberCount;

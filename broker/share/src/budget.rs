@@ -14,6 +14,9 @@ use crate::messages::{Now, ShareError};
 pub const RANGE_BYTES: usize = 64;
 /// Ranges that a share partition may have even if other groups have used up the broker's: 4 KiB.
 pub(crate) const GUARANTEED_RANGES: i64 = 64;
+/// Loads that fetches may start on a broker: an eighth of the calls that can wait for a share coordinator, so that the
+/// writes of other groups still get through.
+const MAX_FETCH_LOADS: usize = 2048;
 /// Delayed ranges are read again at 64 MB/s, counted after decompression: about a tenth of a core.
 const REREAD_BYTES_PER_MICROSECOND: i64 = 64;
 /// Unused time of that rate which is saved up, so that small reads never pause.
@@ -65,6 +68,7 @@ type Rereads = BTreeMap<Account, BTreeMap<Arc<str>, i64>>;
 #[derive(Debug)]
 pub struct Budget {
     pub(crate) limits: Limits,
+    pub(crate) loads: Mutex<Shares<Account>>,
     ranges: Mutex<Shares<Account>>,
     sessions: Mutex<SessionShares>,
     rereads: Mutex<Rereads>,
@@ -76,6 +80,7 @@ impl Budget {
         let (sessions, partitions) = (Shares::new(limits.max_sessions), Shares::new(limits.max_session_partitions));
         Self {
             limits,
+            loads: Mutex::new(Shares::new(MAX_FETCH_LOADS)),
             ranges: Mutex::new(Shares::new(limits.max_ranges)),
             sessions: Mutex::new(SessionShares { sessions, partitions }),
             rereads: Mutex::default(),

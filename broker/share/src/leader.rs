@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_model::{LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig, TopicIdPartition};
+use odradek_model::{LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig, TopicId, TopicIdPartition};
 use odradek_share_state::{Loaded, ShareKey, StateEpoch, StateError, StateResult};
 
 use crate::budget::Budget;
 use crate::entry::{Entry, MIN_RETRY_MS, Outbox, Phase};
+use crate::loads::FetchLoads;
 use crate::messages::{
     Acknowledgement, Acquired, Attempt, Counters, Counts, Demand, Effect, LogView, NEVER, Now, Owner, SessionId,
     SessionRequest, ShareError, Ticket,
@@ -38,6 +39,7 @@ pub struct ShareLeader<W> {
     /// At most one for each entry. It may be earlier than needed.
     timers: BTreeSet<(MonotonicTime, ShareKey)>,
     loads: usize,
+    fetch_loads: FetchLoads,
     outbox: Outbox<W>,
     counters: Counters,
 }
@@ -51,6 +53,7 @@ impl<W> ShareLeader<W> {
             entries: BTreeMap::new(),
             timers: BTreeSet::new(),
             loads: 0,
+            fetch_loads: FetchLoads::default(),
             outbox: Outbox { effects: Vec::new(), tickets: Ticket::default() },
             counters: Counters::default(),
         }
@@ -208,7 +211,7 @@ impl<W> ShareLeader<W> {
         let Some(added) = self.sessions.partition(id, key)?.and_then(|partition| partition.added) else {
             return Ok(None);
         };
-        let entry = self.load(key, log, config)?;
+        let entry = self.load(Some(id), key, log, config)?;
         entry.keep_until = now.after(IDLE_TIMEOUT_MS);
         entry.validation_wanted = entry.validation_wanted.max(added);
         // A group is empty during a reset. So if this leader has missed one, the next member finds out here.
@@ -286,7 +289,7 @@ impl<W> ShareLeader<W> {
         config: &Arc<ShareGroupConfig>,
         now: Now,
     ) -> Result<Option<Counts>, ShareError> {
-        self.load(key, log, config)?;
+        self.load(None, key, log, config)?;
         Ok(self.change(key, now, |partition| partition.counts(log, now)))
     }
 
@@ -303,10 +306,11 @@ impl<W> ShareLeader<W> {
         let Some(entry) =
             self.entries.get_mut(key).filter(|entry| matches!(entry.phase, Phase::Loading(load) if load == ticket))
         else {
-            return;
+            return self.fetch_loads.finish(&key.group, ticket, result.is_ok(), &self.context.budget);
         };
         (entry.phase, entry.keep_until) = match result {
             Ok(loaded) => {
+                self.fetch_loads.finish(&key.group, ticket, true, &self.context.budget);
                 let partition = SharePartition::new(&loaded, entry.config.clone(), self.context.clone());
                 (Phase::Loaded(Box::new(partition)), entry.keep_until.max(now.after(COUNTS_TIMEOUT_MS)))
             }
@@ -373,17 +377,18 @@ impl<W> ShareLeader<W> {
     /// The entry for the log's leader epoch. Each epoch loads again, since the load cuts state that is ahead of the log.
     fn load(
         &mut self,
+        session: Option<SessionId>,
         key: &ShareKey,
         log: LogView,
         config: &Arc<ShareGroupConfig>,
     ) -> Result<&mut Entry<W>, ShareError> {
         if self.entries.get(key).is_none_or(|entry| entry.leader_epoch < log.leader_epoch) {
             self.unload(key, ShareError::NotLeader);
-            if self.loads >= MAX_LOADS {
+            let ticket = self.outbox.tickets.issue();
+            if self.loads >= MAX_LOADS || session.is_some_and(|id| !self.admit_load(id, key, ticket)) {
                 return Err(ShareError::State(StateError::Unavailable));
             }
             self.loads += 1;
-            let ticket = self.outbox.tickets.issue();
             self.outbox.effects.push(Effect::Load { key: key.clone(), ticket, leader_epoch: log.leader_epoch });
             self.entries.insert(key.clone(), Entry::new(ticket, log.leader_epoch, config.clone()));
         }
@@ -398,10 +403,26 @@ impl<W> ShareLeader<W> {
         Ok(entry)
     }
 
+    /// Counts a load against the group and the account of a session. Returns whether the load may start.
+    fn admit_load(&mut self, id: SessionId, key: &ShareKey, ticket: Ticket) -> bool {
+        let Some(payer) = self.sessions.payer(id) else { return false };
+        let entries = &self.entries;
+        self.fetch_loads.begin(&key.group, &payer.account, ticket, &self.context.budget, || {
+            let partition = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
+            let first = ShareKey { group: Arc::clone(&key.group), partition };
+            let mut of_group = entries.range(first..).take_while(|(other, _)| other.group == key.group);
+            of_group.any(|(_, entry)| matches!(entry.phase, Phase::Loaded(_)))
+        })
+    }
+
     fn unload(&mut self, key: &ShareKey, error: ShareError) {
         let Some(entry) = self.entries.remove(key) else { return };
         self.timers.remove(&(entry.timer, key.clone()));
         self.context.budget.add_ranges(&entry.account, -entry.reserved_ranges);
+        if matches!(entry.phase, Phase::Failed(_)) {
+            // A failed entry makes no further call, so `validated` is still the ticket of its load.
+            self.fetch_loads.finish(&key.group, entry.validated, false, &self.context.budget);
+        }
         entry.fail_waiters(error, &mut self.outbox);
         self.outbox.effects.push(Effect::Wake(key.clone()));
     }

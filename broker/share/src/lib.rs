@@ -13,6 +13,7 @@
 mod budget;
 mod entry;
 mod leader;
+mod loads;
 mod messages;
 mod offer;
 mod partition;

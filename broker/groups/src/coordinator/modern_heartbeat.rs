@@ -22,7 +22,7 @@ use crate::streams::{self, Streams};
 
 /// The id is in the state of each partition, in each write of that state, and in each dead letter. This length adds at most
 /// half to the memory of a share partition.
-const MAX_SHARE_GROUP_ID_BYTES: usize = 512;
+pub const MAX_SHARE_GROUP_ID_BYTES: usize = 512;
 
 impl GroupCoordinator {
     pub(super) fn consumer_heartbeat(&mut self, token: RequestToken, request: ConsumerHeartbeat) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odradek_groups::MAX_SHARE_GROUP_ID_BYTES;
 use odradek_metadata::Feature;
 use odradek_model::{ShareGroupConfig, TopicIdPartition};
 use odradek_net::Flow;
@@ -83,6 +84,10 @@ impl Session {
         }
         if group.is_empty() || !(1..=MAX_MEMBER_ID_BYTES).contains(&member.len()) {
             return Err(ShareError::InvalidRequest("a group id and a member id of 1 to 36 bytes are required").into());
+        }
+        if group.len() > MAX_SHARE_GROUP_ID_BYTES {
+            let message = format!("the id of a share group can have at most {MAX_SHARE_GROUP_ID_BYTES} bytes");
+            return Err(Failure { code: ErrorCode::InvalidRequest, message: Some(message.into()) });
         }
         checked?;
         let client = context.client();

@@ -99,6 +99,13 @@ fn base_offsets(response: &ShareFetchResponse) -> Vec<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_id_that_no_share_group_can_have_is_rejected() {
+    let mut queue = Queue::new(&[]).await;
+    queue.key.group = "g".repeat(513).into();
+    assert_eq!(fetch_error(&queue.worker("a").fetch(0).await), ErrorCode::InvalidRequest);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn acknowledgements_are_stored_before_the_response_and_releases_wake_other_workers() {
     let queue = Queue::new(&[]).await;
     let (mut a, mut b) = (queue.worker("a"), queue.worker("b"));

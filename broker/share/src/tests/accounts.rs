@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use odradek_model::Account;
-use odradek_share_state::Payer;
+use odradek_share_state::{Payer, ShareKey, StateError};
 
-use super::queue::{ACCEPT, Queue, REJECT, request};
+use super::queue::{ACCEPT, Queue, REJECT, partition, request};
 use crate::{Budget, Limits, SessionRequest};
 
 #[test]
@@ -46,4 +46,33 @@ fn a_group_does_not_wait_for_the_rereads_of_others() {
     assert!((0..100).all(|group| must_wait("greedy", &group.to_string(), 60_000_000)));
     assert!(!must_wait("greedy", "small", 10_000));
     assert!(!must_wait("other", "large", 1_000_000));
+}
+
+/// Fetches 500 partitions, and returns the number of loads that start.
+fn start_loads(queue: &mut Queue, user: &str, group: &str) -> usize {
+    let id = queue.leader.session(&SessionRequest { group, account: Some(user), ..request("b", 0) }).unwrap();
+    let (before, config) = (queue.leader.keys().count(), Arc::new(queue.config.clone()));
+    let all: Vec<_> = (0..500).map(partition).collect();
+    for partition in queue.leader.update_session(id, &all, &[]).unwrap() {
+        let key = ShareKey { group: group.into(), partition };
+        _ = queue.leader.plan_read(id, &key, queue.view(), &config, queue.now);
+    }
+    queue.leader.keys().count() - before
+}
+
+#[test]
+fn loads_are_limited_for_each_group_and_each_account() {
+    let (mut queue, _) = Queue::new(0);
+    queue.store_error = Some(StateError::NotInitialized);
+    for group in 0..64 {
+        assert_eq!(start_loads(&mut queue, "greedy", &group.to_string()), 16);
+        queue.settle();
+    }
+    queue.store_error = None;
+    for (user, group, loads) in [("greedy", "0", 0), ("greedy", "new", 1), ("team", "g", 16), ("team", "g", 256)] {
+        assert_eq!(start_loads(&mut queue, user, group), loads);
+        queue.settle();
+    }
+    queue.sleep(101);
+    assert_eq!(queue.budget.loads.lock().used(), 0);
 }

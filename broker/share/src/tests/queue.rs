@@ -140,7 +140,7 @@ impl Queue {
         }
     }
 
-    fn view(&self) -> LogView {
+    pub(super) fn view(&self) -> LogView {
         LogView { leader_epoch: self.writer.leader_epoch, start: self.log_start, end: self.log.end }
     }
 
