@@ -9,6 +9,7 @@
 //! - `shards` holds the share partitions and sessions, and `leader` runs them.
 //! - [`client`] calls a share coordinator or the leader of a share partition, on this broker or another one.
 //! - `calls` carries these calls between brokers and answers them.
+mod batch_cache;
 pub(crate) mod calls;
 pub mod client;
 pub(crate) mod leader;
@@ -35,6 +36,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::batch_cache::BatchCache;
 use self::shards::Shards;
 use crate::consumer_lag::ConsumerLag;
 use crate::metrics::Metrics;
@@ -68,6 +70,7 @@ pub struct Queues {
     topic_creation: tokio::sync::Mutex<Option<Instant>>,
     /// Bytes for dead letters that wait for their partitions: the largest batch, and as much for all others.
     letter_bytes: Semaphore,
+    pub(crate) batches: BatchCache,
     settings: Arc<BrokerSettings>,
     replicas: Arc<Replicas>,
     groups: Arc<GroupCoordinators>,
@@ -124,6 +127,8 @@ impl Queues {
             incoming: SharedRequests::new(SharedResponses::new(SHARE_CALL_TIMEOUT_MS), Arc::clone(clock)),
             topic_creation: None.into(),
             letter_bytes: Semaphore::new(2 * MAX_LETTER_BYTES),
+            // A sixteenth of the memory limit, like the largest decompressed batch.
+            batches: BatchCache::new(parts.memory_bytes / 4),
             settings: parts.settings,
             replicas: parts.replicas,
             groups: parts.groups,

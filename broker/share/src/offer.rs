@@ -2,7 +2,7 @@
 //! Turns the batches of a read into the offsets that a fetch can acquire. Runs outside the leader's lock.
 
 use odradek_model::{LeaderEpoch, Offset, ProducerId, Timestamp, TimestampType};
-use odradek_records::{Batch, BatchHeader};
+use odradek_records::{BatchHeader, Records};
 
 use crate::messages::Demand;
 
@@ -83,14 +83,11 @@ impl Offer {
         self.skip(header);
     }
 
-    /// Decompresses a batch and adds its records. All records of an unreadable batch are due at its largest timestamp.
-    pub fn add_records(&mut self, batch: &Batch<'_>) {
-        let header = &batch.header;
-        if !self.needs_records(header) {
-            return self.add(header);
-        }
-        let records = batch.records().ok();
-        self.opened_bytes += records.as_ref().map_or(MAX_OPENED_BYTES, odradek_records::Records::size_bytes);
+    /// Adds a batch by its records, given with the cost of opening them in bytes. `None` stands for an unreadable batch,
+    /// whose records are all due at its largest timestamp.
+    pub fn add_records(&mut self, header: &BatchHeader, opened: Option<(&Records<'_>, usize)>) {
+        let (records, cost_bytes) = opened.unzip();
+        self.opened_bytes += cost_bytes.unwrap_or(MAX_OPENED_BYTES);
         let mut begins_batch = true;
         if let Some(records) = records.filter(|records| records.iter().all(|record| record.is_ok())) {
             for record in records.iter().flatten() {

@@ -49,12 +49,20 @@ impl<'a> Batch<'a> {
     /// # Errors
     /// Fails if the codec is unknown, or if the compressed data is corrupt or expands beyond the limit.
     pub fn records(&self) -> Result<Records<'a>, BatchError> {
+        self.records_within(MAX_DECOMPRESSED_BYTES)
+    }
+
+    /// Like [`Self::records`], but gives up after decompressing `limit` bytes if that is less.
+    ///
+    /// # Errors
+    /// Fails if the codec is unknown, or if the compressed data is corrupt or expands beyond the limit.
+    pub fn records_within(&self, limit: usize) -> Result<Records<'a>, BatchError> {
         let payload = &self.bytes[HEADER_BYTES..];
         let bytes = match self.header.compression()? {
             Compression::None => Cow::Borrowed(payload),
             // Compaction can leave a batch without records; its codec bits do not matter then.
             _ if self.header.record_count == 0 => Cow::Borrowed(&[][..]),
-            codec => Cow::Owned(decompress(codec, payload, MAX_DECOMPRESSED_BYTES)?),
+            codec => Cow::Owned(decompress(codec, payload, limit.min(MAX_DECOMPRESSED_BYTES))?),
         };
         Ok(Records { count: self.header.record_count as u32, bytes })
     }
@@ -119,6 +127,14 @@ impl Records<'_> {
     /// Uncompressed size of the records.
     pub fn size_bytes(&self) -> usize {
         self.bytes.len()
+    }
+
+    /// Detaches the records from their batch, and frees spare capacity. Copies them only if they were not compressed.
+    #[must_use]
+    pub fn into_owned(self) -> Records<'static> {
+        let mut bytes = self.bytes.into_owned();
+        bytes.shrink_to_fit();
+        Records { count: self.count, bytes: Cow::Owned(bytes) }
     }
 
     /// The uncompressed records.

@@ -19,9 +19,11 @@ const RESUME_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_RESUMING: usize = 256;
 
 /// Makes leaders load the share partitions with pending dead letters. Only their coordinator knows which these are.
+/// Also frees what earlier dead letters and fetches have left in memory.
 pub(super) async fn resume_dead_letters(queues: Arc<Queues>) {
     loop {
         tokio::time::sleep(RESUME_INTERVAL).await;
+        queues.batches.drop_unused();
         let mut calls = JoinSet::new();
         for key in queues.coordinators.pending_dead_letters() {
             if calls.len() >= MAX_RESUMING {

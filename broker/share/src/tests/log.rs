@@ -35,7 +35,11 @@ impl Log {
             match batches.next().map(|(_, bytes)| Batch::parse(bytes).unwrap()) {
                 None => offer.reach_end(),
                 Some(batch) if is_aborted(&batch.header, self.aborted.iter().copied()) => offer.skip(&batch.header),
-                Some(batch) => offer.add_records(&batch),
+                Some(batch) if offer.needs_records(&batch.header) => {
+                    let records = batch.records().ok();
+                    offer.add_records(&batch.header, records.as_ref().map(|records| (records, records.size_bytes())));
+                }
+                Some(batch) => offer.add(&batch.header),
             }
         }
         offer

@@ -113,7 +113,8 @@ impl Read {
                     if !is_cheap && thread != Thread::Request {
                         return Err(Thread::Request);
                     }
-                    offer.add_records(&batch);
+                    let content = broker.queues.batches.open(self.log.replica.key(), &batch, usize::MAX).ok();
+                    offer.add_records(header, content.as_ref().map(|one| (&*one.records, one.cost_bytes.max(bytes))));
                 } else {
                     offer.add(header);
                 }

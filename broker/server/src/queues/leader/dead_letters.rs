@@ -44,8 +44,8 @@ async fn write_batch(queues: &Arc<Queues>, key: &ShareKey, letters: &[Letter]) -
         needs_keys: target.is_compacted,
         now_ms: queues.replicas.clock.now_ms(),
     };
-    let letters = letters.to_vec();
-    let built = timeout(TIMEOUT, queues.reads.run(move || origin.build(&letters))).await;
+    let (letters, owned) = (letters.to_vec(), Arc::clone(queues));
+    let built = timeout(TIMEOUT, queues.reads.run(move || origin.build(&letters, &owned.batches))).await;
     let built = built.or(Err("the jobs were not read in time"))??;
     if let Some(batch) = built.batch {
         let memory = queues.letter_bytes.try_acquire_many(batch.len() as u32);

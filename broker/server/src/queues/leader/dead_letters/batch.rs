@@ -12,6 +12,7 @@ use odradek_replication_tasks::Replica;
 use odradek_share::Letter;
 
 use crate::queues::MAX_LETTER_BYTES;
+use crate::queues::batch_cache::{BatchCache, OpenedBatch};
 
 /// A batch with several letters stays at about half of the default `max.message.bytes`, before compression.
 const FULL_BATCH_BYTES: usize = 512 << 10;
@@ -46,10 +47,11 @@ pub(super) struct Built {
 
 impl Origin {
     /// The letters for at least the first offset. Blocks on the disk.
-    pub(super) fn build(&self, letters: &[Letter]) -> Result<Built, String> {
+    pub(super) fn build(&self, letters: &[Letter], batches: &BatchCache) -> Result<Built, String> {
         let view = self.replica.view(None).map_err(|error| error.to_string())?;
         let offsets = letters.iter().flat_map(|letter| (letter.first..=letter.last).map(|offset| (offset, *letter)));
-        let mut draft = Draft { origin: self, offsets: offsets.peekable(), builder: None, is_full: false, last: None };
+        let mut draft =
+            Draft { origin: self, batches, offsets: offsets.peekable(), builder: None, is_full: false, last: None };
         let mut scanned = 0;
         while scanned < MAX_SCANNED_BYTES
             && let Some(offset) = draft.next_below(view.high_watermark())
@@ -108,6 +110,7 @@ fn names_group(header: &RecordHeader<'_>) -> bool {
 /// A batch that is being filled.
 struct Draft<'a, I: Iterator> {
     origin: &'a Origin,
+    batches: &'a BatchCache,
     offsets: Peekable<I>,
     /// Has the codec of its first job.
     builder: Option<BatchBuilder>,
@@ -141,8 +144,8 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
 
     fn add_batch(&mut self, batch: &Batch<'_>) -> usize {
         let header = batch.header;
-        let (Ok(records), Ok(compression)) = (batch.verify().and_then(|()| batch.records()), header.compression())
-        else {
+        let opened = batch.verify().and_then(|()| self.batches.open(self.origin.replica.key(), batch, usize::MAX));
+        let (Ok(OpenedBatch { records, cost_bytes }), Ok(compression)) = (opened, header.compression()) else {
             // The header may be wrong too, so it does not decide about further offsets.
             self.add(Err(CORRUPT), Compression::None);
             return batch.bytes.len();
@@ -162,7 +165,7 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
             }
         }
         self.omit_below(header.next_offset(), DELETED);
-        records.size_bytes()
+        cost_bytes.max(batch.bytes.len())
     }
 
     fn omit_below(&mut self, end: Offset, reason: &str) {
