@@ -2,7 +2,8 @@
 //! A semaphore whose clients take turns. A permit goes to the client that has waited longest since its last permit, not
 //! to the oldest request.
 //!
-//! So a client with a thousand waiting requests delays another client by only one request.
+//! So a client with a thousand waiting requests delays another client by only one request. Requests can also name a
+//! group, and the groups of a client then share its turns in the same way.
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 use std::sync::Arc;
@@ -16,14 +17,51 @@ pub struct Turns<K: Clone + Eq + Hash> {
     state: Mutex<State<K>>,
 }
 
-/// Bounded by the requests that wait, of which each connection has one.
+/// Bounded by the requests that wait, of which each connection or share partition has one.
 #[derive(Debug)]
 struct State<K: Clone + Eq + Hash> {
     free: usize,
-    /// The waiting requests of each client, oldest first. No list is empty.
-    waiting: HashMap<K, VecDeque<oneshot::Sender<Permit<K>>>>,
-    /// The clients in `waiting`, the next one first.
+    /// By client, and then by group.
+    waiting: Rotation<K, Rotation<Arc<str>, Requests<K>>>,
+}
+
+/// Waiting requests, oldest first.
+type Requests<K> = VecDeque<oneshot::Sender<Permit<K>>>;
+
+/// Queues that are served in round-robin order. No queue is empty.
+#[derive(Debug)]
+struct Rotation<K, Q> {
+    by_key: HashMap<K, Q>,
+    /// The keys of `by_key`, the next one first.
     order: VecDeque<K>,
+}
+
+impl<K, Q> Default for Rotation<K, Q> {
+    fn default() -> Self {
+        Self { by_key: HashMap::new(), order: VecDeque::new() }
+    }
+}
+
+impl<K: Clone + Eq + Hash, Q: Default> Rotation<K, Q> {
+    /// The caller must add to the queue.
+    fn queue(&mut self, key: &K) -> &mut Q {
+        self.by_key.entry(key.clone()).or_insert_with(|| {
+            self.order.push_back(key.clone());
+            Q::default()
+        })
+    }
+
+    /// Serves the next queue. `take` also returns whether the queue is now empty.
+    fn serve<T>(&mut self, take: impl FnOnce(&mut Q) -> (Option<T>, bool)) -> Option<T> {
+        let key = self.order.pop_front()?;
+        let (taken, is_empty) = take(self.by_key.get_mut(&key).expect("each key in the order has a queue"));
+        if is_empty {
+            self.by_key.remove(&key);
+        } else {
+            self.order.push_back(key);
+        }
+        taken
+    }
 }
 
 /// The permission to do one piece of work. Dropping it lets the next client begin.
@@ -33,7 +71,7 @@ pub struct Permit<K: Clone + Eq + Hash>(Option<Arc<Turns<K>>>);
 impl<K: Clone + Eq + Hash> Turns<K> {
     /// A semaphore with `permits`.
     pub fn new(permits: usize) -> Arc<Self> {
-        Arc::new(Self { state: Mutex::new(State { free: permits, waiting: HashMap::new(), order: VecDeque::new() }) })
+        Arc::new(Self { state: Mutex::new(State { free: permits, waiting: Rotation::default() }) })
     }
 
     fn lock(&self) -> MutexGuard<'_, State<K>> {
@@ -42,6 +80,11 @@ impl<K: Clone + Eq + Hash> Turns<K> {
 
     /// Waits for a permit. Cancel safe.
     pub async fn acquire(self: &Arc<Self>, client: &K) -> Permit<K> {
+        self.acquire_for_group(client, &Arc::default()).await
+    }
+
+    /// Waits for a permit for one of the client's groups. Cancel safe.
+    pub async fn acquire_for_group(self: &Arc<Self>, client: &K, group: &Arc<str>) -> Permit<K> {
         let waits = {
             let mut state = self.lock();
             if state.free > 0 {
@@ -49,12 +92,10 @@ impl<K: Clone + Eq + Hash> Turns<K> {
                 return Permit(Some(Arc::clone(self)));
             }
             let (sender, receiver) = oneshot::channel();
-            if let Some(requests) = state.waiting.get_mut(client) {
-                requests.push_back(sender);
-            } else {
-                state.waiting.insert(client.clone(), VecDeque::from([sender]));
-                state.order.push_back(client.clone());
-            }
+            let requests = state.waiting.queue(client).queue(group);
+            // A request that is repeated after a timeout takes the place of the cancelled one.
+            while requests.pop_front_if(|oldest| oldest.is_closed()).is_some() {}
+            requests.push_back(sender);
             receiver
         };
         waits.await.expect("a waiting request stays in the list until it has a permit")
@@ -64,17 +105,11 @@ impl<K: Clone + Eq + Hash> Turns<K> {
 impl<K: Clone + Eq + Hash> State<K> {
     /// The next waiting request. Without one, the permit is free.
     fn next(&mut self) -> Option<oneshot::Sender<Permit<K>>> {
-        let Some(client) = self.order.pop_front() else {
-            self.free += 1;
-            return None;
-        };
-        let requests = self.waiting.get_mut(&client).expect("each client in the order has a waiting request");
-        let next = requests.pop_front();
-        if requests.is_empty() {
-            self.waiting.remove(&client);
-        } else {
-            self.order.push_back(client);
-        }
+        let next = self.waiting.serve(|groups| {
+            let next = groups.serve(|requests| (requests.pop_front(), requests.is_empty()));
+            (next, groups.order.is_empty())
+        });
+        self.free += usize::from(next.is_none());
         next
     }
 }
@@ -100,7 +135,7 @@ mod tests {
     use super::*;
 
     /// The order in which waiting requests get the only permit. `clients` has the clients of the requests, oldest first;
-    /// those at the places in `cancelled` stop waiting.
+    /// those at the places in `cancelled` stop waiting. A digit after the name of a client is a group.
     async fn order(clients: &[&'static str], cancelled: &[usize]) -> Vec<&'static str> {
         let turns = Turns::new(1);
         let held = turns.acquire(&"holder").await;
@@ -108,8 +143,9 @@ mod tests {
         let mut requests = Vec::new();
         for client in clients.iter().copied() {
             let (turns, got) = (Arc::clone(&turns), Arc::clone(&got));
+            let (name, group) = client.split_at(1);
             requests.push(tokio::spawn(async move {
-                let _permit = turns.acquire(&client).await;
+                let _permit = turns.acquire_for_group(&name, &Arc::from(group)).await;
                 got.lock().push(client);
             }));
             // Lets the request begin to wait: the test has a single thread.
@@ -124,7 +160,7 @@ mod tests {
             let _ = request.await;
         }
         assert_eq!(turns.lock().free, 1);
-        assert!(turns.lock().waiting.is_empty());
+        assert!(turns.lock().waiting.by_key.is_empty());
         let got = got.lock();
         got.clone()
     }
@@ -132,6 +168,11 @@ mod tests {
     #[tokio::test]
     async fn a_client_with_one_request_does_not_wait_for_all_of_another() {
         assert_eq!(order(&["a", "a", "a", "b", "c", "a"], &[]).await, ["a", "b", "c", "a", "a", "a"]);
+    }
+
+    #[tokio::test]
+    async fn the_groups_of_a_client_share_its_turns() {
+        assert_eq!(order(&["a1", "a1", "a2", "a3", "b", "b"], &[]).await, ["a1", "b", "a2", "b", "a3", "a1"]);
     }
 
     #[tokio::test]

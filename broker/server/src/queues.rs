@@ -9,10 +9,12 @@
 //! - `shards` holds the share partitions and sessions, and `leader` runs them.
 //! - [`client`] calls a share coordinator or the leader of a share partition, on this broker or another one.
 //! - `calls` carries these calls between brokers and answers them.
+//! - `batch_cache`, `letter_limits` and `letter_target` limit the work that clients leave behind.
 mod batch_cache;
 pub(crate) mod calls;
 pub mod client;
 pub(crate) mod leader;
+mod letter_limits;
 mod letter_target;
 mod log_epochs;
 mod shards;
@@ -31,12 +33,13 @@ use odradek_transactions::SharedResponses;
 use odradek_wire::private::{ShareAnswer, ShareCall};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::batch_cache::BatchCache;
+use self::letter_limits::LetterLimits;
 use self::shards::Shards;
 use crate::consumer_lag::ConsumerLag;
 use crate::metrics::Metrics;
@@ -68,8 +71,7 @@ pub struct Queues {
     incoming: Arc<SharedRequests<ShareAnswer>>,
     /// When the last attempt to create the coordinators' topic began. Held during an attempt.
     topic_creation: tokio::sync::Mutex<Option<Instant>>,
-    /// Bytes for dead letters that wait for their partitions: the largest batch, and as much for all others.
-    letter_bytes: Semaphore,
+    letter_limits: LetterLimits,
     pub(crate) batches: BatchCache,
     settings: Arc<BrokerSettings>,
     replicas: Arc<Replicas>,
@@ -126,7 +128,8 @@ impl Queues {
             receivers: Mutex::new(Some((queued_calls, queued_jobs))),
             incoming: SharedRequests::new(SharedResponses::new(SHARE_CALL_TIMEOUT_MS), Arc::clone(clock)),
             topic_creation: None.into(),
-            letter_bytes: Semaphore::new(2 * MAX_LETTER_BYTES),
+            // The largest batch, and as much for all other accounts.
+            letter_limits: LetterLimits::new(2 * MAX_LETTER_BYTES),
             // A sixteenth of the memory limit, like the largest decompressed batch.
             batches: BatchCache::new(parts.memory_bytes / 4),
             settings: parts.settings,

@@ -5,6 +5,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use odradek_model::{Account, Principal};
 use odradek_net::Flow;
 use odradek_net::budget::Budget;
 use odradek_net::turns::Turns;
@@ -52,11 +53,26 @@ pub(crate) struct BackgroundReads(Arc<Turns<Flow>>);
 impl BackgroundReads {
     /// Waits for a turn, and then runs `work` on a thread that may block.
     pub(crate) async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        let turn = self.0.acquire(&Flow::new(None, Ipv4Addr::UNSPECIFIED.into())).await;
+        self.run_for_group(&Account::COMMON, &Arc::default(), work).await
+    }
+
+    /// The same on behalf of an account, whose groups share its turns.
+    pub(crate) async fn run_for_group<T: Send + 'static>(
+        &self,
+        account: &Account,
+        group: &Arc<str>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let turn = self.0.acquire_for_group(&flow_of(account), group).await;
         on_blocking_thread(move || {
             let _turn = turn;
             work()
         })
         .await
     }
+}
+
+/// The flow of the work that the broker does for an account without a connection.
+pub(crate) fn flow_of(account: &Account) -> Flow {
+    Flow::new(account.name().map(Principal::user).as_ref(), Ipv4Addr::UNSPECIFIED.into())
 }

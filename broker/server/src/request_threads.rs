@@ -52,13 +52,23 @@ impl RequestThreads {
 
     /// Does the work of a client's request when it is this client's turn.
     pub(crate) async fn run<T: Send + 'static>(&self, flow: &Flow, work: impl FnOnce() -> T + Send + 'static) -> T {
+        self.run_for_group(flow, &Arc::default(), work).await
+    }
+
+    /// The same for one of the client's groups, which share its turns.
+    pub(crate) async fn run_for_group<T: Send + 'static>(
+        &self,
+        flow: &Flow,
+        group: &Arc<str>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
         // Its unread responses are written, or its connections closed, within a limited time.
         let has_unread = || self.responses.has_too_much_unread(flow) || self.responses.is_flooded_with_unread();
         let permit = loop {
             while has_unread() {
                 sleep(UNREAD_CHECK).await;
             }
-            let permit = self.turns.acquire(flow).await;
+            let permit = self.turns.acquire_for_group(flow, group).await;
             // Requests that arrive together all pass the first check, before any of them has a response.
             if !has_unread() {
                 break permit;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use odradek_model::{Account, LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig};
-use odradek_share_state::{Operation, Outcome, ShareKey, StateError, StateResult};
+use odradek_share_state::{Operation, Outcome, Payer, ShareKey, StateError, StateResult};
 
 use crate::budget::Budget;
 use crate::messages::{AT_ONCE, Effect, Letter, NEVER, Now, ShareError, Ticket};
@@ -231,6 +231,13 @@ impl<W> Entry<W> {
             }
             Err(StateError::Unavailable | StateError::UnknownPartition) => Ok(()),
             Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) fn payer_of_letters(&self, ticket: Ticket) -> Option<&Payer> {
+        match (&self.letter_call.in_flight, &self.phase) {
+            (Some((sent, _)), Phase::Loaded(partition)) if *sent == ticket => Some(&partition.payer),
+            _ => None,
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig, TopicId, TopicIdPartition};
-use odradek_share_state::{Loaded, ShareKey, StateEpoch, StateError, StateResult};
+use odradek_share_state::{Loaded, Payer, ShareKey, StateEpoch, StateError, StateResult};
 
 use crate::budget::Budget;
 use crate::entry::{Entry, MIN_RETRY_MS, Outbox, Phase};
@@ -327,6 +327,12 @@ impl<W> ShareLeader<W> {
             Ok(()) => self.advance(key, now),
             Err(error) => self.unload(key, ShareError::State(error)),
         }
+    }
+
+    /// The client that pays for an [`Effect::WriteDeadLetters`]. `None` if the share partition was unloaded in the
+    /// meantime; the caller should then give up, since the next load starts the same letters again.
+    pub fn payer_of_letters(&self, key: &ShareKey, ticket: Ticket) -> Option<Payer> {
+        self.entries.get(key)?.payer_of_letters(ticket).cloned()
     }
 
     /// Completes an [`Effect::WriteDeadLetters`]: its letters below `end` are written. `None` for a failure.

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use anyhow::ensure;
 use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
+use odradek_net::Flow;
 use odradek_partition::Isolation;
 use odradek_records::{Batch, Compression};
 use odradek_server::collector::Format;
@@ -145,6 +146,23 @@ async fn a_compacted_topic_cannot_be_chosen_and_later_compaction_stalls_nothing(
     reject(&queue, 0, 0).await;
     wait_for_start(&queue, 1).await;
     assert_eq!(records(&queue, "dead")[0].2, "t|0|0|g|1|rejected by a worker|true");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_letter_does_not_wait_for_the_large_letter_of_another_group() {
+    let mut queue = with_dead_letters().await;
+    queue.add(1).await;
+    queue.add_batch(&vec![7; 3 << 20], &[0], Compression::Zstd).await;
+    let large_turn = queue.broker.limits.time_lookups.acquire(&Flow::Address([127, 0, 0, 1].into())).await;
+    reject(&queue, 1, 1).await;
+    queue.key.group = "other".into();
+    assert_eq!(alter_one(&queue.served.cluster, set("other", TOPIC_NAME, "dead")).await.0, 0);
+    initialize(&queue.broker.queues, queue.key.clone(), 1, StartAt::Earliest).await.unwrap();
+    reject(&queue, 0, 0).await;
+    wait_for_start(&queue, 1).await;
+    assert_eq!(records(&queue, "dead").len(), 1);
+    drop(large_turn);
+    wait_until_async("the large letter is written", || records(&queue, "dead").len() == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -195,7 +195,7 @@ impl Pass<'_> {
             Ok(found) => found,
             Err(_) if self.has_records() => return Ok(()),
             Err(thread) => {
-                let found = read.run_elsewhere(broker, &account.flow, thread).await;
+                let found = read.run_elsewhere(broker, &account.flow, &session.group, thread).await;
                 // Other requests of the client may have responded meanwhile.
                 if self.pause_if_withheld() {
                     return Ok(());

@@ -142,13 +142,14 @@ impl Read {
         &self,
         broker: &Arc<Broker>,
         flow: &Flow,
+        group: &Arc<str>,
         mut thread: Thread,
     ) -> Result<Found, ReadError> {
         loop {
             let (read, owned) = (self.clone(), Arc::clone(broker));
             let work = move || read.run(&owned, thread);
             let outcome = if thread == Thread::Request {
-                broker.limits.threads.run(flow, work).await
+                broker.limits.threads.run_for_group(flow, group, work).await
             } else {
                 broker.metrics.cold_fetches.inc();
                 on_blocking_thread(work).await

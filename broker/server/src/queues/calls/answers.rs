@@ -59,8 +59,8 @@ pub(super) async fn answer(queues: &Arc<Queues>, call: ShareCall) -> ShareAnswer
         }
         ShareCall::FIND_TIME => {
             let this = Arc::clone(queues);
-            let found = queues.reads.run(move || find_start(&this, key.partition, Offset::MAX, Some(call.number)));
-            found.await.ok_or(ErrorCode::OffsetNotAvailable)
+            let find = move || find_start(&this, key.partition, Offset::MAX, Some(call.number));
+            queues.reads.run_for_group(&Account::COMMON, &key.group, find).await.ok_or(ErrorCode::OffsetNotAvailable)
         }
         ShareCall::MEASURE if !leader::is_loaded(queues, &key) => {
             leader::count_stored(queues, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })

@@ -3,38 +3,62 @@
 //! on the broker that leads the dead letter partition.
 //!
 //! Each dead letter is written at least once.
+mod attempt;
 mod batch;
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_model::{Offset, ShareGroupConfig, StoredCompression, TopicIdPartition};
 use odradek_partition::Acks;
+use odradek_platform::threads::on_blocking_thread;
 use odradek_records::{MAX_DECOMPRESSED_BYTES, ProduceRules, validate_produced};
 use odradek_replication_tasks::AppendFailure;
 use odradek_share::Letter;
-use odradek_share_state::ShareKey;
+use odradek_share_state::{Payer, ShareKey};
 use odradek_wire::messages::ProduceRequest;
 use odradek_wire::{ErrorCode, Message};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use self::batch::Origin;
+use self::attempt::LetterAttempt;
+use self::batch::{Obstacle, Origin};
 use crate::error_table::{append_code, produce_code, produce_outcome_code};
-use crate::queues::client::{self, TIMEOUT};
+use crate::queues::client;
 use crate::queues::letter_target::LetterTarget;
 use crate::queues::{MAX_LETTER_BYTES, Queues};
 
-/// Writes one batch with the first of these ascending letters. Returns the offset below which all are done.
-pub(super) async fn write(queues: &Arc<Queues>, key: &ShareKey, letters: &[Letter]) -> Result<Offset, String> {
-    write_batch(queues, key, letters).await.inspect_err(|_| _ = queues.metrics.share.dead_letter_failures.inc())
+/// The longest wait for a turn, in which about 15 other groups can each write a letter of the largest size. The next
+/// attempt takes over the place in the order.
+const TURN_TIMEOUT: Duration = Duration::from_mins(1);
+/// How soon a waiting attempt ends after a reset. Repeated resets would otherwise pile up attempts for the same letters.
+const UNLOAD_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Writes one batch with the first of these ascending letters. Returns the offset below which all are done, or `None` if
+/// the letters have to wait. `current_payer` returns `None` once the share partition is unloaded.
+pub(super) async fn write(
+    queues: &Arc<Queues>,
+    key: &ShareKey,
+    letters: Vec<Letter>,
+    current_payer: impl Fn() -> Option<Payer>,
+) -> Result<Option<Offset>, String> {
+    let written = write_batch(queues, key, letters, current_payer).await;
+    written.inspect_err(|_| _ = queues.metrics.share.dead_letter_failures.inc())
 }
 
-async fn write_batch(queues: &Arc<Queues>, key: &ShareKey, letters: &[Letter]) -> Result<Offset, String> {
+async fn write_batch(
+    queues: &Arc<Queues>,
+    key: &ShareKey,
+    letters: Vec<Letter>,
+    current_payer: impl Fn() -> Option<Payer>,
+) -> Result<Option<Offset>, String> {
+    let Some(payer) = current_payer() else { return Ok(None) };
     let replica = queues.replicas.replica(key.partition).ok_or("the partition has moved")?;
     let config = ShareGroupConfig::new(queues.replicas.image().group_settings(&key.group), &queues.settings.configured);
     // A job of the dead letter topic itself is where it belongs. Its letter would come back to the group for ever.
     let Some(name) = config.dead_letter_topic.filter(|name| name != replica.topic.as_str()) else {
-        return Ok(letters.last().map_or(0, |letter| letter.last + 1));
+        return Ok(letters.last().map(|letter| letter.last + 1));
     };
     let target = LetterTarget::find(&queues.replicas.image(), &queues.settings, &name, key.partition.partition)?;
     let origin = Origin {
@@ -44,17 +68,28 @@ async fn write_batch(queues: &Arc<Queues>, key: &ShareKey, letters: &[Letter]) -
         needs_keys: target.is_compacted,
         now_ms: queues.replicas.clock.now_ms(),
     };
-    let (letters, owned) = (letters.to_vec(), Arc::clone(queues));
-    let built = timeout(TIMEOUT, queues.reads.run(move || origin.build(&letters, &owned.batches))).await;
-    let built = built.or(Err("the jobs were not read in time"))??;
-    if let Some(batch) = built.batch {
-        let memory = queues.letter_bytes.try_acquire_many(batch.len() as u32);
-        let _memory = memory.or(Err("too many dead letters wait for their partitions"))?;
-        let appended = client::append_dead_letters(queues, target.partition, batch).await;
-        appended.map_err(|code| format!("cannot append to {}: {code}", target.topic.name))?;
+    let attempt = Arc::new(LetterAttempt { queues: Arc::clone(queues), origin, letters, target, payer });
+    let mut building = pin!(Arc::clone(&attempt).run());
+    let deadline = Instant::now() + TURN_TIMEOUT;
+    let (mut built, _memory) = loop {
+        match timeout(UNLOAD_CHECK_INTERVAL, &mut building).await {
+            Ok(Ok(built)) => break built,
+            Ok(Err(Obstacle::Failed(error))) => return Err(error),
+            Ok(Err(Obstacle::Postponed | Obstacle::TooLarge)) => return Ok(None),
+            Err(_) if current_payer().is_none() => return Ok(None),
+            Err(_) if Instant::now() >= deadline => return Err("the jobs were not read in time".to_owned()),
+            Err(_) => {}
+        }
+    };
+    if let Some(batch) = built.batch.take() {
+        let target = &attempt.target;
+        if let Err(code) = client::append_dead_letters(queues, target.partition, batch).await {
+            queues.letter_limits.record_failure(target, built.work_bytes(), queues.replicas.clock.monotonic());
+            return Err(format!("cannot append to {name}-{}: {code}", target.partition.partition));
+        }
         queues.metrics.share.dead_letters.inc_by(built.count as u64);
     }
-    Ok(built.done_below)
+    Ok(Some(built.done_below))
 }
 
 /// Appends letters to a partition that this broker leads, with acks=all. The caller needs a deadline.
@@ -75,7 +110,12 @@ pub(crate) async fn append_dead_letters(
         ..replica.produce_rules(&replica.settings(), ProduceRequest::MAX_VERSION)
     };
     let now_ms = queues.replicas.clock.now_ms();
-    let batch = queues.reads.run(move || validate_produced(&batch, &rules, now_ms, &mut 0)).await;
+    let turn = queues.letter_limits.validations.acquire(&partition.topic).await;
+    let validate = move || {
+        let _turn = turn;
+        validate_produced(&batch, &rules, now_ms, &mut 0)
+    };
+    let batch = on_blocking_thread(validate).await;
     let pending = replica.append(batch.map_err(|error| produce_code(&error))?, Acks::All, now_ms);
     let mut pending = pending.map_err(|error| append_code(&error))?;
     pending.result().await.map(drop).map_err(|failure| match failure {

@@ -135,7 +135,8 @@ impl<'a> Driver<'a> {
     }
 
     async fn write_dead_letters(self, key: ShareKey, ticket: Ticket, letters: Vec<Letter>) {
-        let written = dead_letters::write(self.queues, &key, &letters).await;
+        let payer = || self.call(|leader, _| leader.payer_of_letters(&key, ticket));
+        let written = dead_letters::write(self.queues, &key, letters, payer).await;
         if let Err(error) = &written
             && let Some(suppressed) = self.queues.shards.warnings.admit()
         {
@@ -146,7 +147,7 @@ impl<'a> Driver<'a> {
                 "cannot write dead letters; keeping their records and retrying"
             );
         }
-        self.call(|leader, now| leader.dead_letters_written(&key, ticket, written.ok(), now));
+        self.call(|leader, now| leader.dead_letters_written(&key, ticket, written.ok().flatten(), now));
     }
 }
 

@@ -7,7 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_model::{Offset, Timestamp};
 use odradek_partition::{Isolation, PartitionView, ReadError};
-use odradek_records::{Batch, BatchBuilder, BatchOptions, Compression, MAX_DECOMPRESSED_BYTES, Record, RecordHeader};
+use odradek_records::{
+    Batch, BatchBuilder, BatchError, BatchOptions, Compression, DecompressError, MAX_DECOMPRESSED_BYTES, Record,
+    RecordHeader,
+};
 use odradek_replication_tasks::Replica;
 use odradek_share::Letter;
 
@@ -43,22 +46,58 @@ pub(super) struct Built {
     pub(super) batch: Option<Bytes>,
     pub(super) count: usize,
     pub(super) done_below: Offset,
+    /// The size of the letters before compression.
+    pub(super) letter_bytes: usize,
+    scanned_bytes: usize,
+}
+
+impl Built {
+    pub(super) fn work_bytes(&self) -> usize {
+        self.scanned_bytes + self.letter_bytes
+    }
+}
+
+/// Why no letter was built.
+pub(super) enum Obstacle {
+    /// The first job or its batch exceeds the limit of this turn.
+    TooLarge,
+    /// A limit applies that ends by itself.
+    Postponed,
+    Failed(String),
+}
+
+impl From<String> for Obstacle {
+    fn from(error: String) -> Self {
+        Self::Failed(error)
+    }
 }
 
 impl Origin {
-    /// The letters for at least the first offset. Blocks on the disk.
-    pub(super) fn build(&self, letters: &[Letter], batches: &BatchCache) -> Result<Built, String> {
+    /// The letters for at least the first offset. Stops before a job or a batch of more than `max_bytes`. Blocks on the disk.
+    pub(super) fn build(&self, letters: &[Letter], batches: &BatchCache, max_bytes: usize) -> Result<Built, Obstacle> {
         let view = self.replica.view(None).map_err(|error| error.to_string())?;
         let offsets = letters.iter().flat_map(|letter| (letter.first..=letter.last).map(|offset| (offset, *letter)));
-        let mut draft =
-            Draft { origin: self, batches, offsets: offsets.peekable(), builder: None, is_full: false, last: None };
+        let mut draft = Draft {
+            origin: self,
+            batches,
+            max_bytes,
+            offsets: offsets.peekable(),
+            builder: None,
+            is_full: false,
+            last: None,
+        };
         let mut scanned = 0;
         while scanned < MAX_SCANNED_BYTES
             && let Some(offset) = draft.next_below(view.high_watermark())
         {
             scanned += draft.add_from_log(&view, offset)?.max(MIN_READ_BYTES);
         }
-        let (last, letter) = draft.last.ok_or("the new leader does not know yet that the jobs are committed")?;
+        let (last, letter) = match draft.last {
+            Some(last) => last,
+            None if draft.is_full => return Err(Obstacle::TooLarge),
+            None => return Err("the new leader does not know yet that the jobs are committed".to_owned().into()),
+        };
+        let letter_bytes = draft.builder.as_ref().map_or(0, BatchBuilder::size_bytes);
         let count = draft.builder.as_ref().map_or(0, BatchBuilder::len);
         let batch = draft.builder.map(|builder| {
             let batch = (builder.size_bytes() <= MAX_DECOMPRESSED_BYTES).then(|| builder.build());
@@ -69,7 +108,7 @@ impl Origin {
                 builder.build()
             })
         });
-        Ok(Built { batch, count, done_below: last + 1 })
+        Ok(Built { batch, count, done_below: last + 1, letter_bytes, scanned_bytes: scanned })
     }
 
     fn append(&self, builder: &mut BatchBuilder, (offset, letter): (Offset, Letter), job: Result<Record<'_>, &str>) {
@@ -111,6 +150,7 @@ fn names_group(header: &RecordHeader<'_>) -> bool {
 struct Draft<'a, I: Iterator> {
     origin: &'a Origin,
     batches: &'a BatchCache,
+    max_bytes: usize,
     offsets: Peekable<I>,
     /// Has the codec of its first job.
     builder: Option<BatchBuilder>,
@@ -144,7 +184,17 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
 
     fn add_batch(&mut self, batch: &Batch<'_>) -> usize {
         let header = batch.header;
-        let opened = batch.verify().and_then(|()| self.batches.open(self.origin.replica.key(), batch, usize::MAX));
+        if batch.bytes.len() > self.max_bytes {
+            self.is_full = true;
+            return 0;
+        }
+        let opened = batch.verify().and_then(|()| self.batches.open(self.origin.replica.key(), batch, self.max_bytes));
+        if matches!(opened, Err(BatchError::Decompress(DecompressError::TooLarge { .. })))
+            && self.max_bytes < MAX_DECOMPRESSED_BYTES
+        {
+            self.is_full = true;
+            return 0;
+        }
         let (Ok(OpenedBatch { records, cost_bytes }), Ok(compression)) = (opened, header.compression()) else {
             // The header may be wrong too, so it does not decide about further offsets.
             self.add(Err(CORRUPT), Compression::None);
@@ -181,6 +231,10 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
             let headers = job.headers.iter().map(|header| 2 + header.key.len() + length(header.value));
             length(job.key) + length(job.value) + headers.sum::<usize>()
         });
+        if self.origin.copies && bytes > self.max_bytes {
+            self.is_full = true;
+            return;
+        }
         let options = BatchOptions { compression, ..BatchOptions::default() };
         let builder = self.builder.get_or_insert_with(|| BatchBuilder::new(options));
         let fits = builder.is_empty() || builder.size_bytes() + bytes <= FULL_BATCH_BYTES;
