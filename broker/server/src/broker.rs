@@ -67,7 +67,7 @@ pub struct Broker {
     pub schemas: Arc<SchemaValidation>,
     pub(crate) lag: Arc<ConsumerLag>,
     pub fetch_sessions: Arc<FetchSessions>,
-    pub client_quotas: ClientQuotas,
+    pub client_quotas: Arc<ClientQuotas>,
     pub limits: RequestLimits,
     /// Limits the log lines about requests that ACLs deny.
     pub(crate) denials: LogRateLimiter,
@@ -169,6 +169,7 @@ impl Broker {
             failure: Arc::clone(&failure),
             runtime: runtime.clone(),
         }));
+        let client_quotas = Arc::new(ClientQuotas::new(&settings, Arc::clone(&clock), Arc::clone(&metrics)));
         let queues = Arc::new(Queues::new(QueuesParts {
             settings: Arc::clone(&settings),
             memory_bytes: coordinator_memory,
@@ -178,6 +179,7 @@ impl Broker {
             topic_creator: Arc::clone(&topic_creator),
             lag: Arc::clone(&lag),
             reads: limits.background_reads(),
+            quotas: Arc::clone(&client_quotas),
             metrics: Arc::clone(&metrics),
             failure: Arc::clone(&failure),
             runtime: runtime.clone(),
@@ -185,7 +187,6 @@ impl Broker {
         let schemas = SchemaValidation::new(&replicas, &peers, limits.background_reads(), &metrics, &failure);
         let slots = settings.number("max.incremental.fetch.session.cache.slots") as usize;
         let fetch_sessions = FetchSessions::new(slots, settings.number("replica.lag.time.max.ms"));
-        let client_quotas = ClientQuotas::new(&settings, Arc::clone(&clock), Arc::clone(&metrics));
         Arc::new(Self {
             id,
             settings,

@@ -8,12 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use odradek_metadata::BrokerSettings;
+use odradek_model::Principal;
 use odradek_net::ConnectionContext;
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_platform::clock::Clock;
 use odradek_security::quota::{
     Admission, ClientQuotaManager, QuotaIndex, QuotaKey, QuotaSubject, QuotaWindow, SampledRate, TokenBucket,
 };
+use odradek_share_state::Payer;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::metrics::Metrics;
@@ -22,6 +24,9 @@ use crate::metrics::Metrics;
 #[derive(Debug)]
 pub struct ClientQuotas {
     produce: SharedManager<SampledRate>,
+    /// The producer quota once more, for dead letters. They have no connection whose throttle could outlast the window of
+    /// a sampled rate, so a bucket remembers their debt.
+    dead_letters: Mutex<ClientQuotaManager<TokenBucket>>,
     fetch: SharedManager<SampledRate>,
     controller_mutation: SharedManager<TokenBucket>,
     connection_creation: SharedManager<SampledRate>,
@@ -85,6 +90,7 @@ impl ClientQuotas {
         let rate = |key| SharedManager::new(ClientQuotaManager::new(key, clients));
         Self {
             produce: rate(QuotaKey::ProducerByteRate),
+            dead_letters: Mutex::new(ClientQuotaManager::new(QuotaKey::ProducerByteRate, clients)),
             fetch: rate(QuotaKey::ConsumerByteRate),
             controller_mutation: SharedManager::new(ClientQuotaManager::new(
                 QuotaKey::ControllerMutationRate,
@@ -110,6 +116,27 @@ impl ClientQuotas {
             (QuotaKey::ConnectionCreationRate, &self.connection_creation.is_enabled),
         ] {
             is_enabled.store(quotas.has(key), Ordering::Relaxed);
+        }
+        let mut dead_letters = self.dead_letters.lock();
+        if dead_letters.quotas() != quotas {
+            // Forgets the debts, which can last hours, so that raising a quota takes effect at once.
+            dead_letters.set_quotas(&QuotaIndex::default());
+            dead_letters.set_quotas(quotas);
+        }
+    }
+
+    /// Whether the dead letters of a client have to wait because its earlier letters have exceeded its producer quota.
+    pub(crate) fn throttles_dead_letters(&self, payer: &Payer) -> bool {
+        self.dead_letters.lock().record(subject_of(payer), 0, self.clock.monotonic()) > 0
+    }
+
+    /// Records dead letters as if the client had produced them.
+    pub(crate) fn record_dead_letters(&self, payer: &Payer, bytes: u64) {
+        let (subject, now) = (subject_of(payer), self.clock.monotonic());
+        self.produce.lock().record(subject, bytes, now);
+        let time_ms = self.dead_letters.lock().record(subject, bytes, now);
+        if time_ms > 0 {
+            self.metrics.throttled(QuotaKey::ProducerByteRate.name(), time_ms as u64);
         }
     }
 
@@ -182,5 +209,12 @@ impl ClientQuotas {
             client.connection.throttle.throttle(time_ms);
             self.metrics.throttled(key.name(), time_ms as u64);
         }
+    }
+}
+
+fn subject_of(payer: &Payer) -> QuotaSubject<'_> {
+    QuotaSubject::Client {
+        user: payer.account.name().unwrap_or(Principal::ANONYMOUS_NAME),
+        client_id: &payer.client_id,
     }
 }

@@ -41,6 +41,7 @@ use tokio_util::task::TaskTracker;
 use self::batch_cache::BatchCache;
 use self::letter_limits::LetterLimits;
 use self::shards::Shards;
+use crate::client_quotas::ClientQuotas;
 use crate::consumer_lag::ConsumerLag;
 use crate::metrics::Metrics;
 use crate::request_limits::BackgroundReads;
@@ -80,6 +81,7 @@ pub struct Queues {
     topic_creator: Arc<TopicCreator>,
     lag: Arc<ConsumerLag>,
     reads: BackgroundReads,
+    quotas: Arc<ClientQuotas>,
     metrics: Arc<Metrics>,
     failure: Arc<FatalFailure>,
 }
@@ -107,6 +109,8 @@ pub(crate) struct QueuesParts {
     /// Finds the oldest waiting record of a queue.
     pub(crate) lag: Arc<ConsumerLag>,
     pub(crate) reads: BackgroundReads,
+    /// Dead letters count against the producer quota.
+    pub(crate) quotas: Arc<ClientQuotas>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) failure: Arc<FatalFailure>,
     pub(crate) runtime: Handle,
@@ -139,6 +143,7 @@ impl Queues {
             topic_creator: parts.topic_creator,
             lag: parts.lag,
             reads: parts.reads,
+            quotas: parts.quotas,
             metrics: parts.metrics,
             failure: parts.failure,
         }

@@ -15,6 +15,7 @@ use odradek_share_state::{Operation, RangeState, StartAt, StateChange, StoredRan
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::AcknowledgeType::Reject;
 
+use crate::client_quotas;
 use crate::group_settings::set;
 use crate::settings::{SET, TOPIC, alter_one, changes};
 use crate::share_fetch::Queue;
@@ -163,6 +164,22 @@ async fn a_small_letter_does_not_wait_for_the_large_letter_of_another_group() {
     assert_eq!(records(&queue, "dead").len(), 1);
     drop(large_turn);
     wait_until_async("the large letter is written", || records(&queue, "dead").len() == 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letters_count_against_the_producer_quota_across_resets() {
+    let queue = with_dead_letters().await;
+    queue.add_batch(&vec![7; 500_000], &[0], Compression::None).await;
+    client_quotas::set(&queue.served.cluster, "user=*", "producer_byte_rate", 1_000.0).await;
+    reject(&queue, 0, 0).await;
+    wait_for_start(&queue, 1).await;
+    initialize(&queue.broker.queues, queue.key.clone(), 2, StartAt::Earliest).await.unwrap();
+    reject(&queue, 0, 0).await;
+    initialize(&queue.broker.queues, queue.key.clone(), 3, StartAt::Earliest).await.unwrap();
+    queue.worker("w").fetch(300).await;
+    assert_eq!(records(&queue, "dead").len(), 1);
+    client_quotas::set(&queue.served.cluster, "user=*", "producer_byte_rate", 1e9).await;
+    wait_for_start(&queue, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

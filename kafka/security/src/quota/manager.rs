@@ -38,6 +38,11 @@ impl<M: Meter> ClientQuotaManager<M> {
         Self { key, window, quotas: QuotaIndex::default(), meters: HashMap::new() }
     }
 
+    /// The quotas that apply at present.
+    pub fn quotas(&self) -> &QuotaIndex {
+        &self.quotas
+    }
+
     /// Replaces the quotas. What the clients have used remains.
     pub fn set_quotas(&mut self, quotas: &QuotaIndex) {
         self.quotas = quotas.clone();

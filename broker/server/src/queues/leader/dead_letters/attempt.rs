@@ -50,7 +50,11 @@ impl LetterAttempt {
 
     fn check_limits(&self) -> Result<(), Obstacle> {
         let is_paused = self.queues.letter_limits.is_paused(&self.target, self.queues.replicas.clock.monotonic());
-        if is_paused { Err(Obstacle::Postponed) } else { Ok(()) }
+        if is_paused || self.queues.quotas.throttles_dead_letters(&self.payer) {
+            Err(Obstacle::Postponed)
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks and charges within the turn, so that attempts which have waited together cannot all pass the check.
@@ -63,6 +67,7 @@ impl LetterAttempt {
         }
         let memory = limits.memory.try_take(&flow_of(&self.payer.account), built.batch.as_ref().map_or(0, Bytes::len));
         let memory = memory.ok_or_else(|| "too many dead letters wait for their partitions".to_owned())?;
+        self.queues.quotas.record_dead_letters(&self.payer, built.letter_bytes as u64);
         Ok((built, memory))
     }
 }
