@@ -214,6 +214,16 @@ impl PartitionView {
         Ok(fetched)
     }
 
+    /// The aborted transactions with records among these offsets, which must be below the last stable offset. May block
+    /// on the disk.
+    ///
+    /// # Errors
+    /// Fails if an index of aborted transactions cannot be read, or the log was truncated or closed after the view was
+    /// taken.
+    pub fn aborted_transactions(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, ReadError> {
+        Ok(self.reader.aborted_transactions(offsets.start, offsets.end)?)
+    }
+
     /// The place in a file of what [`Self::read`] would return, if that is at least `least` bytes and can be sent
     /// without waiting for the disk. `None` otherwise, also for errors; [`Self::read`] returns
     /// them.

@@ -83,6 +83,8 @@ fn text(progress: &Progress) -> String {
         (progress.of_other_groups, "skipped: not from this group"),
         (progress.of_other_topics, "skipped: not from a partition of this group; no other partition is written"),
         (progress.without_content, "skipped: the broker has not copied the job"),
+        (progress.aborted, "skipped: the job's transaction was aborted"),
+        (progress.in_open_transactions, "kept: the job's transaction is still open; try again later"),
         (progress.remaining.unsigned_abs(), "left, at most"),
     ];
     let notes = notes.into_iter().filter(|(number, _)| *number > 0);

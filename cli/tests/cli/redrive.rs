@@ -2,6 +2,9 @@
 //! `odradek group redrive`.
 use std::time::{Duration, Instant};
 
+use anyhow::ensure;
+use odradek_client_tests::transactional::TransactionalProducer;
+use odradek_harness::{TIMEOUT, eventually};
 use serde_json::{Value, json};
 
 use crate::assert_has;
@@ -33,6 +36,44 @@ fn each_letter_goes_back_once_with_its_content() {
     assert_eq!(dev.json(&["group", "describe", "q.redrive"])["type"], "share");
     dev.ok(&["group", "reset", "q.redrive", "--to=beginning"]);
     assert_eq!(redrive(&dev, &["--dry-run"])["redriven"], 4);
+}
+
+#[test]
+fn only_committed_jobs_go_back() {
+    let dev = start(&["--set=transaction.state.log.num.partitions=1"]);
+    let producer = TransactionalProducer::start(dev.bootstrap(), "billing").unwrap();
+    let counts = || {
+        let progress = redrive(&dev, &[]);
+        json!([progress["redriven"], progress["aborted"], progress["inOpenTransactions"]])
+    };
+    for (dead, fails_while_open, commits) in [(1, false, false), (2, true, false), (3, true, true)] {
+        let reject = || {
+            work(&dev, &["-n1", "--acknowledge=reject"]);
+            eventually(TIMEOUT, || {
+                ensure!(dev.records("dlq.t", &[]).len() == dead, "the letter is missing");
+                Ok(())
+            })
+            .unwrap();
+        };
+        producer.begin().unwrap();
+        producer.write("t", 0, "pay").unwrap();
+        if fails_while_open {
+            reject();
+            assert_eq!(counts(), json!([0, 0, 1]));
+        }
+        let ended = if commits { producer.commit() } else { producer.abort() };
+        ended.unwrap();
+        if !fails_while_open {
+            reject();
+        }
+        // The marker reaches the partition after the producer has its response.
+        let decided = eventually(TIMEOUT, || {
+            let found = counts();
+            ensure!(found[2] == 0, "the transaction is still open");
+            Ok(found)
+        });
+        assert_eq!(decided.unwrap(), json!([u8::from(commits), u8::from(!commits), 0]));
+    }
 }
 
 #[test]

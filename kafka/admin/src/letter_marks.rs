@@ -1,7 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the headers that a broker adds only to some dead letters (docs/protocol/share-state.md).
+//! Reads the headers that a broker adds only to some dead letters (docs/protocol/share-state.md), and finds out
+//! whether the job of a letter was committed.
 
-use odradek_client::ConsumedRecord;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use odradek_client::{Client, ClientConfig, ConsumedRecord, Consumer, Fetched, Isolation, Position};
+use odradek_model::{Offset, TopicPartition};
+use tokio::time::Instant;
+
+use crate::error::Error;
+
+/// Long enough for the election of a leader.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The value of such a header. The job's own headers can have the same names, but they precede the broker's header with
 /// the name of the group.
@@ -13,4 +24,68 @@ fn mark<'a>(letter: &ConsumedRecord<'a>, name: &[u8]) -> Option<&'a [u8]> {
 /// The key of a letter's job. The broker generates a key for the letter if the dead letter topic is compacted.
 pub(crate) fn key_of_job<'a>(letter: &ConsumedRecord<'a>) -> Option<&'a [u8]> {
     letter.key.filter(|_| mark(letter, b"__dlq.errors.key.generated").is_none())
+}
+
+/// The state of the transaction that wrote a job.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum JobTransaction {
+    /// Also stands for a job that was written without a transaction.
+    Committed,
+    Aborted,
+    /// Contains the offset of the job.
+    Open(Offset),
+}
+
+impl JobTransaction {
+    /// The state at the time when the letter was written.
+    pub(crate) fn of(letter: &ConsumedRecord<'_>) -> Self {
+        let offset = || {
+            let header = letter.headers.iter().filter(|one| one.key == b"__dlq.errors.offset").last()?;
+            str::from_utf8(header.value?).ok()?.parse::<Offset>().ok()
+        };
+        match mark(letter, b"__dlq.errors.transaction") {
+            Some(b"aborted") => Self::Aborted,
+            Some(_) => offset().map_or(Self::Committed, Self::Open),
+            None => Self::Committed,
+        }
+    }
+}
+
+/// Looks up how open transactions have ended. It connects for its first lookup, and holds one batch at a time.
+#[derive(Debug, Default)]
+pub(crate) struct TransactionLookup(Option<(Client, Consumer)>);
+
+impl TransactionLookup {
+    /// The present state of a job's transaction. A job that its partition no longer contains counts as committed, since
+    /// skipping it could lose a committed job.
+    pub(crate) async fn update(
+        &mut self,
+        config: &ClientConfig,
+        partition: &TopicPartition,
+        earlier: JobTransaction,
+    ) -> Result<JobTransaction, Error> {
+        let JobTransaction::Open(offset) = earlier else { return Ok(earlier) };
+        let (reader, consumer) = self.0.get_or_insert_with(|| {
+            let (mut reader, mut consumer) = (Client::unconnected(config.clone()), Consumer::new(BTreeMap::new()));
+            reader.set_isolation(Isolation::ReadCommitted);
+            consumer.limit_responses(1);
+            (reader, consumer)
+        });
+        let stable = reader.offsets(&BTreeSet::from([partition.clone()]), Position::End).await?;
+        if stable.get(partition).is_none_or(|end| *end <= offset) {
+            return Ok(earlier);
+        }
+        consumer.assign(BTreeMap::from([(partition.clone(), offset)]));
+        let deadline = Instant::now() + LOOKUP_TIMEOUT;
+        while Instant::now() < deadline {
+            let fetched = consumer.next(reader).await?;
+            if fetched.iter().any(Fetched::starts_with_aborted) {
+                return Ok(JobTransaction::Aborted);
+            }
+            if !consumer.take_skipped().is_empty() || !fetched.is_empty() {
+                return Ok(JobTransaction::Committed);
+            }
+        }
+        Ok(earlier)
+    }
 }

@@ -26,7 +26,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use crate::command::Command;
 use crate::error::{Error, topic_name};
 use crate::group;
-use crate::letter_marks::key_of_job;
+use crate::letter_marks::{JobTransaction, TransactionLookup, key_of_job};
 use crate::overview::REDRIVE_SUFFIX;
 use crate::position::now_ms;
 use crate::settings::{self, dead_letter_topic};
@@ -71,6 +71,10 @@ pub struct Progress {
     pub of_other_topics: u64,
     /// Skipped letters without the key, value and headers of their job.
     pub without_content: u64,
+    /// Skipped letters whose job belongs to an aborted transaction.
+    pub aborted: u64,
+    /// Letters that are kept because the transaction of their job is still open.
+    pub in_open_transactions: u64,
     /// Offsets that existed at the start, and are not handled yet.
     pub remaining: i64,
 }
@@ -78,7 +82,7 @@ pub struct Progress {
 /// What the offsets up to a position in the dead letter topic have.
 #[derive(Debug)]
 enum Letter {
-    Job(TopicPartition, NewRecord),
+    Job(TopicPartition, NewRecord, JobTransaction),
     OfOtherGroup,
     OfOtherTopic,
     WithoutContent,
@@ -94,6 +98,7 @@ pub struct Redrive {
     pace: Interval,
     targets: BTreeSet<TopicPartition>,
     producer: Producer,
+    transactions: TransactionLookup,
     consumer: Consumer,
     /// The unread part of the last response.
     fetched: Vec<Fetched>,
@@ -154,6 +159,7 @@ impl Redrive {
             pace,
             targets,
             producer: Producer::new(client.config().clone(), ProducerOptions::for_command(Acks::All)),
+            transactions: TransactionLookup::default(),
             consumer: Consumer::new(unread.collect()),
             fetched: Vec::new(),
             letters: VecDeque::new(),
@@ -167,9 +173,11 @@ impl Redrive {
         &self.progress
     }
 
-    /// Whether all letters are handled, or the limit is reached.
+    /// Whether all letters are handled, or the limit or the letter of an open transaction is reached.
     pub fn is_done(&self) -> bool {
-        self.progress.remaining <= 0 || self.limit == Some(self.progress.redriven)
+        self.progress.remaining <= 0
+            || self.progress.in_open_transactions > 0
+            || self.limit == Some(self.progress.redriven)
     }
 
     /// Handles at most one letter. The caller calls [`Self::store_position`] at the end, and after a step that failed or was
@@ -183,9 +191,18 @@ impl Redrive {
         if self.stored.as_ref().is_none_or(|(_, time)| time.elapsed() >= STORE_INTERVAL) {
             self.store_position(client).await?;
         }
-        let Some((partition, next, letter)) = self.letters.pop_front() else { return self.read(client).await };
+        let Some((partition, next, mut letter)) = self.letters.pop_front() else { return self.read(client).await };
+        if let Letter::Job(target, _, transaction) = &mut letter {
+            *transaction = Box::pin(self.transactions.update(client.config(), target, *transaction)).await?;
+        }
         match letter {
-            Letter::Job(target, job) => {
+            Letter::Job(_, _, JobTransaction::Aborted) => self.progress.aborted += 1,
+            Letter::Job(_, _, JobTransaction::Open(_)) => {
+                // The position stays before this letter, so that the next redrive looks at it again.
+                self.progress.in_open_transactions += 1;
+                return Ok(());
+            }
+            Letter::Job(target, job, JobTransaction::Committed) => {
                 if self.progress.changed {
                     self.pace.tick().await;
                     self.write(target, job).await.map_err(|error| {
@@ -241,7 +258,7 @@ impl Redrive {
                 return Ok::<_, Error>(ControlFlow::Break(()));
             }
             let letter = self.parse(&record);
-            bytes += size_of::<Letter>() + if let Letter::Job(_, job) = &letter { size_in_memory(job) } else { 0 };
+            bytes += size_of::<Letter>() + if let Letter::Job(_, job, _) = &letter { size_in_memory(job) } else { 0 };
             self.letters.push_back((fetched.partition.clone(), record.offset + 1, letter));
             Ok(if bytes < MAX_BUFFERED_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
@@ -283,7 +300,7 @@ impl Redrive {
             return Letter::WithoutContent;
         }
         let (key, value) = (key_of_job(record).map(copy), record.value.map(copy));
-        Letter::Job(target, NewRecord { key, value, headers, timestamp: record.timestamp })
+        Letter::Job(target, NewRecord { key, value, headers, timestamp: record.timestamp }, JobTransaction::of(record))
     }
 
     async fn write(&mut self, target: TopicPartition, mut job: NewRecord) -> Result<(), odradek_client::Error> {

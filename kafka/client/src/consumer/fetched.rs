@@ -66,6 +66,14 @@ impl Fetched {
         Some(Self { partition, offset, batches, aborted })
     }
 
+    /// Whether the first wanted record belongs to an aborted transaction. Only a response for `read_committed` shows that.
+    pub fn starts_with_aborted(&self) -> bool {
+        Batch::parse(&self.batches).is_ok_and(|Batch { header, .. }| {
+            (header.base_offset..header.next_offset()).contains(&self.offset)
+                && AbortedBatches::new(&self.aborted).includes(&header)
+        })
+    }
+
     /// Calls `read` with each record until it breaks or fails. Returns the offset behind the last record that was read,
     /// for [`Consumer::advance`](super::Consumer::advance).
     ///

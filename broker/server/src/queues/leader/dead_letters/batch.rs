@@ -8,11 +8,11 @@ use bytes::Bytes;
 use odradek_model::{Offset, Timestamp};
 use odradek_partition::{Isolation, PartitionView, ReadError};
 use odradek_records::{
-    Batch, BatchBuilder, BatchError, BatchOptions, Compression, DecompressError, MAX_DECOMPRESSED_BYTES, Record,
-    RecordHeader,
+    Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, Compression, DecompressError, MAX_DECOMPRESSED_BYTES,
+    Record, RecordHeader,
 };
 use odradek_replication_tasks::Replica;
-use odradek_share::Letter;
+use odradek_share::{Letter, is_aborted};
 
 use crate::queues::MAX_LETTER_BYTES;
 use crate::queues::batch_cache::{BatchCache, OpenedBatch};
@@ -83,6 +83,7 @@ impl Origin {
             max_bytes,
             offsets: offsets.peekable(),
             builder: None,
+            transaction: None,
             is_full: false,
             last: None,
         };
@@ -104,14 +105,20 @@ impl Origin {
             // Such a large letter is alone in its batch.
             batch.filter(|batch| batch.len() <= MAX_LETTER_BYTES).unwrap_or_else(|| {
                 let mut builder = BatchBuilder::new(BatchOptions::default());
-                self.append(&mut builder, (last, letter), Err("the record is too large"));
+                self.append(&mut builder, (last, letter), Err("the record is too large"), None);
                 builder.build()
             })
         });
         Ok(Built { batch, count, done_below: last + 1, letter_bytes, scanned_bytes: scanned })
     }
 
-    fn append(&self, builder: &mut BatchBuilder, (offset, letter): (Offset, Letter), job: Result<Record<'_>, &str>) {
+    fn append(
+        &self,
+        builder: &mut BatchBuilder,
+        (offset, letter): (Offset, Letter),
+        job: Result<Record<'_>, &str>,
+        transaction: Option<&str>,
+    ) {
         let content = if self.copies { job } else { Err("errors.deadletterqueue.copy.record.enable is false") };
         let [partition, offset, count] =
             [self.replica.index.into(), offset, letter.delivery_count.into()].map(|number: i64| number.to_string());
@@ -131,6 +138,7 @@ impl Origin {
         ];
         let added = added.into_iter().chain(content.err().map(|reason| ("__dlq.errors.content.omitted", reason)));
         let added = added.chain(generated_key.is_some().then_some(("__dlq.errors.key.generated", "true")));
+        let added = added.chain(transaction.map(|state| ("__dlq.errors.transaction", state)));
         let added = added.map(|(key, value)| RecordHeader { key: key.as_bytes(), value: Some(value.as_bytes()) });
         let own = job.iter().flat_map(|job| job.headers.iter()).filter(|header| self.copies || names_group(header));
         let key = key.or(generated_key.as_deref().map(str::as_bytes));
@@ -140,6 +148,20 @@ impl Origin {
     fn is_in_circle(&self, job: &Record<'_>) -> bool {
         job.headers.iter().filter(names_group).count() >= MAX_FORWARDS && self.replica.settings().accepts_dead_letters
     }
+}
+
+/// Tells a redrive that the batch read at `offset` is not known to be committed. "open" also stands for an outcome that
+/// cannot be read yet; the redrive then looks it up.
+fn transaction_mark(view: &PartitionView, header: &BatchHeader, offset: Offset) -> Option<&'static str> {
+    if !header.is_transactional() {
+        return None;
+    }
+    if header.last_offset() >= view.last_stable_offset() {
+        return Some("open");
+    }
+    let Ok(aborted) = view.aborted_transactions(offset..header.next_offset()) else { return Some("open") };
+    let aborted = aborted.iter().map(|one| (one.producer_id, one.first_offset, one.last_offset));
+    is_aborted(header, aborted).then_some("aborted")
 }
 
 fn names_group(header: &RecordHeader<'_>) -> bool {
@@ -154,6 +176,8 @@ struct Draft<'a, I: Iterator> {
     offsets: Peekable<I>,
     /// Has the codec of its first job.
     builder: Option<BatchBuilder>,
+    /// The [`transaction_mark`] of the batch that is being read.
+    transaction: Option<&'static str>,
     is_full: bool,
     /// The last offset that is done.
     last: Option<(Offset, Letter)>,
@@ -168,7 +192,10 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
     fn add_from_log(&mut self, view: &PartitionView, offset: Offset) -> Result<usize, String> {
         let reason = match view.read(offset, 1, Isolation::ReadUncommitted, true) {
             Ok(fetched) => match Batch::parse(&fetched.records) {
-                Ok(batch) => return Ok(self.add_batch(&batch)),
+                Ok(batch) => {
+                    self.transaction = transaction_mark(view, &batch.header, offset);
+                    return Ok(self.add_batch(&batch));
+                }
                 Err(_) if fetched.records.is_empty() => DELETED,
                 Err(_) => CORRUPT,
             },
@@ -239,7 +266,7 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
         let builder = self.builder.get_or_insert_with(|| BatchBuilder::new(options));
         let fits = builder.is_empty() || builder.size_bytes() + bytes <= FULL_BATCH_BYTES;
         if let Some(next) = self.offsets.next_if(|_| fits) {
-            self.origin.append(builder, next, job);
+            self.origin.append(builder, next, job, self.transaction.filter(|_| job.is_ok()));
             self.last = Some(next);
         }
         self.is_full = !fits || builder.size_bytes() >= FULL_BATCH_BYTES;
