@@ -72,6 +72,7 @@ impl Cluster {
             "log": {"level": "warn"},
             "config": {
                 "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                "errors.deadletterqueue.topic.name.prefix": "",
                 "super.users": format!("User:CN={ADMINISTRATOR}"),
             },
         });

@@ -10,17 +10,20 @@ use crate::requests::EncodedRequests;
 use crate::victim::{now_ms, produce};
 use crate::worker::{Jobs, VERSION, Worker};
 use anyhow::{Context, Result, ensure};
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::{BatchBuilder, BatchOptions, Compression};
 use odradek_wire::Text;
-use odradek_wire::messages::AcknowledgeType::{Accept, Release, Renew};
+use odradek_wire::messages::AcknowledgeType::{Accept, Reject, Release, Renew};
 use odradek_wire::messages::{
-    AcquiredRecords, AlterConfigsResource, AlterableConfig, ConfigResourceType, CreatableTopic, CreateTopicsRequest,
-    IncrementalAlterConfigsRequest, ShareFetchRequest, ShareGroupHeartbeatRequest as Heartbeat,
+    AcquiredRecords, AlterConfigsResource, AlterableConfig, ConfigResourceType, CreatableTopic, CreatableTopicConfig,
+    CreateTopicsRequest, IncrementalAlterConfigsRequest, ShareFetchRequest, ShareGroupHeartbeatRequest as Heartbeat,
 };
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
 const TOPIC: &str = "own-jobs";
+const LETTERS_TOPIC: &str = "own-letters";
+/// Of a job that compresses to almost nothing. The jobs of all partitions far exceed the broker's cache of batches.
+const LARGE_JOB_BYTES: usize = 8 << 20;
 const PARTITIONS: i32 = 50;
 /// Of each partition, in one batch. Half of them exceed the 4,000 waiting ranges of a share partition.
 const RECORDS: i64 = 10_000;
@@ -47,6 +50,12 @@ pub(crate) enum ShareGroupAttack {
     BackOffs,
     /// Accepts records that alternate with delayed ones.
     Delays,
+    /// Rejects all jobs, which leaves millions of dead letters to write.
+    DeadLetters,
+    /// Rejects single jobs of batches that are large after decompression and contain delayed jobs.
+    LargeLetters,
+    /// Fetches all partitions for groups that do not exist, with the longest valid ids.
+    UnknownGroups,
     /// Acknowledges all offsets that a log can have, naming each partition many times.
     HugeRanges,
     /// Fetches large batches, and does not read the responses.
@@ -60,12 +69,15 @@ pub(crate) enum ShareGroupAttack {
 }
 
 impl ShareGroupAttack {
-    pub(crate) const ALL: [(&str, Self); 10] = [
+    pub(crate) const ALL: [(&str, Self); 13] = [
         ("never-acknowledges", Self::NeverAcknowledges),
         ("renews-for-ever", Self::RenewsForEver),
         ("reconnects", Self::Reconnects),
         ("back-offs", Self::BackOffs),
         ("delays", Self::Delays),
+        ("dead-letters", Self::DeadLetters),
+        ("large-letters", Self::LargeLetters),
+        ("unknown-groups", Self::UnknownGroups),
         ("huge-ranges", Self::HugeRanges),
         ("unread-records", Self::UnreadRecords),
         ("new-sessions", Self::NewSessions),
@@ -75,10 +87,13 @@ impl ShareGroupAttack {
 
     /// Creates a group, and shows that its worker gets jobs: an attack whose requests are invalid would show nothing.
     fn create_group(self, connection: &mut Connection, group: Text) -> Result<Worker> {
+        let has_letters = matches!(self, Self::DeadLetters | Self::LargeLetters);
+        let has_delays = matches!(self, Self::Delays | Self::LargeLetters);
         let configs = [
             ("share.auto.offset.reset", "earliest"),
             ("share.retry.backoff.ms", if self == Self::BackOffs { "600000" } else { "0" }),
-            ("share.delay.by.timestamp", if self == Self::Delays { "true" } else { "false" }),
+            ("share.delay.by.timestamp", if has_delays { "true" } else { "false" }),
+            ("errors.deadletterqueue.topic.name", if has_letters { LETTERS_TOPIC } else { "" }),
         ];
         let config = |(name, value): (&str, &str)| AlterableConfig {
             name: name.into(),
@@ -110,6 +125,10 @@ impl ShareGroupAttack {
         Ok(Some(match self {
             Self::UnreadRecords => in_turn((0..STAYING_MEMBERS).map(|number| session(number, i32::MAX)))?,
             Self::NewSessions => in_turn((0..NEW_MEMBERS).map(|number| session(number, 0)))?,
+            Self::UnknownGroups => in_turn((0..STAYING_MEMBERS).map(|number| {
+                let group = format!("{}-{number}", join.group_id);
+                ShareFetchRequest { group_id: Some(format!("{group:x<512}").into()), ..session(0, 1) }
+            }))?,
             Self::NewGroups => {
                 in_turn((0..NEW_GROUPS).map(|number| Heartbeat {
                     group_id: format!("{}-{number}", join.group_id).into(),
@@ -132,7 +151,7 @@ impl ShareGroupAttack {
     /// Opens a session and uses it. Counts each round that succeeds as one request.
     fn work(self, connection: &mut Connection, mut worker: Worker) -> Result<()> {
         let range = |first_offset, last_offset| AcquiredRecords { first_offset, last_offset, delivery_count: 1 };
-        let max_records = if self == Self::NeverAcknowledges { 1 } else { i32::MAX };
+        let max_records = if matches!(self, Self::NeverAcknowledges | Self::LargeLetters) { 1 } else { i32::MAX };
         let mut held: Jobs = Vec::new();
         loop {
             let jobs = worker.fetch(connection, max_records, 0)?;
@@ -151,6 +170,7 @@ impl ShareGroupAttack {
                 }
                 Self::BackOffs => worker.acknowledge(connection, &jobs, &[Release, Accept])?,
                 Self::Delays => worker.acknowledge(connection, &jobs, &[Accept])?,
+                Self::DeadLetters | Self::LargeLetters => worker.acknowledge(connection, &jobs, &[Reject])?,
                 Self::HugeRanges => {
                     let all = (0..HUGE_RANGES).map(|number| (number % PARTITIONS, vec![range(0, i64::MAX - 1)]));
                     connection.call(&worker.acknowledge_request(&all.collect(), &[Accept]), VERSION)?;
@@ -171,7 +191,7 @@ pub(super) fn build_and_repeat(sources: Vec<Ipv4Addr>, attack: ShareGroupAttack)
     Box::new(move |endpoints, has_effect| {
         let account = Account::Member;
         let mut connection = Connection::scram(Ipv4Addr::LOCALHOST, endpoints.scram, account, STEP_TIMEOUT)?;
-        write_jobs(&mut connection, if attack == ShareGroupAttack::UnreadRecords { &[0; 80] } else { &[] })?;
+        write_jobs(&mut connection, attack)?;
         let (mut workers, mut requests) = (Vec::new(), Vec::new());
         for group in group_names(0).take(logged_in::CONNECTIONS) {
             let worker = attack.create_group(&mut connection, group).context("creating a share group")?;
@@ -192,14 +212,21 @@ pub(super) fn build_and_repeat(sources: Vec<Ipv4Addr>, attack: ShareGroupAttack)
     })
 }
 
-/// Creates the topic. Every second record has a timestamp in the future.
-fn write_jobs(connection: &mut Connection, value: &[u8]) -> Result<()> {
+/// Creates the topics. Every second record has a timestamp in the future.
+fn write_jobs(connection: &mut Connection, attack: ShareGroupAttack) -> Result<()> {
     let topic =
         CreatableTopic { name: TOPIC.into(), num_partitions: PARTITIONS, replication_factor: 1, ..Default::default() };
-    let response = connection.call(&CreateTopicsRequest { topics: vec![topic], ..Default::default() }, 7)?;
+    let configs =
+        vec![CreatableTopicConfig { name: "errors.deadletterqueue.group.enable".into(), value: Some("true".into()) }];
+    let letters = CreatableTopic { name: LETTERS_TOPIC.into(), num_partitions: 1, configs, ..topic.clone() };
+    let response = connection.call(&CreateTopicsRequest { topics: vec![topic, letters], ..Default::default() }, 7)?;
     ensure!(response.topics.iter().all(|topic| topic.error_code == 0), "{response:?}");
-    let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions::default()), now_ms());
+    let value: &[u8] = if attack == ShareGroupAttack::UnreadRecords { &[0; 80] } else { &[] };
+    let large = (attack == ShareGroupAttack::LargeLetters).then(|| vec![0_u8; LARGE_JOB_BYTES]);
+    let compression = if large.is_some() { Compression::Zstd } else { Compression::None };
+    let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() }), now_ms());
     for offset in 0..RECORDS {
+        let value = large.as_deref().filter(|_| offset == 0).unwrap_or(value);
         batch.append(now_ms + offset % 2 * DELAY_MS, None, Some(value), &[]);
     }
     let records = batch.build();
