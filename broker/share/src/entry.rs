@@ -183,7 +183,8 @@ impl<W> Entry<W> {
             outbox.effects.push(Effect::Execute { key: key.clone(), ticket, operation });
         }
         let totals = partition.totals();
-        let is_busy = totals.locked_records + totals.archiving_records > 0
+        let is_busy = totals.has_owners()
+            || totals.archiving_records > 0
             || partition.needs_write()
             || self.state_call.in_flight.is_some();
         let times = [self.keep_until, self.state_call.not_before, self.letter_call.not_before];

@@ -50,6 +50,8 @@ pub struct SessionRequest<'a> {
 
 /// The holder of locks: a member, for as long as it has a session.
 pub(crate) type Owner = u64;
+/// No session has this number. An `Option` could make each range larger.
+pub(crate) const NO_OWNER: Owner = 0;
 
 /// An open session. The id becomes invalid when the member closes it or opens another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

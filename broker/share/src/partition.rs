@@ -79,7 +79,7 @@ impl SharePartition {
                 RangeState::Available if delivery_count == 0 && not_before > 0 => {
                     State::Delayed { not_before, reread_at: AT_ONCE }
                 }
-                RangeState::Available => State::Available { not_before },
+                RangeState::Available => State::available(not_before),
             };
             Some(Range::new(first, last, state, delivery_count))
         };
@@ -139,7 +139,7 @@ impl SharePartition {
 
     /// The offsets below `end` that no fetch has read.
     fn unread(&self, end: Offset) -> Option<Range> {
-        (self.ranges.end() < end).then(|| Range::new(self.ranges.end(), end - 1, State::Available { not_before: 0 }, 0))
+        (self.ranges.end() < end).then(|| Range::new(self.ranges.end(), end - 1, State::available(0), 0))
     }
 
     pub(crate) fn needs_write(&self) -> bool {
@@ -181,7 +181,7 @@ impl SharePartition {
     fn stored_form(&self, range: &Range) -> StoredRange {
         let count = range.delivery_count;
         let (state, delivery_count, not_before) = match range.state {
-            State::Available { not_before } | State::Delayed { not_before, .. } => {
+            State::Available { not_before, .. } | State::Delayed { not_before, .. } => {
                 (RangeState::Available, count, not_before)
             }
             State::Locked { .. } if self.context.planted.has(PlantedBug::AcquiredForgotten) => {
@@ -263,7 +263,7 @@ impl SharePartition {
     /// The end of a back-off or delay; 0 if there is none, or if its setting was switched off.
     fn due_time(&self, range: &Range) -> Timestamp {
         match range.state {
-            State::Available { not_before } if self.config.retry_backoff_ms > 0 => not_before,
+            State::Available { not_before, .. } if self.config.retry_backoff_ms > 0 => not_before,
             State::Delayed { not_before, .. } if self.config.delay_by_timestamp => not_before,
             _ => 0,
         }

@@ -14,6 +14,8 @@ pub enum PlantedBug {
     LockExpiresWhileStoring,
     /// A member can acknowledge the records of another.
     OwnerNotChecked,
+    /// An acknowledgement after the expiry of its lock is rejected, although no other member has received the record.
+    LateAcceptRefused,
     /// A dead letter that could not be written counts as written.
     DeadLetterDropped,
     /// Delayed ranges are joined across a locked range.

@@ -6,7 +6,7 @@
 
 use odradek_model::{MonotonicTime, Offset, Timestamp};
 
-use crate::messages::Owner;
+use crate::messages::{NO_OWNER, Owner};
 
 /// Changed intervals that are remembered for the next write (16 KiB). More become one interval, and a larger write.
 const MAX_DIRTY_INTERVALS: usize = 1024;
@@ -16,6 +16,8 @@ pub(crate) enum State {
     /// `not_before` is the end of the back-off, or 0.
     Available {
         not_before: Timestamp,
+        /// The member whose lock has expired, and that may still acknowledge the records. Otherwise [`NO_OWNER`].
+        last_owner: Owner,
     },
     /// Never delivered. Records with a timestamp below `not_before` are finished; the others wait for theirs.
     Delayed {
@@ -33,6 +35,13 @@ pub(crate) enum State {
     },
     /// Only in changes.
     Finished,
+}
+
+impl State {
+    /// The state of available records that no member may acknowledge.
+    pub(crate) fn available(not_before: Timestamp) -> Self {
+        Self::Available { not_before, last_owner: NO_OWNER }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -87,6 +96,27 @@ impl Range {
         if let State::Locked { owner, .. } = self.state { Some(owner) } else { None }
     }
 
+    /// The member that may still acknowledge these records although its lock has expired.
+    pub(crate) fn last_owner(&self) -> Option<Owner> {
+        match self.state {
+            State::Available { last_owner, .. } if last_owner != NO_OWNER => Some(last_owner),
+            _ => None,
+        }
+    }
+
+    /// Changes only an available range.
+    pub(crate) fn with_last_owner(self, last_owner: Owner) -> Self {
+        match self.state {
+            State::Available { not_before, .. } => Self { state: State::Available { not_before, last_owner }, ..self },
+            _ => self,
+        }
+    }
+
+    /// Whether this member may acknowledge the records, on time or late.
+    pub(crate) fn is_held_by(&self, owner: Owner) -> bool {
+        self.owner() == Some(owner) || self.last_owner() == Some(owner)
+    }
+
     /// One delayed range for this one, a later one, and the offsets between. `None` unless both are delayed.
     pub(crate) fn joined(self, later: Self) -> Option<Self> {
         let (State::Delayed { not_before: a, reread_at: x }, State::Delayed { not_before: b, reread_at: y }) =
@@ -132,12 +162,19 @@ pub(crate) struct Totals {
     pub(crate) archiving_records: i64,
     /// Available and delayed ones.
     pub(crate) waiting_ranges: i64,
+    /// The waiting ranges that have a last owner.
+    expired_ranges: i64,
 }
 
 impl Totals {
-    /// The most ranges that acknowledgements can make of the present ones. So they never fail at a bound.
+    /// The most ranges that timely acknowledgements can make of the present ones. So they never fail at a bound.
     pub(crate) fn reserved_ranges(self) -> i64 {
         self.locked_records + self.archiving_records + self.waiting_ranges
+    }
+
+    /// Whether any member may acknowledge a record. That knowledge exists only in memory.
+    pub(crate) fn has_owners(self) -> bool {
+        self.locked_records + self.expired_ranges > 0
     }
 
     fn add(&mut self, ranges: &[Range], sign: i64) {
@@ -145,7 +182,10 @@ impl Totals {
             match range.state {
                 State::Locked { .. } => self.locked_records += sign * range.offsets(),
                 State::Archiving { .. } => self.archiving_records += sign * range.offsets(),
-                _ => self.waiting_ranges += sign,
+                _ => {
+                    self.waiting_ranges += sign;
+                    self.expired_ranges += sign * i64::from(range.last_owner().is_some());
+                }
             }
         }
     }

@@ -4,7 +4,7 @@
 use odradek_model::{MonotonicTime, Offset, Timestamp};
 
 use super::SharePartition;
-use crate::messages::{Acknowledgement, Acquired, Attempt, NEVER, Now, Owner, ShareError};
+use crate::messages::{Acknowledgement, Acquired, Attempt, NEVER, NO_OWNER, Now, Owner, ShareError};
 use crate::planted::PlantedBug;
 use crate::ranges::{Range, State, push};
 
@@ -43,6 +43,8 @@ impl SharePartition {
         let mut changes = Vec::new();
         for (range, kind) in parts {
             let change = match kind {
+                // The expiry has already counted the attempt and started the back-off.
+                RELEASE if range.last_owner().is_some() => range.with_last_owner(NO_OWNER),
                 RELEASE => self.fail(range, self.back_off_until(&range, now)),
                 REJECT => self.archive(range, true),
                 RENEW => Range { state: self.lock(owner, now), ..range },
@@ -55,7 +57,8 @@ impl SharePartition {
         Ok(needs_write)
     }
 
-    /// Stops at the first offset without a lock, so the member's locks bound the work, not the size of the request.
+    /// Stops at the first offset that the member does not hold. The member's locks and the spare ranges therefore bound
+    /// the work, however large the request is.
     fn check_acknowledgements(
         &self,
         owner: Owner,
@@ -63,12 +66,15 @@ impl SharePartition {
         may_renew: bool,
     ) -> Result<(), ShareError> {
         let is_held = |range: &Range| {
-            if self.context.planted.has(PlantedBug::OwnerNotChecked) {
-                return range.owner().is_some();
+            if self.context.planted.has(PlantedBug::OwnerNotChecked) && range.owner().is_some() {
+                return true;
             }
-            range.owner() == Some(owner)
+            if self.context.planted.has(PlantedBug::LateAcceptRefused) {
+                return range.owner() == Some(owner);
+            }
+            range.is_held_by(owner)
         };
-        let mut previous = -1;
+        let (mut previous, mut new_ranges) = (-1, 0);
         for &Acknowledgement { first, last, types } in batches {
             if first <= previous || last < first {
                 return Err(ShareError::InvalidRequest("acknowledged offsets must ascend, and must not be negative"));
@@ -77,9 +83,20 @@ impl SharePartition {
             if types.len() != 1 && types.len() as i64 - 1 != last - first {
                 return Err(ShareError::InvalidRequest("an acknowledgement needs one type, or one for each offset"));
             }
-            let held: i64 = self.ranges.within(first, last).take_while(is_held).map(|range| range.offsets()).sum();
+            let (mut held, mut late) = (0_i64, 0_i64);
+            for range in self.ranges.within(first, last).take_while(is_held) {
+                held += range.offsets();
+                late += if range.last_owner().is_some() { range.offsets() } else { 0 };
+            }
             if held - 1 != last - first {
                 return Err(ShareError::InvalidRecordState);
+            }
+            if late > 0 {
+                // An expired lock reserves no ranges. Each of its records can become one, and so can the remainder.
+                new_ranges += late + 1;
+                if new_ranges > self.spare_ranges() || types.contains(&RENEW) {
+                    return Err(ShareError::InvalidRecordState);
+                }
             }
             if types.iter().any(|kind| ![GAP, ACCEPT, RELEASE, REJECT, RENEW].contains(kind)) {
                 return Err(ShareError::InvalidRequest("an acknowledgement has an unknown type"));
@@ -120,22 +137,31 @@ impl SharePartition {
             self.expire_accepted_locks(now, &mut expired, &mut next);
         }
         self.next_expiry = next.max(now.after(EXPIRY_INTERVAL_MS));
-        let changes: Vec<_> = expired.iter().map(|range| self.fail(*range, self.back_off_until(range, now))).collect();
+        let expire = |range: &Range| {
+            let not_before = self.back_off_until(range, now);
+            self.fail(*range, not_before).with_last_owner(range.owner().unwrap_or(NO_OWNER))
+        };
+        let changes: Vec<_> = expired.iter().map(expire).collect();
         self.apply(&changes);
         expired.iter().map(Range::offsets).sum()
     }
 
-    /// Ends all locks of a member, without back-off.
+    /// Ends all locks of a member without a back-off, and forgets its expired ones.
     pub(crate) fn release_all(&mut self, owner: Owner, attempt: Attempt) {
         self.release(owner, 0, Offset::MAX, attempt);
     }
 
     /// The same from `first` to `last`.
     pub(crate) fn release(&mut self, owner: Owner, first: Offset, last: Offset, attempt: Attempt) {
-        let held: Vec<_> = self.ranges.within(first, last).filter(|range| range.owner() == Some(owner)).collect();
+        let held: Vec<_> = self.ranges.within(first, last).filter(|range| range.is_held_by(owner)).collect();
         let mut changes = Vec::new();
         for range in held {
-            push(&mut changes, if attempt == Attempt::Counted { self.fail(range, 0) } else { refund(range) });
+            let change = match attempt {
+                _ if range.last_owner().is_some() => range.with_last_owner(NO_OWNER),
+                Attempt::Counted => self.fail(range, 0),
+                Attempt::Refunded => refund(range),
+            };
+            push(&mut changes, change);
         }
         self.apply(&changes);
     }
@@ -154,7 +180,7 @@ impl SharePartition {
         if range.delivery_count >= self.config.delivery_count_limit {
             self.archive(range, false)
         } else {
-            Range { state: State::Available { not_before }, ..range }
+            Range { state: State::available(not_before), ..range }
         }
     }
 
@@ -182,5 +208,5 @@ impl SharePartition {
 }
 
 fn refund(range: Range) -> Range {
-    Range::new(range.first, range.last, State::Available { not_before: 0 }, range.delivery_count - 1)
+    Range::new(range.first, range.last, State::available(0), range.delivery_count - 1)
 }

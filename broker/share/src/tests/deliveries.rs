@@ -104,6 +104,22 @@ fn a_lock_expires_on_time_unless_it_is_renewed() {
 }
 
 #[test]
+fn a_late_acknowledgement_counts_until_another_worker_receives_the_job() {
+    let (mut queue, a) = Queue::new(4);
+    queue.fetch(a, 4);
+    // Far longer than a share partition without fetches stays loaded.
+    queue.sleep(600_000);
+    let b = queue.join("b");
+    assert_eq!(queue.fetch(b, 1), [(0, 0, 2)]);
+    queue.acknowledge(b, 0, 0, &[RELEASE]).unwrap();
+    for (worker, offset, kind) in [(a, 0, ACCEPT), (b, 1, ACCEPT), (a, 1, RENEW)] {
+        assert_eq!(queue.acknowledge(worker, offset, offset, &[kind]), Err(ShareError::InvalidRecordState));
+    }
+    queue.acknowledge(a, 1, 3, &[ACCEPT, REJECT, RELEASE]).unwrap();
+    assert_eq!((queue.fetch(b, 9), queue.stored.dead), (vec![(0, 0, 3), (3, 3, 2)], 1));
+}
+
+#[test]
 fn a_poison_job_takes_no_other_to_the_dead_letters() {
     for (limit, expected) in [(2, vec![16, 1]), (3, vec![16, 16, 1]), (7, vec![16, 16, 16, 16, 8, 4, 1])] {
         let (mut queue, a) = Queue::new(16);

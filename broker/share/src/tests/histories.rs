@@ -56,6 +56,8 @@ const STORE: Event = Event::EndWrite { is_applied: true, is_answered: true };
 #[derive(Clone, Copy, Hash, Default)]
 struct Job {
     lock: Option<(Owner, MonotonicTime)>,
+    /// The worker whose acknowledgement counts even after the expiry of its lock. A last attempt has none.
+    last_owner: Option<Owner>,
     deliveries: i16,
     /// The last ACCEPT or REJECT that a leader took.
     outcome: Option<i8>,
@@ -134,6 +136,9 @@ impl<'a> World<'a> {
             Event::Close(owner, attempt) => {
                 self.partition.release_all(owner, attempt);
                 self.unlock(|holder, _| holder == owner);
+                for job in &mut self.jobs {
+                    job.last_owner.take_if(|holder| *holder == owner);
+                }
             }
             Event::Tick => self.pass(STEP_MS),
             Event::ClockBack => self.now.wall -= 3 * STEP_MS,
@@ -143,7 +148,9 @@ impl<'a> World<'a> {
             Event::Failover => {
                 self.partition = self.setup.load(&self.stored, self.partition.config.clone());
                 self.write = None;
-                self.jobs.iter_mut().for_each(|job| (job.lock, job.awaited_writes) = (None, 0));
+                for job in &mut self.jobs {
+                    (job.lock, job.last_owner, job.awaited_writes) = (None, None, 0);
+                }
             }
         }
         if self.write.is_none()
@@ -193,6 +200,8 @@ impl<'a> World<'a> {
             require(is_due || job.deliveries > 0, "a job came early")?;
             job.lock = Some((owner, self.now.after(2 * STEP_MS)));
             job.deliveries += 1;
+            let range = acquired.iter().find(|range| range.last >= *offset).unwrap();
+            job.last_owner = (range.delivery_count < self.partition.config.delivery_count_limit).then_some(owner);
         }
         Ok(offsets)
     }
@@ -201,12 +210,12 @@ impl<'a> World<'a> {
         let batch = Acknowledgement { first: offset, last: offset, types: &[kind] };
         let result = self.partition.acknowledge(owner, &[batch], true, self.now);
         let job = &mut self.jobs[offset as usize];
-        require(
-            result.is_ok() == job.lock.is_some_and(|lock| lock.0 == owner),
-            "leader and worker disagree on a lock",
-        )?;
+        let may_be_late = kind != RENEW && job.last_owner == Some(owner);
+        let is_valid = may_be_late || job.lock.is_some_and(|lock| lock.0 == owner);
+        require(result.is_ok() == is_valid, "leader and worker disagree on a lock")?;
         let Ok(waits) = result else { return Ok(()) };
         job.lock = (kind == RENEW).then(|| (owner, self.now.after(2 * STEP_MS)));
+        job.last_owner = job.last_owner.filter(|_| kind == RENEW);
         if kind == ACCEPT || kind == REJECT {
             (job.outcome, job.is_confirmed) = (Some(kind), !waits);
             job.awaited_writes = 1 + u8::from(self.write.is_some());
@@ -340,6 +349,7 @@ fn the_searches_find_each_planted_bug() {
         (PlantedBug::AnsweredBeforeStored, back),
         (PlantedBug::LockExpiresWhileStoring, back),
         (PlantedBug::OwnerNotChecked, lock),
+        (PlantedBug::LateAcceptRefused, lock),
         (PlantedBug::DeadLetterDropped, lost),
     ];
     let delays = [
@@ -367,8 +377,9 @@ fn long_random_histories_are_correct() {
         let setup = Setup::new(&delays, 2 + random(5), None);
         let mut world = World::new(&setup, 2 + random(5) as i16, 500 * random(2) as i32);
         for _ in 0..random(300) {
+            let holder = |job: &Job| job.lock.map(|lock| lock.0).or(job.last_owner);
             let held: Vec<_> =
-                world.jobs.iter().zip(0..).filter_map(|(job, offset)| Some((job.lock?.0, offset))).collect();
+                world.jobs.iter().zip(0..).filter_map(|(job, offset)| Some((holder(job)?, offset))).collect();
             let event = match random(80) {
                 0 => Event::ClockBack,
                 1 => Event::SwitchDelay,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use odradek_share_state::{ShareState, StateError};
 
-use super::queue::{ACCEPT, Queue, partition, request};
+use super::queue::{ACCEPT, Queue, RELEASE, partition, request};
 use crate::{Attempt, Budget, Demand, Limits, SessionRequest, ShareError};
 
 #[test]
@@ -62,6 +62,7 @@ fn an_idle_partition_costs_nothing() {
     queue.sleep(89_999);
     assert!(queue.leader.contains(&queue.key));
     queue.sleep(1);
+    queue.acknowledge(a, 0, 0, &[RELEASE]).unwrap();
     assert_eq!((queue.leader.keys().count(), queue.leader.next_deadline(), queue.budget.ranges()), (0, None, 0));
     assert_eq!(queue.counts().waiting, 1);
     queue.sleep(5000);

@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::acquired::{Acquired, Job, Jobs, Receipt};
-use super::locks::{Locks, MAX_LOCKS, Reply};
+use super::locks::{LATE_OUTCOME_TIME, Locks, MAX_LOCKS, Reply};
 use super::session::{CLOSE_EPOCH, PartitionId, Session};
 use crate::error::{Error, Subject};
 
@@ -180,7 +180,9 @@ impl Dispatcher {
 
     /// Answers the callers that are due, and returns the requests to send. Each needs a call of [`Self::complete`].
     pub(super) fn advance(&mut self, now: Instant) -> Vec<(i32, LeaderRequest)> {
-        self.leaders.values_mut().for_each(|leader| leader.locks.expire(now));
+        // Expired locks must not keep the consumer from fetching.
+        let grace = if self.locks() < MAX_LOCKS / 2 { LATE_OUTCOME_TIME } else { Duration::ZERO };
+        self.leaders.values_mut().for_each(|leader| leader.locks.expire(now, grace));
         for job in mem::take(&mut self.spare) {
             if job.kept_until <= now {
                 self.acknowledge(job.receipt, AcknowledgeType::Release, oneshot::channel().0);

@@ -25,6 +25,9 @@ use crate::error::{Error, Subject};
 pub(super) const MAX_LOCKS: usize = 2000;
 /// Acknowledgements that wait for a leader: a renewal and an outcome for each lock.
 const MAX_WAITING: usize = 2 * MAX_LOCKS;
+/// How long the receipt of an expired lock is kept. Odradek's brokers take a late outcome until they deliver the record
+/// again. The consumer stays in its group meanwhile, which prevents a purge, so this is only twice the default lock.
+pub(super) const LATE_OUTCOME_TIME: Duration = Duration::from_mins(1);
 
 /// Why an acknowledgement is not confirmed.
 #[derive(Clone, Debug, Error)]
@@ -99,10 +102,11 @@ impl Locks {
         self.lock(receipt).is_some()
     }
 
-    pub(super) fn expire(&mut self, now: Instant) {
+    /// Forgets the locks that expired at least `grace` ago.
+    pub(super) fn expire(&mut self, now: Instant, grace: Duration) {
         // A renewal may be on its way.
         if self.sent.is_empty() {
-            self.held.retain(|_, lock| lock.expires > now);
+            self.held.retain(|_, lock| lock.expires + grace > now);
         }
     }
 
@@ -159,6 +163,10 @@ impl Locks {
             };
             match result {
                 Ok(_) if one.outcome == AcknowledgeType::Renew => self.insert(one.id, one.receipt, now + lock),
+                // The lock has ended, but the leader may still take an outcome.
+                Err(AcknowledgeError::LockLost) if one.outcome == AcknowledgeType::Renew => {
+                    self.insert(one.id, one.receipt, now);
+                }
                 Ok(_) | Err(AcknowledgeError::LockLost) => {
                     self.held.remove(&(one.receipt.partition, one.receipt.offset));
                 }

@@ -103,8 +103,13 @@ fn the_receipt_of_an_expired_lock_does_not_finish_the_next_delivery() -> Result<
     odradek(&dev.bootstrap(), "produce t", "a\n")?;
     let jobs = [take(&api)?, take(&api)?];
     assert_eq!(acknowledge(&api, &json!({"accept": [jobs[0]["receipt"]]}))?, [410, 410]);
-    assert_eq!(take(&api)?["deliveryCount"], 3);
-    Ok(())
+    let last = take(&api)?;
+    assert_eq!(last["deliveryCount"], 3);
+    // Without a next delivery, a late accept counts.
+    await_jobs(&dev, [1, 0, 0])?;
+    assert_eq!(acknowledge(&api, &json!({"renew": [last["receipt"]]}))?, [410, 410]);
+    assert_eq!(acknowledge(&api, &json!({"accept": [last["receipt"]]}))?, [200, 200]);
+    await_jobs(&dev, [0; 3]).map(drop)
 }
 
 #[test]
