@@ -539,12 +539,10 @@ async fn write_or_note_loss(
     connection: &ConnectionContext,
     is_reading: bool,
 ) -> Option<CloseReason> {
-    let is_gone = !is_reading && connection.end.is_watched() && transport.is_closed_by_client().await;
-    let close = write_response(transport, outcome, limits, connection).await;
-    if is_gone || close == Some(CloseReason::Io) {
-        connection.end.note_lost_response();
+    if !is_reading && connection.end.is_watched() && transport.is_closed_by_client().await {
+        connection.end.note_write(true);
     }
-    close
+    write_response(transport, outcome, limits, connection).await
 }
 
 /// Writes the response to a request, if there is one. `Some` closes the connection.
@@ -562,9 +560,12 @@ async fn write_response(
     };
     let EncodedResponse { parts, charge } = response;
     let mut writer = ResponseWriter::new(parts);
-    connection.work.add(writer.len() as u64);
+    let length = writer.len();
+    connection.work.add(length as u64);
     // The response usually fits into the socket's buffer, and no timer is needed.
-    match writer.try_write(transport) {
+    let first_write = writer.try_write(transport);
+    connection.end.note_write(first_write.is_err() && writer.len() == length);
+    match first_write {
         Ok(true) => return close,
         Ok(false) => {}
         Err(_) => return Some(CloseReason::Io),

@@ -14,6 +14,7 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 pub struct ConnectionEnd {
     id: u64,
     is_watched: AtomicBool,
+    has_unsent_response: AtomicBool,
     has_lost_response: AtomicBool,
     reason: OnceLock<CloseReason>,
     closed: Notify,
@@ -24,6 +25,7 @@ impl Default for ConnectionEnd {
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             is_watched: AtomicBool::new(false),
+            has_unsent_response: AtomicBool::new(false),
             has_lost_response: AtomicBool::new(false),
             reason: OnceLock::new(),
             closed: Notify::new(),
@@ -58,7 +60,13 @@ impl ConnectionEnd {
         }
     }
 
-    /// Whether a response is known not to have reached the client.
+    /// Asks for [`Self::has_lost_response`] to report on the next response that the connection writes.
+    pub fn track_next_response(&self) {
+        self.has_unsent_response.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the client had gone before the first byte of a tracked response. A client that leaves later may have left
+    /// because of the response.
     pub fn has_lost_response(&self) -> bool {
         self.has_lost_response.load(Ordering::Relaxed)
     }
@@ -73,7 +81,11 @@ impl ConnectionEnd {
         self.is_watched.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_lost_response(&self) {
-        self.has_lost_response.store(true, Ordering::Relaxed);
+    /// Notes that the connection begins to write a response, and whether the client has already gone.
+    pub(crate) fn note_write(&self, is_client_gone: bool) {
+        if self.has_unsent_response.load(Ordering::Relaxed) {
+            self.has_unsent_response.store(false, Ordering::Relaxed);
+            self.has_lost_response.fetch_or(is_client_gone, Ordering::Relaxed);
+        }
     }
 }

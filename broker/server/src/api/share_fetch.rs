@@ -90,6 +90,7 @@ pub(crate) fn handle(
         deadline: Instant::now() + if is_limited { Duration::ZERO } else { wait },
         account,
         stopping,
+        connection: Arc::clone(&context.connection.end),
     };
     HandlerOutcome::pending(async move {
         let failures = stored.await;
@@ -100,6 +101,9 @@ pub(crate) fn handle(
         }
         if let Some(client) = &quota {
             apply_quota(&fetch.session, client, &mut acquisition);
+        }
+        if !acquisition.deliveries.is_empty() {
+            fetch.connection.track_next_response();
         }
         let mut prepared = respond(&fetch.session, &named, failures, acquisition);
         prepared.response.throttle_time_ms = fetch.account.throttle.time_ms();

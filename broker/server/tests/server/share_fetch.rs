@@ -233,6 +233,19 @@ async fn a_client_that_disconnects_during_a_fetch_uses_attempts_only_of_the_jobs
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_disconnects_within_a_response_uses_an_attempt() {
+    let queue = Queue::new(&[("message.max.bytes", "20000000")]).await;
+    // More than the buffers of both sockets hold.
+    queue.add_batch(&vec![0; 16_000_000], &[0], Compression::None).await;
+    let mut connection = queue.served.client("gone").await;
+    connection.send(queue.worker("gone").request(LONG_WAIT_MS)).await.unwrap();
+    let replica = queue.broker.replicas.replica(queue.key.partition).unwrap();
+    wait_until_async("the job is sent", || replica.metrics.bytes_out.get() > 0).await;
+    drop(connection);
+    assert_eq!(queue.worker("next").take().await, [(0, 0, 2)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_open_session_gets_no_purged_jobs() {
     let queue = Queue::new(&[]).await;
     let mut a = queue.worker("a");

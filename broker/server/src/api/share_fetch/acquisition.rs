@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use odradek_disk::FileRegion;
 use odradek_model::{Offset, ShareGroupConfig, TopicIdPartition};
+use odradek_net::connection_end::ConnectionEnd;
 use odradek_partition::{Isolation, ReadError};
 use odradek_replication_tasks::Replica;
 use odradek_share::{Acquired, Demand, ShareError};
@@ -43,6 +44,7 @@ pub(super) struct Fetch {
     pub(super) deadline: Instant,
     pub(super) account: FetchAccount,
     pub(super) stopping: CancellationToken,
+    pub(super) connection: Arc<ConnectionEnd>,
 }
 
 /// The acquired records of one partition.
