@@ -457,7 +457,8 @@ async fn serve_requests<S: Service>(
             // Before the next frame: a busy connection always has one.
             interruption = std::future::poll_fn(|context| interruptions.poll(context, read_end)), if !joins => {
                 // Frames have their own deadline. A connection with a pending request is not idle.
-                let idle_since = if has_unanswered || reader.in_frame() { Instant::now() } else { last_response };
+                let is_busy = has_unanswered || reader.in_frame() || service.is_in_use(connection);
+                let idle_since = if is_busy { Instant::now() } else { last_response };
                 match next_alarm(interruption, &mut read_end, idle_since + limits.idle, connection) {
                     Ok(at) => interruptions.alarm.as_mut().reset(at),
                     Err(reason) => return reason,
@@ -510,6 +511,7 @@ fn next_alarm(
         (Interruption::Alarm, None) => Ok(idle_end),
         (Interruption::Close(reason), _) => {
             *read_end = Some(reason);
+            connection.end.note_closing();
             Ok(Instant::now() + DRAIN_TIME)
         }
     }
@@ -539,6 +541,10 @@ async fn write_or_note_loss(
     connection: &ConnectionContext,
     is_reading: bool,
 ) -> Option<CloseReason> {
+    if connection.end.start_probing() {
+        // If this fails, the locks of a vanished worker still expire.
+        _ = transport.enable_keepalive();
+    }
     if !is_reading && connection.end.is_watched() && transport.is_closed_by_client().await {
         connection.end.note_write(true);
     }

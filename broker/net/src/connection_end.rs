@@ -14,6 +14,8 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 pub struct ConnectionEnd {
     id: u64,
     is_watched: AtomicBool,
+    is_probed: AtomicBool,
+    is_closing: AtomicBool,
     has_unsent_response: AtomicBool,
     has_lost_response: AtomicBool,
     reason: OnceLock<CloseReason>,
@@ -25,6 +27,8 @@ impl Default for ConnectionEnd {
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             is_watched: AtomicBool::new(false),
+            is_probed: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
             has_unsent_response: AtomicBool::new(false),
             has_lost_response: AtomicBool::new(false),
             reason: OnceLock::new(),
@@ -77,8 +81,23 @@ impl ConnectionEnd {
         self.closed.notify_waiters();
     }
 
-    pub(crate) fn is_watched(&self) -> bool {
+    /// Whether [`Self::start_watching`] was called.
+    pub fn is_watched(&self) -> bool {
         self.is_watched.load(Ordering::Relaxed)
+    }
+
+    /// Whether the broker only finishes the requests that it has already read.
+    pub fn is_closing(&self) -> bool {
+        self.is_closing.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_closing(&self) {
+        self.is_closing.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true once for a watched connection. The caller then switches TCP keepalive on.
+    pub(crate) fn start_probing(&self) -> bool {
+        self.is_watched() && !self.is_probed.swap(true, Ordering::Relaxed)
     }
 
     /// Notes that the connection begins to write a response, and whether the client has already gone.

@@ -259,6 +259,11 @@ pub trait Service: Send + Sync + 'static {
     fn must_reconnect(&self, _connection: &ConnectionContext) -> impl Future<Output = CloseReason> + Send {
         std::future::pending()
     }
+
+    /// Whether a client that sends no requests still needs this connection, which is then not closed as idle.
+    fn is_in_use(&self, _connection: &ConnectionContext) -> bool {
+        false
+    }
 }
 
 /// Why a connection was closed; the label of `odradek_connections_closed_total`.

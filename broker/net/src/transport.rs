@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, BytesMut};
+use rustix::net::sockopt;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -16,6 +17,10 @@ const READ_AHEAD: usize = 32 * 1024;
 
 /// Length of the longest message that ends TLS. Requests with an effect are longer.
 const TLS_END: usize = 31;
+
+/// With keepalive, a connection fails after three of these intervals without a packet from the client's machine. That is
+/// 45 s, the default session timeout of groups.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// TLS over a socket.
 pub(super) type TlsStream = tokio_rustls::server::TlsStream<ReadAhead>;
@@ -41,6 +46,18 @@ impl Transport {
             Self::Plain(socket) => socket.read_buf(buffer).await,
             Self::Tls(stream) => ignore_missing_end(stream.read_buf(buffer).await),
         }
+    }
+
+    /// Makes the connection fail if the client's machine disappears without closing it.
+    pub(super) fn enable_keepalive(&self) -> io::Result<()> {
+        let socket = self.socket();
+        sockopt::set_tcp_keepidle(socket, KEEPALIVE_INTERVAL)?;
+        sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL)?;
+        sockopt::set_tcp_keepcnt(socket, 2)?;
+        // The kernel sends no probes while a response is unacknowledged.
+        #[cfg(target_os = "linux")]
+        sockopt::set_tcp_user_timeout(socket, 3 * KEEPALIVE_INTERVAL.as_millis() as u32)?;
+        Ok(sockopt::set_socket_keepalive(socket, true)?)
     }
 
     /// Bytes that the kernel has received and the broker has not read; 0 if unknown.

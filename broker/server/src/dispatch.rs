@@ -36,6 +36,7 @@ use self::api_table::{AnsweredBy, Api};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::metrics::{Metrics, TimedRequest};
+use crate::queues::leader::holds_jobs;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 use crate::request_threads;
 
@@ -293,7 +294,11 @@ impl Service for Dispatcher {
         if *connection.listener == *PRIVATE_LISTENER {
             return std::future::pending().await;
         }
-        self.broker.cluster.reconnections.must_reconnect(connection).await
+        self.broker.cluster.reconnections.must_reconnect(connection, || self.is_in_use(connection)).await
+    }
+
+    fn is_in_use(&self, connection: &ConnectionContext) -> bool {
+        holds_jobs(&self.broker.queues, &connection.end)
     }
 }
 

@@ -11,8 +11,8 @@ use crate::budget::Budget;
 use crate::entry::{Entry, MIN_RETRY_MS, Outbox, Phase};
 use crate::loads::FetchLoads;
 use crate::messages::{
-    Acknowledgement, Acquired, Attempt, Counters, Counts, Demand, Effect, LogView, NEVER, Now, Owner, SessionId,
-    SessionRequest, ShareError, Ticket,
+    Acknowledgement, Acquired, Attempt, ClosedBy, Counters, Counts, Demand, Effect, LogView, NEVER, Now, Owner,
+    SessionId, SessionRequest, ShareError, Ticket,
 };
 use crate::offer::{Offer, ReadPlan};
 use crate::partition::{Context, NextRead, SharePartition};
@@ -27,6 +27,8 @@ const COUNTS_TIMEOUT_MS: i64 = 5000;
 const MAX_LOADS: usize = 1024;
 /// Share partitions in one tick. Each scans at most 16,384 ranges, so a tick takes a few milliseconds at most.
 const MAX_TIMERS_PER_TICK: usize = 16;
+/// A detached session outlasts its locks by this time, for late acknowledgements. Clients reconnect within 10 s.
+const RECONNECT_TIMEOUT_MS: i64 = 60_000;
 
 /// Hands out the records of share partitions. `W` stands for a request that waits for its acknowledgement.
 ///
@@ -87,13 +89,18 @@ impl<W> ShareLeader<W> {
 
     /// When [`Self::tick`] has work.
     pub fn next_deadline(&self) -> Option<MonotonicTime> {
-        self.timers.first().map(|(deadline, _)| *deadline)
+        let session_end = self.sessions.first_detached().map(|(until, _)| until);
+        self.timers.first().map(|(deadline, _)| *deadline).into_iter().chain(session_end).min()
     }
 
-    /// Expires locks, wakes fetches, retries calls and unloads. The work is bounded, so the deadline may remain due.
+    /// Expires locks and sessions, wakes fetches, retries calls and unloads. The work is bounded, so the deadline may
+    /// remain due.
     pub fn tick(&mut self, now: Now) {
+        if let Some((_, owner)) = self.sessions.first_detached().filter(|(until, _)| *until <= now.monotonic) {
+            self.close(owner, now);
+        }
         for _ in 0..MAX_TIMERS_PER_TICK {
-            if self.next_deadline().is_some_and(|deadline| deadline <= now.monotonic)
+            if self.timers.first().is_some_and(|(deadline, _)| *deadline <= now.monotonic)
                 && let Some((_, key)) = self.timers.pop_first()
                 && let Some(entry) = self.entries.get_mut(&key)
             {
@@ -130,17 +137,44 @@ impl<W> ShareLeader<W> {
     }
 
     /// Ends a session and releases its records.
-    pub fn close_session(&mut self, id: SessionId, attempt: Attempt, now: Now) {
+    pub fn close_session(&mut self, id: SessionId, now: Now) {
         if self.sessions.is_open(id) {
-            self.close(id.owner, attempt, now);
+            self.close(id.owner, now);
         }
     }
 
-    /// Ends the sessions whose last request came on this connection.
-    pub fn connection_closed(&mut self, connection: u64, attempt: Attempt, now: Now) {
-        for owner in self.sessions.of_connection(connection) {
-            self.close(owner, attempt, now);
+    /// Ends a session unless its member holds jobs.
+    pub fn close_unused_session(&mut self, id: SessionId, now: Now) {
+        if self.held_until(id.owner, now).is_none() {
+            self.close_session(id, now);
         }
+    }
+
+    /// Ends the sessions whose last request came on this connection. If the broker has closed it, members that hold
+    /// jobs keep their locks and their sessions, and can continue on another connection.
+    pub fn connection_closed(&mut self, connection: u64, closed_by: ClosedBy, now: Now) {
+        for owner in self.sessions.of_connection(connection) {
+            if closed_by == ClosedBy::Broker
+                && let Some(until) = self.held_until(owner, now)
+            {
+                self.sessions.detach(owner, MonotonicTime(until.0.saturating_add(RECONNECT_TIMEOUT_MS)));
+            } else {
+                self.close(owner, now);
+            }
+        }
+    }
+
+    /// Whether a session of this connection has jobs to acknowledge. Scans the ranges of its share partitions.
+    pub fn holds_jobs(&self, connection: u64, now: Now) -> bool {
+        self.sessions.of_connection(connection).into_iter().any(|owner| self.held_until(owner, now).is_some())
+    }
+
+    fn held_until(&self, owner: Owner, now: Now) -> Option<MonotonicTime> {
+        let held_until = |key: ShareKey| match &self.entries.get(&key)?.phase {
+            Phase::Loaded(partition) if partition.totals().has_owners() => partition.held_until(owner, now),
+            _ => None,
+        };
+        self.sessions.used_partitions(owner).into_iter().filter_map(held_until).max()
     }
 
     /// Notes that the earlier responses of a session were sent.
@@ -160,10 +194,11 @@ impl<W> ShareLeader<W> {
         }
     }
 
-    fn close(&mut self, owner: Owner, attempt: Attempt, now: Now) {
-        for key in self.sessions.remove(owner, &self.context.budget) {
-            self.change(&key, now, |partition| partition.release_all(owner, attempt));
+    fn close(&mut self, owner: Owner, now: Now) {
+        for key in self.sessions.used_partitions(owner) {
+            self.change(&key, now, |partition| partition.release_all(owner, Attempt::Counted));
         }
+        self.sessions.remove(owner, &self.context.budget);
     }
 
     /// Applies all batches or none. `waiter` comes back in one [`Effect::Acknowledged`], with `Ok` only once stored.

@@ -24,7 +24,7 @@ mod sessions;
 pub use budget::{Budget, Limits, RANGE_BYTES};
 pub use leader::ShareLeader;
 pub use messages::{
-    Acknowledgement, Acquired, Attempt, Counters, Counts, Demand, Effect, Letter, LogView, Now, OldestDue, SessionId,
+    Acknowledgement, Acquired, ClosedBy, Counters, Counts, Demand, Effect, Letter, LogView, Now, OldestDue, SessionId,
     SessionRequest, ShareError, Ticket,
 };
 pub use offer::{Offer, ReadPlan, is_aborted};

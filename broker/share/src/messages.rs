@@ -73,11 +73,19 @@ impl Ticket {
 
 /// Whether the delivery of records that are taken from a member counts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Attempt {
-    /// The client closed the session or the connection.
+pub(crate) enum Attempt {
     Counted,
-    /// The broker did.
+    /// The member has never received the records.
     Refunded,
+}
+
+/// The side that has closed a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum ClosedBy {
+    /// The worker has probably stopped or died.
+    Client,
+    /// The worker is probably still running its jobs.
+    Broker,
 }
 
 /// An acknowledgement batch as the client sent it.

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Share sessions: one for each member that fetches from this broker. A session ends with its connection.
+//! Share sessions: one for each member that fetches from this broker. A session ends with its connection,
+//! unless the broker closes the connection of a member that holds jobs. The session is then *detached* until the member returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_model::{Offset, TopicIdPartition};
+use odradek_model::{MonotonicTime, Offset, TopicIdPartition};
 use odradek_share_state::{Payer, ShareKey};
 
 use crate::budget::{Budget, Usage};
@@ -30,6 +31,8 @@ struct Session {
     account: Option<String>,
     payer: Payer,
     connection: u64,
+    /// When the session ends, while it is detached from `connection`.
+    detached_until: Option<MonotonicTime>,
     opened: Ticket,
     next_epoch: i32,
     fetches: usize,
@@ -57,6 +60,8 @@ pub(crate) struct Sessions {
     by_owner: BTreeMap<Owner, Session>,
     by_name: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Owner>>,
     by_connection: BTreeSet<(u64, Owner)>,
+    /// The sessions that are not in `by_connection`. They still count against the limits of their accounts.
+    detached: BTreeSet<(MonotonicTime, Owner)>,
     last_owner: Owner,
 }
 
@@ -85,6 +90,10 @@ impl Sessions {
             epoch if epoch == session.next_epoch => session.next_epoch = epoch.checked_add(1).unwrap_or(1),
             _ => return Err(ShareError::InvalidSessionEpoch),
         }
+        if let Some(until) = session.detached_until.take() {
+            self.detached.remove(&(until, owner));
+            self.by_connection.insert((session.connection, owner));
+        }
         if session.connection != request.connection {
             self.by_connection.remove(&(session.connection, owner));
             self.by_connection.insert((request.connection, owner));
@@ -102,6 +111,7 @@ impl Sessions {
             account: request.account.map(str::to_owned),
             payer: Payer::new(request.account.unwrap_or_default(), request.client_id),
             connection: request.connection,
+            detached_until: None,
             opened,
             next_epoch: 1,
             fetches: 0,
@@ -180,9 +190,31 @@ impl Sessions {
         self.by_connection.range((connection, 0)..=(connection, Owner::MAX)).map(|(_, owner)| *owner).collect()
     }
 
-    /// Returns the share partitions in which the member may hold locks.
-    pub(crate) fn remove(&mut self, owner: Owner, budget: &Budget) -> Vec<ShareKey> {
-        let Some(session) = self.by_owner.remove(&owner) else { return Vec::new() };
+    /// Keeps a session of a closed connection until this time.
+    pub(crate) fn detach(&mut self, owner: Owner, until: MonotonicTime) {
+        let Some(session) = self.by_owner.get_mut(&owner) else { return };
+        self.by_connection.remove(&(session.connection, owner));
+        self.detached.insert((until, owner));
+        session.detached_until = Some(until);
+    }
+
+    /// The detached session that ends first.
+    pub(crate) fn first_detached(&self) -> Option<(MonotonicTime, Owner)> {
+        self.detached.first().copied()
+    }
+
+    /// The share partitions in which the member may hold locks.
+    pub(crate) fn used_partitions(&self, owner: Owner) -> Vec<ShareKey> {
+        let Some(session) = self.by_owner.get(&owner) else { return Vec::new() };
+        let used = session.partitions.iter().filter(|(_, partition)| partition.has_acquired);
+        used.map(|(id, _)| ShareKey { group: session.group.clone(), partition: *id }).collect()
+    }
+
+    pub(crate) fn remove(&mut self, owner: Owner, budget: &Budget) {
+        let Some(session) = self.by_owner.remove(&owner) else { return };
+        if let Some(until) = session.detached_until {
+            self.detached.remove(&(until, owner));
+        }
         self.by_connection.remove(&(session.connection, owner));
         if let Some(members) = self.by_name.get_mut(&session.group) {
             members.remove(&session.member);
@@ -191,7 +223,5 @@ impl Sessions {
             }
         }
         budget.release(session.account.as_deref(), Usage { sessions: 1, partitions: session.partitions.len() });
-        let used = session.partitions.iter().filter(|(_, partition)| partition.has_acquired);
-        used.map(|(id, _)| ShareKey { group: session.group.clone(), partition: *id }).collect()
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use odradek_model::{TopicId, TopicIdPartition};
-use odradek_share::{Attempt, ShareError};
+use odradek_share::ShareError;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     ShareAcknowledgePartitionData, ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
@@ -43,7 +43,7 @@ pub(crate) fn handle(
     }
     let stored = session.acknowledge(&acknowledgements, request.is_renew_ack);
     if epoch == CLOSING_EPOCH {
-        session.close(Attempt::Counted);
+        session.close();
     }
     response.acquisition_lock_timeout_ms = session.config.record_lock_duration_ms;
     let partitions: Vec<_> = acknowledgements.into_keys().collect();

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use odradek_groups::MAX_SHARE_PARTITIONS;
 use odradek_model::{TopicId, TopicIdPartition};
-use odradek_share::{Attempt, ShareError};
+use odradek_share::ShareError;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     AcquiredRecords, ShareAcquireMode, ShareFetchPartitionData, ShareFetchRequest, ShareFetchResponse,
@@ -67,7 +67,7 @@ pub(crate) fn handle(
     };
     let stored = session.acknowledge(&acknowledgements, request.is_renew_ack);
     if request.share_session_epoch == CLOSING_EPOCH {
-        session.close(Attempt::Counted);
+        session.close();
     }
     let quota = broker.client_quotas.consumer(context.connection, context.client_id());
     let max_bytes = (request.max_bytes.max(0) as usize)
@@ -145,7 +145,7 @@ fn update_session(
         Ok(partitions) if partitions.len() <= MAX_SHARE_PARTITIONS => Ok(partitions),
         refused => {
             // Clients open a new session after these errors.
-            session.close(Attempt::Refunded);
+            session.driver().call(|leader, now| leader.close_unused_session(session.id, now));
             Err(refused.err().unwrap_or(ShareError::SessionLimitReached))
         }
     }

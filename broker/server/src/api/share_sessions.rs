@@ -10,7 +10,7 @@ use odradek_model::{ShareGroupConfig, TopicIdPartition};
 use odradek_net::Flow;
 use odradek_replication_tasks::Replica;
 use odradek_security::acl::Operation;
-use odradek_share::{Acknowledgement, Attempt, SessionId, SessionRequest, ShareError};
+use odradek_share::{Acknowledgement, SessionId, SessionRequest, ShareError};
 use odradek_share_state::ShareKey;
 use odradek_wire::messages::{AcknowledgementBatch, NodeEndpoint, ShareLeaderIdAndEpoch};
 use odradek_wire::{ErrorCode, Text};
@@ -167,8 +167,8 @@ impl Session {
     }
 
     /// Releases the member's records.
-    pub(super) fn close(&self, attempt: Attempt) {
-        self.driver().call(|leader, now| leader.close_session(self.id, attempt, now));
+    pub(super) fn close(&self) {
+        self.driver().call(|leader, now| leader.close_session(self.id, now));
     }
 
     /// The current leader, if one of the error codes sends the client there (KIP-951). Adds its endpoint.

@@ -32,6 +32,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The clients of a silent broker connect again within this time, not all at once: 10,000 TLS handshakes take about 2 s of
 /// a processor.
 const RECONNECTION_TIME: Duration = Duration::from_millis(500);
+/// The pause between checks of a connection that is in use doubles up to this time, since a job can take hours. Clients give
+/// up on a silent broker by themselves after about as long.
+const MAX_IN_USE_PAUSE: Duration = Duration::from_secs(30);
 
 /// When clients have to connect again.
 #[derive(Debug, Default)]
@@ -43,22 +46,25 @@ pub(crate) struct Reconnections {
 }
 
 impl Reconnections {
-    /// Waits until the client has to connect again.
-    pub(crate) async fn must_reconnect(&self, client: &ConnectionContext) -> CloseReason {
+    /// Waits until the client has to connect again. A silent broker closes no connection while `is_in_use` returns true,
+    /// because workers of queues drop the acknowledgements that they were about to send when they lose a connection.
+    pub(crate) async fn must_reconnect(&self, client: &ConnectionContext, is_in_use: impl Fn() -> bool) -> CloseReason {
         let (mut is_isolated, mut broker_silent) = (self.is_isolated.subscribe(), self.broker_silent.subscribe());
-        loop {
+        let after_silence = async {
             // The senders live as long as the broker.
-            tokio::select! {
-                biased;
-                () = async { _ = is_isolated.wait_for(|is_isolated| *is_isolated).await } => return CloseReason::Isolated,
-                _ = broker_silent.changed() => {}
+            while broker_silent.changed().await.is_ok() && !client.reconnects_when_broker_silent() {}
+            sleep(RECONNECTION_TIME * u32::from(client.address.port()) / u32::from(u16::MAX)).await;
+            let mut pause = RESPONSE_TIME;
+            while is_in_use() {
+                sleep(pause).await;
+                pause = (pause * 2).min(MAX_IN_USE_PAUSE);
             }
-            if client.reconnects_when_broker_silent() {
-                break;
-            }
+        };
+        tokio::select! {
+            biased;
+            () = async { _ = is_isolated.wait_for(|is_isolated| *is_isolated).await } => CloseReason::Isolated,
+            () = after_silence => CloseReason::BrokerSilent,
         }
-        sleep(RECONNECTION_TIME * u32::from(client.address.port()) / u32::from(u16::MAX)).await;
-        CloseReason::BrokerSilent
     }
 }
 

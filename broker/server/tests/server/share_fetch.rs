@@ -9,9 +9,10 @@ use odradek_harness::wait_until_async;
 use odradek_metadata::BrokerState;
 use odradek_metadata::records::GroupSettingRecord;
 use odradek_model::{SHARE_STATE_TOPIC, TopicId, TopicIdPartition};
-use odradek_net::CloseReason;
+use odradek_net::{CloseReason, Service as _};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression};
 use odradek_server::broker::Broker;
+use odradek_server::dispatch::Dispatcher;
 use odradek_server::queues::client::{delete, execute, initialize, read};
 use odradek_share_state::{EpochOffset, LogEpochs, Operation, ShareKey, StartAt};
 use odradek_wire::messages::AcknowledgeType::{Accept, Release, Renew};
@@ -191,16 +192,22 @@ async fn a_lock_expires_unless_it_is_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_connection_that_the_client_closes_costs_an_attempt() {
+async fn only_a_connection_that_the_client_closes_ends_its_locks() {
     let queue = Queue::new(&[]).await;
     queue.add(1).await;
-    let reasons = [CloseReason::BrokerSilent, CloseReason::Client, CloseReason::Isolated, CloseReason::Io];
-    for (reason, count) in reasons.into_iter().zip([1, 1, 2, 2]) {
+    for (reason, count) in [(CloseReason::Client, 1), (CloseReason::Io, 2), (CloseReason::Isolated, 3)] {
         let mut worker = queue.worker(reason.name());
         assert_eq!(timeout(Duration::from_secs(20), worker.take()).await.unwrap(), [(0, 0, count)], "{reason:?}");
         worker.connection.end.close(reason);
     }
-    assert_eq!(queue.worker("last").take().await, [(0, 0, 3)]);
+    assert_eq!(acquired(&queue.worker("other").fetch(200).await), []);
+    let (mut returned, service) =
+        (queue.worker(CloseReason::Isolated.name()), Dispatcher::new(Arc::clone(&queue.broker)));
+    returned.epoch = 1;
+    for (kind, is_in_use) in [(Renew, true), (Accept, false)] {
+        assert_eq!(returned.acknowledge(0, 0, kind).await, ErrorCode::None);
+        assert_eq!(service.is_in_use(&returned.connection), is_in_use);
+    }
 }
 
 /// With two requests the broker no longer reads from the socket, and does not see its end at once.

@@ -115,6 +115,15 @@ impl SharePartition {
         State::Locked { owner, deadline: now.after(self.config.record_lock_duration_ms.into()) }
     }
 
+    /// When the last lock of a member ends, but not before `now`. `None` if the member has nothing to acknowledge.
+    pub(crate) fn held_until(&self, owner: Owner, now: Now) -> Option<MonotonicTime> {
+        let end = |range: &Range| match range.state {
+            State::Locked { deadline, .. } => deadline.max(now.monotonic),
+            _ => now.monotonic,
+        };
+        self.ranges.all().iter().filter(|range| range.is_held_by(owner)).map(end).max()
+    }
+
     pub(crate) fn next_expiry(&self) -> MonotonicTime {
         self.next_expiry
     }

@@ -7,7 +7,7 @@ use odradek_records::BatchOptions;
 use odradek_share_state::StateError;
 
 use super::queue::{ACCEPT, Queue, REJECT, RELEASE, RENEW, START};
-use crate::{Acknowledgement, Acquired, Attempt, Budget, Demand, Letter, Limits, OldestDue, ShareError};
+use crate::{Acknowledgement, Acquired, Budget, ClosedBy, Demand, Letter, Limits, OldestDue, ShareError};
 
 #[test]
 fn a_held_job_does_not_stop_the_jobs_behind_it() {
@@ -155,14 +155,17 @@ fn the_last_attempt_is_alone_in_its_response_and_survives_its_leader() {
 }
 
 #[test]
-fn unsent_responses_and_closes_by_the_broker_cost_no_attempt() {
+fn only_unsent_responses_cost_no_attempt() {
     let (mut queue, a) = Queue::new(1);
     queue.config.retry_backoff_ms = 1000;
     queue.fetch(a, 1);
     queue.leader.give_back(a, &queue.key, &[Acquired { first: 0, last: 0, delivery_count: 1 }], queue.now);
     assert_eq!(queue.fetch(a, 1), [(0, 0, 1)]);
-    for (attempt, count) in [(Attempt::Refunded, 1), (Attempt::Counted, 2)] {
-        queue.leader.connection_closed(1, attempt, queue.now);
+    for (is_lost, count) in [(true, 1), (false, 2)] {
+        if is_lost {
+            queue.leader.responses_lost(1, queue.now);
+        }
+        queue.leader.connection_closed(1, ClosedBy::Client, queue.now);
         let a = queue.join("a");
         assert_eq!(queue.fetch(a, 1), [(0, 0, count)]);
     }

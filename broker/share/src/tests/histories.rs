@@ -13,10 +13,10 @@ use odradek_share_state::{Loaded, Operation, ShareState, StateChange, Writer};
 
 use super::log::Log;
 use super::queue::{ACCEPT, REJECT, RELEASE, RENEW, START, default_config};
-use crate::messages::Owner;
+use crate::messages::{Attempt, Owner};
 use crate::partition::{Context, NextRead, SharePartition};
 use crate::planted::Planted;
-use crate::{Acknowledgement, Attempt, Budget, Demand, Limits, Now, PlantedBug, ReadPlan};
+use crate::{Acknowledgement, Budget, Demand, Limits, Now, PlantedBug, ReadPlan};
 
 /// A lock lasts two steps, so that a renewal matters.
 const STEP_MS: i64 = 1000;

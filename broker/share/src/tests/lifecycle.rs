@@ -6,7 +6,7 @@ use std::sync::Arc;
 use odradek_share_state::{ShareState, StateError};
 
 use super::queue::{ACCEPT, Queue, RELEASE, partition, request};
-use crate::{Attempt, Budget, Demand, Limits, SessionRequest, ShareError};
+use crate::{Budget, ClosedBy, Demand, Limits, SessionRequest, ShareError};
 
 #[test]
 fn a_session_takes_only_its_next_epoch_from_its_own_account() {
@@ -29,11 +29,41 @@ fn locks_outlive_a_replaced_connection_and_a_forgotten_partition_but_not_the_ses
     queue.fetch(old, 1);
     let new = queue.leader.session(&SessionRequest { connection: 2, ..request("a", 0) }).unwrap();
     assert_eq!(queue.leader.update_session(new, &[], &[]), Ok(vec![]));
-    queue.leader.connection_closed(1, Attempt::Counted, queue.now);
-    queue.leader.close_session(old, Attempt::Counted, queue.now);
+    queue.leader.connection_closed(1, ClosedBy::Client, queue.now);
+    queue.leader.close_session(old, queue.now);
     assert_eq!((queue.plan(old), queue.counts().locked), (Err(ShareError::SessionNotFound), 1));
-    queue.leader.close_session(new, Attempt::Counted, queue.now);
+    queue.leader.close_session(new, queue.now);
     assert_eq!((queue.counts().locked, queue.budget.sessions()), (0, 0));
+}
+
+#[test]
+fn locks_outlive_a_connection_that_the_broker_closes() {
+    // A client either continues its session or opens it again.
+    for epoch in [0, 1] {
+        let (mut queue, a) = Queue::new(2);
+        queue.fetch(a, 2);
+        queue.leader.connection_closed(1, ClosedBy::Broker, queue.now);
+        queue.sleep(29_000);
+        let b = queue.join("b");
+        assert_eq!(queue.fetch(b, 2), []);
+        let a = queue.leader.session(&SessionRequest { connection: 2, ..request("a", epoch) }).unwrap();
+        queue.acknowledge(a, 0, 0, &[ACCEPT]).unwrap();
+        queue.sleep(600_000);
+        queue.leader.close_unused_session(a, queue.now);
+        assert_eq!([1, 2].map(|connection| queue.leader.holds_jobs(connection, queue.now)), [false, true]);
+    }
+}
+
+#[test]
+fn the_session_of_a_worker_that_does_not_return_ends_after_its_locks() {
+    let (mut queue, a) = Queue::new(1);
+    queue.fetch(a, 1);
+    queue.join("without jobs");
+    queue.leader.connection_closed(1, ClosedBy::Broker, queue.now);
+    queue.sleep(89_999);
+    assert_eq!(queue.budget.sessions(), 1);
+    queue.sleep(1);
+    assert_eq!((queue.budget.sessions(), queue.leader.keys().count(), queue.leader.next_deadline()), (0, 0, None));
 }
 
 #[test]
@@ -50,7 +80,7 @@ fn sessions_and_their_partitions_are_limited() {
         assert_eq!(queue.leader.update_session(a, &[partition(2)], &[]), Err(ShareError::SessionLimitReached));
         order.swap(0, 1);
         assert_eq!(queue.leader.update_session(a, &[], &[]), Ok(order));
-        queue.leader.connection_closed(1, Attempt::Counted, queue.now);
+        queue.leader.connection_closed(1, ClosedBy::Client, queue.now);
     }
 }
 

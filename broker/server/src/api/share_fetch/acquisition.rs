@@ -99,8 +99,9 @@ impl Fetch {
         loop {
             let (config, is_last) = (group_config(&broker.queues, &self.session.group), Instant::now() >= deadline);
             let result = Acquisition { lock_duration_ms: config.record_lock_duration_ms, ..Acquisition::default() };
-            // A broker that stops could not take the acknowledgements.
-            if self.partitions.is_empty() || self.max_records <= 0 || self.stopping.is_cancelled() {
+            // A broker that stops, or a connection that closes, could not take the acknowledgements.
+            let is_ending = self.stopping.is_cancelled() || self.connection.is_closing();
+            if self.partitions.is_empty() || self.max_records <= 0 || is_ending {
                 return result;
             }
             // Measuring would open delayed batches outside the rate for such reads.

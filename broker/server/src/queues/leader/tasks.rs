@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use odradek_net::CloseReason;
 use odradek_net::connection_end::ConnectionEnd;
-use odradek_share::Attempt;
+use odradek_share::ClosedBy;
 use tokio::runtime::Handle;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
@@ -85,16 +85,20 @@ pub(crate) fn watch_connection(queues: &Arc<Queues>, end: &Arc<ConnectionEnd>) {
     }
 }
 
-/// A delivery counts only if its record may have ended the worker.
+/// Whether a worker has jobs that it will acknowledge on this connection.
+pub(crate) fn holds_jobs(queues: &Arc<Queues>, end: &ConnectionEnd) -> bool {
+    end.is_watched() && Driver::all(queues).any(|driver| driver.call(|leader, now| leader.holds_jobs(end.id(), now)))
+}
+
 fn close_sessions(queues: &Arc<Queues>, end: &ConnectionEnd, reason: CloseReason) {
     let is_by_client = matches!(reason, CloseReason::Client | CloseReason::Truncated | CloseReason::Io);
-    let attempt = if is_by_client { Attempt::Counted } else { Attempt::Refunded };
+    let closed_by = if is_by_client { ClosedBy::Client } else { ClosedBy::Broker };
     for driver in Driver::all(queues) {
         driver.call(|leader, now| {
             if end.has_lost_response() {
                 leader.responses_lost(end.id(), now);
             }
-            leader.connection_closed(end.id(), attempt, now);
+            leader.connection_closed(end.id(), closed_by, now);
         });
     }
 }
