@@ -2,10 +2,12 @@
 //! The leader's entry for one share partition. It loads the stored state, tracks the calls in flight and their retries,
 //! and holds the requests that are waiting.
 
+mod epoch_change;
+
 use std::sync::Arc;
 
 use odradek_model::{Account, LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig};
-use odradek_share_state::{Operation, Outcome, Payer, ShareKey, StateError, StateResult};
+use odradek_share_state::{Operation, Outcome, Payer, ShareKey, ShareState, StateError, StateResult};
 
 use crate::budget::Budget;
 use crate::messages::{AT_ONCE, Effect, Letter, NEVER, Now, ShareError, Ticket};
@@ -62,6 +64,8 @@ impl<T> Call<T> {
 enum StateCall<W> {
     Read,
     Write(Vec<W>),
+    /// The load that completes a change of the leader epoch.
+    Reload,
 }
 
 #[derive(Debug)]
@@ -93,6 +97,9 @@ pub(crate) struct Entry<W> {
     /// The account whose share contains `reserved_ranges`.
     pub(crate) account: Account,
     state_call: Call<StateCall<W>>,
+    /// During a change of the leader epoch, the result of the last write in the old epoch. It is smaller than the ranges
+    /// in memory, and exists only until the load.
+    expected_state: Option<Box<ShareState>>,
     letter_call: Call<Vec<Letter>>,
 }
 
@@ -111,6 +118,7 @@ impl<W> Entry<W> {
             reserved_ranges: 0,
             account: Account::COMMON,
             state_call: Call::new(),
+            expected_state: None,
             letter_call: Call::new(),
         }
     }
@@ -148,6 +156,9 @@ impl<W> Entry<W> {
 
     /// Starts the calls that are due, and wakes fetches. Returns the next deadline, or `None` if the entry is idle.
     pub(crate) fn advance(&mut self, key: &ShareKey, outbox: &mut Outbox<W>, now: Now) -> Option<MonotonicTime> {
+        if self.is_changing_epoch() {
+            return Some(self.advance_epoch_change(key, outbox, now));
+        }
         let is_kept = now.monotonic < self.keep_until;
         let partition = match &mut self.phase {
             Phase::Loading(_) => return Some(NEVER),
@@ -215,6 +226,9 @@ impl<W> Entry<W> {
         self.state_call.record_outcome(result.is_ok(), MAX_STATE_RETRY_MS, now);
         if let StateCall::Write(waiters) = call {
             partition.finish_write(result.is_ok());
+            if result.is_err() {
+                self.expected_state = None;
+            }
             if result == Err(StateError::Full) {
                 // Only their letters remove archiving ranges. Otherwise each would wait for the other.
                 partition.allow_letters();
@@ -222,6 +236,8 @@ impl<W> Entry<W> {
             outbox.answer(waiters, result.map_err(ShareError::State));
         }
         match result {
+            // Workers get no jobs before this write succeeds, so they might never make room for it.
+            Err(StateError::Full) if partition.is_changing_epoch => Err(StateError::Full),
             // A full coordinator has not fenced the writer, and only workers can make room.
             Ok(()) | Err(StateError::Full) => {
                 if self.validated < self.validation_wanted {

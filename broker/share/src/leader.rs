@@ -16,7 +16,7 @@ use crate::messages::{
 };
 use crate::offer::{Offer, ReadPlan};
 use crate::partition::{Context, NextRead, SharePartition};
-use crate::planted::Planted;
+use crate::planted::{Planted, PlantedBug};
 use crate::sessions::Sessions;
 
 /// A share partition is unloaded this long after its last fetch: longer than the restart of a worker.
@@ -40,7 +40,8 @@ pub struct ShareLeader<W> {
     entries: BTreeMap<ShareKey, Entry<W>>,
     /// At most one for each entry. It may be earlier than needed.
     timers: BTreeSet<(MonotonicTime, ShareKey)>,
-    loads: usize,
+    /// The loads in flight that create an entry. A loaded entry has at most one call, even while its epoch changes.
+    loads: BTreeSet<Ticket>,
     fetch_loads: FetchLoads,
     outbox: Outbox<W>,
     counters: Counters,
@@ -54,7 +55,7 @@ impl<W> ShareLeader<W> {
             sessions: Sessions::default(),
             entries: BTreeMap::new(),
             timers: BTreeSet::new(),
-            loads: 0,
+            loads: BTreeSet::new(),
             fetch_loads: FetchLoads::default(),
             outbox: Outbox { effects: Vec::new(), tickets: Ticket::default() },
             counters: Counters::default(),
@@ -63,7 +64,7 @@ impl<W> ShareLeader<W> {
 
     /// Switches a planted bug on in the share partitions that are loaded from now on.
     #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: crate::PlantedBug) {
+    pub fn plant(&mut self, bug: PlantedBug) {
         self.context.planted.bug = Some(bug);
     }
 
@@ -246,7 +247,7 @@ impl<W> ShareLeader<W> {
         let Some(added) = self.sessions.partition(id, key)?.and_then(|partition| partition.added) else {
             return Ok(None);
         };
-        let entry = self.load(Some(id), key, log, config)?;
+        let entry = self.load(Some(id), key, log, config, now)?;
         entry.keep_until = now.after(IDLE_TIMEOUT_MS);
         entry.validation_wanted = entry.validation_wanted.max(added);
         // A group is empty during a reset. So if this leader has missed one, the next member finds out here.
@@ -324,7 +325,9 @@ impl<W> ShareLeader<W> {
         config: &Arc<ShareGroupConfig>,
         now: Now,
     ) -> Result<Option<Counts>, ShareError> {
-        self.load(None, key, log, config)?;
+        if self.load(None, key, log, config, now)?.is_changing_epoch() {
+            return Ok(None);
+        }
         Ok(self.change(key, now, |partition| partition.counts(log, now)))
     }
 
@@ -337,7 +340,9 @@ impl<W> ShareLeader<W> {
 
     /// Completes an [`Effect::Load`].
     pub fn loaded(&mut self, key: &ShareKey, ticket: Ticket, result: Result<Loaded, StateError>, now: Now) {
-        self.loads = self.loads.saturating_sub(1);
+        if !self.loads.remove(&ticket) {
+            return self.reloaded(key, ticket, result.as_ref(), now);
+        }
         let Some(entry) =
             self.entries.get_mut(key).filter(|entry| matches!(entry.phase, Phase::Loading(load) if load == ticket))
         else {
@@ -353,6 +358,17 @@ impl<W> ShareLeader<W> {
         };
         self.outbox.effects.push(Effect::Wake(key.clone()));
         self.advance(key, now);
+    }
+
+    fn reloaded(&mut self, key: &ShareKey, ticket: Ticket, result: Result<&Loaded, &StateError>, now: Now) {
+        match self.entries.get_mut(key).and_then(|entry| entry.complete_reload(ticket, result, now)) {
+            Some(true) => {
+                self.outbox.effects.push(Effect::Wake(key.clone()));
+                self.advance(key, now);
+            }
+            Some(false) => self.unload(key, ShareError::NotLeader),
+            None => {}
+        }
     }
 
     /// Completes an [`Effect::Execute`].
@@ -393,16 +409,31 @@ impl<W> ShareLeader<W> {
     ) {
         let (mut lost, mut changed) = (Vec::new(), Vec::new());
         for (key, entry) in &self.entries {
-            match current(key).filter(|(leader_epoch, _)| *leader_epoch <= entry.leader_epoch) {
-                Some((_, config)) => changed.extend((entry.config != config).then(|| (key.clone(), config))),
+            match current(key) {
+                Some((leader_epoch, config)) => {
+                    if leader_epoch > entry.leader_epoch || entry.config != config {
+                        changed.push((key.clone(), leader_epoch, config));
+                    }
+                }
                 None => lost.push(key.clone()),
             }
         }
         for key in lost {
             self.unload(&key, ShareError::NotLeader);
         }
-        for (key, config) in changed {
+        for (key, leader_epoch, config) in changed {
+            self.follow_leader_epoch(&key, leader_epoch, now);
             self.configure(&key, &config, now);
+        }
+    }
+
+    /// Moves an entry of an earlier leader epoch to this one, or unloads it if that loses nothing.
+    fn follow_leader_epoch(&mut self, key: &ShareKey, leader_epoch: LeaderEpoch, now: Now) {
+        let Some(entry) = self.entries.get_mut(key).filter(|entry| entry.leader_epoch < leader_epoch) else { return };
+        if !self.context.planted.has(PlantedBug::LocksEndWithLeaderEpoch) && entry.begin_epoch_change(leader_epoch) {
+            self.advance(key, now);
+        } else {
+            self.unload(key, ShareError::NotLeader);
         }
     }
 
@@ -422,14 +453,18 @@ impl<W> ShareLeader<W> {
         key: &ShareKey,
         log: LogView,
         config: &Arc<ShareGroupConfig>,
+        now: Now,
     ) -> Result<&mut Entry<W>, ShareError> {
-        if self.entries.get(key).is_none_or(|entry| entry.leader_epoch < log.leader_epoch) {
-            self.unload(key, ShareError::NotLeader);
+        let is_current = self.entries.get(key).is_some_and(|entry| entry.leader_epoch >= log.leader_epoch);
+        if !is_current {
+            self.follow_leader_epoch(key, log.leader_epoch, now);
+        }
+        if !is_current && !self.contains(key) {
             let ticket = self.outbox.tickets.issue();
-            if self.loads >= MAX_LOADS || session.is_some_and(|id| !self.admit_load(id, key, ticket)) {
+            if self.loads.len() >= MAX_LOADS || session.is_some_and(|id| !self.admit_load(id, key, ticket)) {
                 return Err(ShareError::State(StateError::Unavailable));
             }
-            self.loads += 1;
+            self.loads.insert(ticket);
             self.outbox.effects.push(Effect::Load { key: key.clone(), ticket, leader_epoch: log.leader_epoch });
             self.entries.insert(key.clone(), Entry::new(ticket, log.leader_epoch, config.clone()));
         }
@@ -438,8 +473,8 @@ impl<W> ShareLeader<W> {
         entry.configure(config);
         match &mut entry.phase {
             Phase::Failed(error) => return Err(ShareError::State(*error)),
-            Phase::Loaded(partition) => partition.follow_log_start(log.start),
-            Phase::Loading(_) => {}
+            Phase::Loaded(partition) if !partition.is_changing_epoch => partition.follow_log_start(log.start),
+            Phase::Loaded(_) | Phase::Loading(_) => {}
         }
         Ok(entry)
     }

@@ -39,6 +39,8 @@ pub(crate) struct SharePartition {
     pub(crate) writer: Writer,
     /// The client that fetched last. While dead letters are pending, only a client that causes another one replaces it.
     pub(crate) payer: Payer,
+    /// Whether the log has a later leader epoch than `writer`. It may then contain other records, and must not be used.
+    pub(crate) is_changing_epoch: bool,
     context: Context,
     ranges: Ranges,
     /// No record above the start that was handed out has a later timestamp.
@@ -89,6 +91,7 @@ impl SharePartition {
             config,
             writer: loaded.writer,
             payer: loaded.state.payer.clone(),
+            is_changing_epoch: false,
             context,
             ranges: Ranges::new(list, loaded.state.end_offset),
             largest_timestamp: loaded.state.largest_timestamp,
@@ -176,6 +179,11 @@ impl SharePartition {
         let totals = self.totals();
         let is_needed = totals.archiving_records > 0 || totals.waiting_ranges > GUARANTEED_RANGES;
         if is_needed { self.payer.clone() } else { Payer::default() }
+    }
+
+    /// Makes the next write name every offset, so that it alone determines the stored ranges.
+    pub(crate) fn mark_all_dirty(&mut self) {
+        self.ranges.mark_dirty(self.ranges.start(), self.ranges.end() - 1);
     }
 
     fn stored_form(&self, range: &Range) -> StoredRange {

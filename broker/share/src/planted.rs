@@ -16,6 +16,8 @@ pub enum PlantedBug {
     OwnerNotChecked,
     /// An acknowledgement after the expiry of its lock is rejected, although no other member has received the record.
     LateAcceptRefused,
+    /// A new leader epoch ends all locks, although the same broker still leads the partition.
+    LocksEndWithLeaderEpoch,
     /// A dead letter that could not be written counts as written.
     DeadLetterDropped,
     /// Delayed ranges are joined across a locked range.

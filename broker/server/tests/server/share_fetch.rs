@@ -375,6 +375,21 @@ async fn a_new_leader_with_a_shorter_log_delivers_its_new_jobs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_reassignment_that_keeps_the_leader_keeps_the_locks() {
+    let cluster = replicated_cluster::Cluster::with(&[0, 1], &[], &[("min.insync.replicas", "1")]);
+    assert_eq!(cluster.produce(0, "running", -1).await, 0);
+    let mut a = start_group(&cluster, EpochOffset::EARLIEST).await;
+    assert_eq!(a.take().await, [(0, 0, 1)]);
+    let epoch = cluster.shared.partition().leader_epoch;
+    cluster.reassign(&[0]);
+    assert!(cluster.shared.partition().leader_epoch > epoch);
+    assert_eq!(cluster.produce(0, "next", -1).await, 0);
+    assert_eq!(a.take().await, [(1, 1, 1)]);
+    assert_eq!(a.acknowledge(0, 1, Accept).await, ErrorCode::None);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn read_committed_skips_aborted_jobs() {
     let cluster = with_producer().await;
     let (name, value) = ("share.isolation.level".into(), Some("read_committed".into()));

@@ -32,7 +32,7 @@ struct Acquisition<'a> {
 
 impl SharePartition {
     pub(crate) fn acquire(&mut self, owner: Owner, offer: &Offer, demand: &mut Demand, now: Now) -> Vec<Acquired> {
-        if offer.plan.leader_epoch != self.writer.leader_epoch || demand.is_met() {
+        if offer.plan.leader_epoch != self.writer.leader_epoch || self.is_changing_epoch || demand.is_met() {
             return Vec::new();
         }
         let mut acquisition = Acquisition {

@@ -32,7 +32,7 @@ pub(crate) enum NextRead {
 impl SharePartition {
     pub(crate) fn next_read(&mut self, log_end: Offset, now: Now) -> NextRead {
         let (mut until, mut is_at_range_limit) = (NEVER, false);
-        if self.spare_locks() <= 0 {
+        if self.spare_locks() <= 0 || self.is_changing_epoch {
             return NextRead::Wait { until, is_at_range_limit };
         }
         while self.config.delay_by_timestamp && self.spare_waiting_ranges() <= 0 && self.join_closest(now) {}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use odradek_share_state::{ShareState, StateError};
 
 use super::queue::{ACCEPT, Queue, RELEASE, partition, request};
-use crate::{Budget, ClosedBy, Demand, Limits, SessionRequest, ShareError};
+use crate::{Budget, ClosedBy, Demand, Effect, Limits, PlantedBug, SessionRequest, ShareError};
 
 #[test]
 fn a_session_takes_only_its_next_epoch_from_its_own_account() {
@@ -118,13 +118,13 @@ fn a_reset_is_found_by_an_invalidation_a_new_session_or_a_write() {
 }
 
 #[test]
-fn a_new_leader_epoch_answers_all_waiters_and_ignores_earlier_reads() {
+fn a_lost_leadership_answers_all_waiters_and_ignores_earlier_reads() {
     let (mut queue, a) = Queue::new(3);
     queue.fetch(a, 2);
     let (plan, mut demand) = (queue.plan(a).unwrap().unwrap(), Demand::new(9, true));
     queue.send(a, 0, 0, &[ACCEPT]);
     queue.send(a, 1, 1, &[ACCEPT]);
-    queue.leader.refresh(queue.now, |_| Some((1, Arc::new(queue.config.clone()))));
+    queue.leader.refresh(queue.now, |_| None);
     queue.settle();
     assert_eq!(queue.answers, [Err(ShareError::NotLeader); 2]);
     queue.writer.leader_epoch = 1;
@@ -132,6 +132,64 @@ fn a_new_leader_epoch_answers_all_waiters_and_ignores_earlier_reads() {
     assert_eq!(queue.leader.acquire(a, &queue.key, &queue.log.read(plan, &demand), &mut demand, queue.now), []);
     queue.writer.leader_epoch = 0;
     assert_eq!(queue.plan(a), Err(ShareError::NotLeader));
+}
+
+fn raise_leader_epoch(queue: &mut Queue, leader_epoch: i32) {
+    queue.leader.refresh(queue.now, |_| Some((leader_epoch, Arc::new(queue.config.clone()))));
+}
+
+/// Carries out only the write with which a change of the leader epoch begins.
+fn store_in_old_epoch(queue: &mut Queue) {
+    let Some(Effect::Execute { key, ticket, operation }) = queue.leader.take_effects().pop() else {
+        panic!("no write")
+    };
+    let result = queue.execute(operation);
+    queue.leader.executed(&key, ticket, result, queue.now);
+}
+
+#[test]
+fn locks_outlive_a_new_leader_epoch_of_the_same_broker() {
+    for is_planted in [false, true] {
+        let (mut queue, a) = Queue::new(2);
+        if is_planted {
+            queue.leader.plant(PlantedBug::LocksEndWithLeaderEpoch);
+        }
+        queue.fetch(a, 1);
+        queue.store_error = Some(StateError::Unavailable);
+        raise_leader_epoch(&mut queue, 1);
+        queue.settle();
+        queue.store_error = None;
+        queue.sleep(1000);
+        let b = queue.join("b");
+        assert_eq!(queue.drain(b) == [1], !is_planted);
+        assert_eq!(queue.acknowledge(a, 0, 0, &[ACCEPT]).is_ok(), !is_planted);
+    }
+}
+
+#[test]
+fn an_accept_during_a_change_of_epoch_counts_only_if_the_stored_state_is_unchanged() {
+    for event in ["next epoch", "failed load", "shorter log", "other leader", "reset"] {
+        let (mut queue, a) = Queue::new(3);
+        queue.fetch(a, 2);
+        let (plan, mut demand) = (queue.plan(a).unwrap().unwrap(), Demand::new(9, true));
+        raise_leader_epoch(&mut queue, 2);
+        store_in_old_epoch(&mut queue);
+        assert_eq!(queue.leader.acquire(a, &queue.key, &queue.log.read(plan, &demand), &mut demand, queue.now), []);
+        queue.send(a, 1, 1, &[ACCEPT]);
+        match event {
+            "next epoch" => raise_leader_epoch(&mut queue, 3),
+            "failed load" => queue.store_error = Some(StateError::Unavailable),
+            "shorter log" => queue.stored.cut(1),
+            "other leader" => queue.stored.ranges[0].delivery_count += 1,
+            _ => queue.writer.state_epoch += 1,
+        }
+        queue.settle();
+        queue.store_error = None;
+        queue.sleep(1000);
+        let is_kept = matches!(event, "next epoch" | "failed load");
+        let expected = if is_kept { (Ok(()), vec![2]) } else { (Err(ShareError::NotLeader), vec![0, 1, 2]) };
+        assert_eq!((queue.answers.pop().unwrap(), queue.drain(a)), expected, "{event}");
+    }
 }
 
 #[test]

@@ -94,6 +94,7 @@ impl Queue {
             for effect in effects {
                 match effect {
                     Effect::Load { key, ticket, leader_epoch } => {
+                        self.writer.leader_epoch = self.writer.leader_epoch.max(leader_epoch);
                         let loaded =
                             Loaded { writer: Writer { leader_epoch, ..self.writer }, state: self.stored.clone() };
                         self.leader.loaded(&key, ticket, self.store_error.map_or(Ok(loaded), Err), self.now);
@@ -113,7 +114,7 @@ impl Queue {
         }
     }
 
-    fn execute(&mut self, operation: Operation) -> StateResult {
+    pub(super) fn execute(&mut self, operation: Operation) -> StateResult {
         let Operation::Write { writer, change, .. } = operation else {
             let Writer { state_epoch, leader_epoch, .. } = self.writer;
             let summary =
