@@ -84,6 +84,7 @@ pub(crate) fn handle(
         session,
         partitions,
         max_records: if allowance.is_some() { request.max_records } else { 0 },
+        batch_size: request.batch_size,
         is_record_limit: request.share_acquire_mode == ShareAcquireMode::RecordLimit as i8,
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,

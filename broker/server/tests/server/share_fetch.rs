@@ -163,6 +163,17 @@ async fn a_response_has_only_the_batches_of_its_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn acquired_ranges_end_at_the_first_border_after_the_batch_size() {
+    let queue = Queue::new(&[]).await;
+    for jobs in [3, 3, 4, 1] {
+        queue.add(jobs).await;
+    }
+    let mut a = queue.worker("a");
+    let request = ShareFetchRequest { batch_size: 4, ..a.request(LONG_WAIT_MS) };
+    assert_eq!(acquired(&a.send(&request).await), [(0, 5, 1), (6, 9, 1), (10, 10, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_locks_nothing_while_it_waits_for_min_bytes() {
     let queue = Queue::new(&[]).await;
     let (mut a, mut b) = (queue.worker("a"), queue.worker("b"));

@@ -38,6 +38,8 @@ pub(super) struct Fetch {
     pub(super) session: Session,
     pub(super) partitions: Vec<TopicIdPartition>,
     pub(super) max_records: i32,
+    /// The number of offsets that the client prefers in each acquired range.
+    pub(super) batch_size: i32,
     pub(super) is_record_limit: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
@@ -232,6 +234,11 @@ impl Pass<'_> {
             let (records, file) =
                 found.records_of(&acquired, &read.log, |file| broker.limits.fetches.hold_file(account, file));
             self.result.bytes += records.len();
+            let acquired = if self.fetch.is_record_limit {
+                acquired
+            } else {
+                found.split_at_batches(acquired, self.fetch.batch_size.into())
+            };
             self.result.deliveries.insert(partition, Delivery { replica: read.log.replica, acquired, records, file });
         }
         Ok(())

@@ -163,6 +163,24 @@ impl Read {
 }
 
 impl Found {
+    /// Splits ascending ranges at the borders of batches, each time that a part has reached `batch_size` offsets.
+    pub(super) fn split_at_batches(&self, acquired: Vec<Acquired>, batch_size: i64) -> Vec<Acquired> {
+        if batch_size <= 0 || acquired.iter().all(|range| range.last - range.first < batch_size) {
+            return acquired;
+        }
+        let (mut borders, mut parts) = (self.batches.iter().map(|(first, _, _)| *first).peekable(), Vec::new());
+        for mut rest in acquired {
+            while let Some(border) = borders.next_if(|border| *border <= rest.last) {
+                if border - rest.first >= batch_size {
+                    parts.push(Acquired { last: border - 1, ..rest });
+                    rest.first = border;
+                }
+            }
+            parts.push(rest);
+        }
+        parts
+    }
+
     /// The batches that have these ascending records. A long run is sent from the file, so that the response needs
     /// little memory however slowly the client receives it, unless `hold_file` returns `None`.
     pub(super) fn records_of(
