@@ -33,6 +33,8 @@ spec:
   config:
     # Workers also get the jobs that were written before the first of them started.
     share.auto.offset.reset: earliest
+    # A worker gets no more jobs than it asks for, even if the producer wrote them in one batch.
+    share.acquire.mode: record_limit
     share.retry.backoff.ms: 1000
     errors.deadletterqueue.topic.name: dlq.emails
 ---

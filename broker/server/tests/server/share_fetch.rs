@@ -174,6 +174,16 @@ async fn acquired_ranges_end_at_the_first_border_after_the_batch_size() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_can_impose_the_record_limit_on_its_clients() {
+    let queue = Queue::new(&[]).await;
+    queue.set("share.acquire.mode", "record_limit").await;
+    queue.add(40).await;
+    let mut a = queue.worker("a");
+    let request = ShareFetchRequest { max_records: 1, ..a.request(LONG_WAIT_MS) };
+    assert_eq!(acquired(&a.send(&request).await), [(0, 0, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_locks_nothing_while_it_waits_for_min_bytes() {
     let queue = Queue::new(&[]).await;
     let (mut a, mut b) = (queue.worker("a"), queue.worker("b"));

@@ -22,6 +22,12 @@ pub(super) const SETTINGS: &[GroupSetting] = &[
         "",
         "The topic for records that are rejected or have no attempts left. Without one they are skipped.",
     )),
+    group_only(obeyed(
+        "share.acquire.mode",
+        SettingKind::OneOf(&["batch_optimized", "record_limit"]),
+        "batch_optimized",
+        "With record_limit, no member gets more records than it asks for. In Kafka only clients have this setting.",
+    )),
     GroupSetting {
         name: "share.assignment.interval.ms",
         default: obeyed(
@@ -273,6 +279,8 @@ pub struct ShareGroupConfig {
     pub delivery_count_limit: i16,
     /// `share.partition.max.record.locks`: 100 to 10,000.
     pub max_record_locks: i32,
+    /// `share.acquire.mode`.
+    pub is_record_limit: bool,
     /// `share.isolation.level`.
     pub read_committed: bool,
     /// `share.renew.acknowledge.enable`.
@@ -305,6 +313,7 @@ impl ShareGroupConfig {
             record_lock_duration_ms: number("share.record.lock.duration.ms"),
             delivery_count_limit: i16::try_from(number("share.delivery.count.limit")).unwrap_or(i16::MAX),
             max_record_locks: number("share.partition.max.record.locks"),
+            is_record_limit: text("share.acquire.mode") == "record_limit",
             read_committed: text("share.isolation.level") == "read_committed",
             renew_enabled: text("share.renew.acknowledge.enable") == "true",
             retry_backoff_ms: number("share.retry.backoff.ms"),

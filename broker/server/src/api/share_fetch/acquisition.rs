@@ -110,8 +110,8 @@ impl Fetch {
             measures &= !config.delay_by_timestamp;
             let mut pass = Pass {
                 fetch: self,
+                demand: Demand::new(self.max_records, self.is_record_limit || config.is_record_limit),
                 config,
-                demand: Demand::new(self.max_records, self.is_record_limit),
                 subscription: Subscription::new(self.session.driver()),
                 missing_bytes: (measures && !is_last).then_some(self.min_bytes),
                 read_bytes: 0,
