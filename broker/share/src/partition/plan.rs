@@ -19,6 +19,9 @@ const MAX_READ_GAP: i64 = 100;
 const MAX_READ_RANGES: usize = 500;
 /// How often a waiting fetch looks whether other share partitions have freed ranges, or the wall clock has jumped.
 const RECHECK_INTERVAL_MS: i64 = 1000;
+/// Ranges are halved after this number of attempts at the latest, which is half of Kafka's highest limit. With a limit of
+/// 1,000, a poison record would otherwise take its whole batch through 500 attempts.
+const MAX_ATTEMPTS_AS_BATCH: i16 = 13;
 
 pub(crate) enum NextRead {
     Ready(ReadPlan),
@@ -111,11 +114,13 @@ impl SharePartition {
         if self.is_last_attempt(range) {
             return Some(1);
         }
-        (range.delivery_count >= ((self.config.delivery_count_limit + 1) / 2).max(2)).then(|| (range.offsets() + 1) / 2)
+        (range.delivery_count >= ((self.config.delivery_count_limit + 1) / 2).clamp(2, MAX_ATTEMPTS_AS_BATCH))
+            .then(|| (range.offsets() + 1) / 2)
     }
 
+    /// False for a first attempt, even if it is the only one: those records are under no suspicion.
     pub(super) fn is_last_attempt(&self, range: &Range) -> bool {
-        range.delivery_count >= self.config.delivery_count_limit - 1
+        range.delivery_count >= (self.config.delivery_count_limit - 1).max(1)
     }
 
     pub(super) fn spare_locks(&self) -> i64 {

@@ -139,6 +139,20 @@ fn a_poison_job_takes_no_other_to_the_dead_letters() {
 }
 
 #[test]
+fn a_job_can_have_one_attempt_or_a_thousand() {
+    for (limit, as_batch) in [(1, 1), (1000, 13)] {
+        let (mut queue, a) = Queue::new(2);
+        queue.config.delivery_count_limit = limit;
+        for count in 1..=limit {
+            let last = i64::from(count <= as_batch);
+            assert_eq!(queue.fetch(a, 9), [(0, last, count)]);
+            queue.acknowledge(a, 0, last, &[RELEASE]).unwrap();
+        }
+        assert_eq!(queue.letter_attempts[0][0].delivery_count, limit);
+    }
+}
+
+#[test]
 fn the_last_attempt_is_alone_in_its_response_and_survives_its_leader() {
     let (mut queue, a) = Queue::new(2);
     queue.config.delivery_count_limit = 2;

@@ -375,7 +375,7 @@ fn long_random_histories_are_correct() {
         };
         let delays: Vec<_> = (0..25).map(|_| (random(2) * random(12)) as i64).collect();
         let setup = Setup::new(&delays, 2 + random(5), None);
-        let mut world = World::new(&setup, 2 + random(5) as i16, 500 * random(2) as i32);
+        let mut world = World::new(&setup, 1 + random(6) as i16, 500 * random(2) as i32);
         for _ in 0..random(300) {
             let holder = |job: &Job| job.lock.map(|lock| lock.0).or(job.last_owner);
             let held: Vec<_> =

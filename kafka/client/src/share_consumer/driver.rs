@@ -43,6 +43,8 @@ const IDLE_TICK: Duration = Duration::from_millis(250);
 const JOIN_INTERVAL: Duration = Duration::from_millis(100);
 /// A job without a caller is kept for this part of its lock, so that the next caller has most of it.
 const KEPT_PART: u32 = 3;
+/// That part of a lock of one minute. Locks can last for hours, while other workers could run the job.
+const MAX_KEPT_TIME: Duration = Duration::from_secs(20);
 /// The first version of ShareFetch and ShareAcknowledge that renews locks (KIP-1222).
 const RENEW_VERSION: i16 = 2;
 /// For a response to ShareAcknowledge: 2,000 partitions with an error message each.
@@ -329,8 +331,11 @@ impl Call {
                     partitions.push((id, Err(error)));
                 } else if !data.acquired_records.is_empty() {
                     let mut batches = data.records.and_then(Records::into_bytes).unwrap_or_default();
-                    let mut terms =
-                        Terms { fetch: self.number, expires: now + lock, kept_until: now + lock / KEPT_PART };
+                    let mut terms = Terms {
+                        fetch: self.number,
+                        expires: now + lock,
+                        kept_until: now + (lock / KEPT_PART).min(MAX_KEPT_TIME),
+                    };
                     match retained.as_ref().map(|retained| retained.retain(&batches)) {
                         Some(Some(copy)) => batches = copy,
                         Some(None) => terms.kept_until = now,

@@ -9,6 +9,11 @@ use crate::SettingKind;
 /// The group setting with the name of the dead letter topic (KIP-1191).
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
+/// Twelve hours, the longest visibility timeout of SQS.
+const MAX_LOCK_DURATION_MS: i32 = 43_200_000;
+/// The highest `maxReceiveCount` of SQS. Delivery counts have 16 bits in requests and in the stored state.
+const MAX_ATTEMPTS: i32 = 1_000;
+
 pub(super) const SETTINGS: &[GroupSetting] = &[
     group_only(obeyed(
         "errors.deadletterqueue.copy.record.enable",
@@ -77,20 +82,20 @@ pub(super) const SETTINGS: &[GroupSetting] = &[
         name: "share.delivery.count.limit",
         default: obeyed(
             "group.share.delivery.count.limit",
-            SettingKind::Int { min: 2, max: 10 },
+            SettingKind::Int { min: 1, max: MAX_ATTEMPTS },
             "5",
             "Maximum number of attempts to deliver a record.",
         ),
         min: Some(obeyed(
             "group.share.min.delivery.count.limit",
-            SettingKind::Int { min: 2, max: 5 },
-            "2",
+            SettingKind::Int { min: 1, max: 5 },
+            "1",
             "Lowest share.delivery.count.limit of a group.",
         )),
         max: Some(obeyed(
             "group.share.max.delivery.count.limit",
-            SettingKind::Int { min: 5, max: 25 },
-            "10",
+            SettingKind::Int { min: 5, max: MAX_ATTEMPTS },
+            "1000",
             "Highest share.delivery.count.limit of a group.",
         )),
     },
@@ -146,20 +151,20 @@ pub(super) const SETTINGS: &[GroupSetting] = &[
         name: "share.record.lock.duration.ms",
         default: obeyed(
             "group.share.record.lock.duration.ms",
-            SettingKind::Int { min: 1_000, max: 3_600_000 },
+            SettingKind::Int { min: 1_000, max: MAX_LOCK_DURATION_MS },
             "30000",
             "Time in which a member has to acknowledge a record, or renew its lock.",
         ),
         min: Some(obeyed(
             "group.share.min.record.lock.duration.ms",
             SettingKind::Int { min: 1_000, max: 30_000 },
-            "15000",
+            "1000",
             "Lowest share.record.lock.duration.ms of a group.",
         )),
         max: Some(obeyed(
             "group.share.max.record.lock.duration.ms",
-            SettingKind::Int { min: 30_000, max: 3_600_000 },
-            "60000",
+            SettingKind::Int { min: 30_000, max: MAX_LOCK_DURATION_MS },
+            "43200000",
             "Highest share.record.lock.duration.ms of a group.",
         )),
     },
@@ -273,9 +278,9 @@ const fn group_only(default: BrokerSetting) -> GroupSetting {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct ShareGroupConfig {
-    /// `share.record.lock.duration.ms`: a second to an hour.
+    /// `share.record.lock.duration.ms`: a second to 12 hours.
     pub record_lock_duration_ms: i32,
-    /// `share.delivery.count.limit`: 2 to 25.
+    /// `share.delivery.count.limit`: 1 to 1,000.
     pub delivery_count_limit: i16,
     /// `share.partition.max.record.locks`: 100 to 10,000.
     pub max_record_locks: i32,

@@ -205,6 +205,16 @@ const NARROWER: &[(&str, &str)] = &[
     ("transaction.state.log.segment.bytes", "as for all topics"),
 ];
 
+/// Settings for which more values are valid than in Kafka, with their lowest and highest values. They allow the locks and
+/// the attempts of SQS.
+const WIDER: &[(&str, i64, i64)] = &[
+    ("group.share.delivery.count.limit", 1, 1_000),
+    ("group.share.max.delivery.count.limit", 5, 1_000),
+    ("group.share.max.record.lock.duration.ms", 30_000, 43_200_000),
+    ("group.share.min.delivery.count.limit", 1, 5),
+    ("group.share.record.lock.duration.ms", 1_000, 43_200_000),
+];
+
 /// A negative value derives the size from the memory limit. In Kafka it has a fixed default.
 const DERIVED: &str = "log.cleaner.dedupe.buffer.size";
 
@@ -231,7 +241,8 @@ fn no_setting_has_a_value_that_kafka_refuses() {
     kinds.retain(|_, kind| is_number(*kind));
     assert!(kinds.keys().eq(KAFKA.iter().map(|(name, ..)| name)), "the table lacks a setting: {:?}", kinds.keys());
 
-    for (name, lowest, highest) in KAFKA {
+    for range in KAFKA {
+        let (name, lowest, highest) = WIDER.iter().find(|wider| wider.0 == range.0).unwrap_or(range);
         let in_kafka = |value: i128| {
             let is_in_range = (i128::from(*lowest)..=i128::from(*highest)).contains(&value);
             is_in_range && !(value == 0 && NOT_ZERO.contains(name))

@@ -8,13 +8,13 @@ use odradek_model::{OffsetReset, ShareGroupConfig};
 #[test]
 fn a_group_overrides_the_broker_within_its_current_bounds() {
     let map = |all: [(&str, &str); 2]| BTreeMap::from(all.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let group = map([("share.delivery.count.limit", "25"), ("share.record.lock.duration.ms", "1000")]);
+    let group = map([("share.delivery.count.limit", "25"), ("share.record.lock.duration.ms", "500")]);
     let broker =
         map([("group.share.max.delivery.count.limit", "20"), ("group.share.partition.max.record.locks", "150")]);
     let config = ShareGroupConfig::new(Some(&group), &broker);
     assert_eq!(
         (config.delivery_count_limit, config.record_lock_duration_ms, config.max_record_locks),
-        (20, 15_000, 150)
+        (20, 1_000, 150)
     );
     assert_eq!((config.copy_record, config.dead_letter_topic, config.retry_backoff_ms), (true, None, 0));
 }

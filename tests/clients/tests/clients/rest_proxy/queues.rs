@@ -19,11 +19,7 @@ const ACKNOWLEDGE: &str = "POST /api/v1/queues/q/acknowledge";
 
 /// A cluster with the queue `q` on the topic `t`, of which each broker leads one partition.
 fn start(brokers: u16, lock_ms: u32) -> Result<DevCluster> {
-    let settings = [
-        ("offsets.topic.num.partitions", "1"),
-        ("share.coordinator.state.topic.num.partitions", "1"),
-        ("group.share.min.record.lock.duration.ms", "1000"),
-    ];
+    let settings = [("offsets.topic.num.partitions", "1"), ("share.coordinator.state.topic.num.partitions", "1")];
     let dev = DevCluster::start(brokers, &settings)?;
     create_queue(&dev.bootstrap(), brokers, lock_ms)?;
     Ok(dev)

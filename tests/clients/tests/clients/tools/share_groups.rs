@@ -20,10 +20,10 @@ const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
 const SETTINGS: GroupSettings = GroupSettings {
     valid: ["share.record.lock.duration.ms=20000", "share.auto.offset.reset=by_duration:PT1H"],
     invalid: &[
-        "share.record.lock.duration.ms=1000",
+        "share.record.lock.duration.ms=43200001",
         "share.session.timeout.ms=1000",
         "share.heartbeat.interval.ms=20000",
-        "share.delivery.count.limit=11",
+        "share.delivery.count.limit=1001",
         "share.partition.max.record.locks=99",
         "share.auto.offset.reset=none",
         "share.isolation.level=serializable",
