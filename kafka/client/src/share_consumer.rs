@@ -5,7 +5,7 @@
 //! delivery attempts even if no caller reads it.
 //!
 //! The module `dispatcher` makes the decisions, and `driver` sends the resulting requests. A consumer that has neither
-//! callers nor locks leaves the group, because it may be the only member that its partitions are assigned to. It
+//! callers nor locks leaves the group, because members prevent a purge, and displace others in a large group. It
 //! rejoins on the next call.
 
 mod acquired;

@@ -8,7 +8,7 @@ use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::{Assignor, GroupSpec, MemberSpec};
+use super::{Assignor, GroupSpec, MemberSpec, simple};
 use crate::partitions::Partitions;
 
 const TOPICS: usize = 5;
@@ -162,4 +162,24 @@ fn uniform_stops_balancing_at_its_limit_with_a_complete_assignment() {
     let mut group = new_group(&sizes, (1..=10_000).map(|own| vec![0, own]).collect(), 10_000);
     group.members[0].target = subscribed_partitions(&group);
     assert!((21..190_000).contains(&assign(Assignor::Uniform, &group)[0].len()));
+}
+
+#[test]
+fn large_share_groups_have_several_members_for_each_partition_and_bounded_assignments() {
+    for (partitions, members, pairs) in [(3, 200, 600), (64, 32, 2_048), (100, 1_000, 2_000), (10_000, 1_000, 40_000)] {
+        let targets = simple::assign(&new_group(&[partitions], vec![vec![0]], members));
+        assert!(targets.iter().all(|target| target.len() == pairs / members), "{partitions} {members}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn each_member_of_a_small_share_group_gets_exactly_its_subscription(group in groups(4)) {
+        for (index, target) in simple::assign(&group).iter().enumerate() {
+            let topics = group.topics.iter().filter(|(topic, _)| is_subscribed(&group, index, *topic));
+            let all = topics.flat_map(|&(topic, size)| (0..size).map(move |partition| TopicIdPartition { topic, partition }));
+            let expected: Partitions = all.collect();
+            prop_assert_eq!(target, &expected);
+        }
+    }
 }

@@ -13,9 +13,9 @@ use crate::modern::{MAX_INLINE_WORK, TargetAssignment, hash_topics};
 
 /// Whether [`compute`] is fast enough for a thread that serves clients.
 pub(super) fn is_small(group: &Snapshot, metadata: &dyn ClusterMetadata) -> bool {
-    let pairs = group.size().saturating_mul(group.index().topic_names.len() + group.size());
+    let pairs = group.size().saturating_mul(group.index().topic_names.len());
     let partitions = || existing_topics(group, metadata).map(|(_, (_, count))| count as usize).sum::<usize>();
-    pairs <= MAX_INLINE_WORK && pairs + partitions().max(group.item_count()) <= MAX_INLINE_WORK
+    pairs <= MAX_INLINE_WORK && pairs + (partitions() * group.size()).max(group.item_count()) <= MAX_INLINE_WORK
 }
 
 /// Without regexes, the limit of the members' bytes also bounds the subscriptions.

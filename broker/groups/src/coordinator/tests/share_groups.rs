@@ -407,21 +407,17 @@ fn an_unused_group_makes_no_calls_and_stays_as_long_as_its_topics() {
 }
 
 #[test]
-fn more_members_than_partitions_share_them_evenly_and_mostly_keep_theirs() {
+fn a_partition_has_all_members_until_the_group_is_large() {
     let mut world = World::new();
-    world.set_topics(&[("t", "1:3")]);
-    let mut before = BTreeMap::new();
-    // From 45 members on, a job computes the assignment.
-    for member in (0..50).rev() {
-        world.ask(heartbeat(&member.to_string(), 0));
+    world.set_topics(&[("t", "1:100")]);
+    // From 20 members on, a job computes the assignment.
+    for size in 1..25_usize {
+        world.ask(heartbeat(&size.to_string(), 0));
         let group = world.groups.describe_share_group("g").unwrap();
-        let after: BTreeMap<_, _> = group.members().map(|one| (one.member_id.to_owned(), one.target)).collect();
+        let targets: Vec<_> = group.members().map(|one| one.target).collect();
         let loads: BTreeSet<_> =
-            group.partitions().iter().map(|one| after.values().filter(|target| target.contains(one)).count()).collect();
-        assert!(after.values().all(|target| !target.is_empty()) && !loads.contains(&0));
-        assert!(loads.last().unwrap() - loads.first().unwrap() <= 1, "{loads:?}");
-        assert!(before.iter().filter(|(id, target)| after[*id] != **target).count() <= 3);
-        before = after;
+            group.partitions().iter().map(|one| targets.iter().filter(|target| target.contains(one)).count()).collect();
+        assert_eq!(loads, BTreeSet::from([size.min(20)]));
     }
 }
 
@@ -480,7 +476,7 @@ fn heartbeats_are_checked_against_epochs_and_limits() {
         assert_eq!(world.ask(request.clone()), expected, "{request:?}");
     }
     // The first response is lost.
-    assert_eq!([2, 2, 4].map(|epoch| Some(world.beat("a", epoch)?.len())), [Some(1), Some(1), None]);
+    assert_eq!([2, 2, 4].map(|epoch| Some(world.beat("a", epoch)?.len())), [Some(2), Some(2), None]);
 }
 
 #[test]
