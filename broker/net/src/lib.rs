@@ -35,7 +35,7 @@ pub mod turns;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
@@ -53,6 +53,14 @@ pub use outgoing::ResponsePart;
 use peer_auth::{AuthenticatedPeer, PeerAuth};
 use sasl_session::SaslSession;
 use throttle::ConnectionThrottle;
+
+/// The client libraries whose behaviour the broker takes into account.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ClientLibrary {
+    Librdkafka,
+    FranzGo,
+    Java,
+}
 
 /// The connection of a request.
 #[derive(Debug, Clone)]
@@ -81,8 +89,8 @@ pub struct ConnectionContext {
     pub has_uncharged_wait: Arc<AtomicBool>,
     /// Why the client was refused, for the log.
     refusal: Arc<OnceLock<String>>,
-    /// See [`Self::reconnects_when_broker_silent`].
-    reconnects_when_broker_silent: Arc<AtomicBool>,
+    /// Set once, if the client names a known library.
+    library: Arc<OnceLock<ClientLibrary>>,
     /// Set once, when the client has authenticated itself. Clones share it.
     principal: Arc<OnceLock<Principal>>,
     /// The account of `principal`, so that requests do not copy its name.
@@ -108,7 +116,7 @@ impl ConnectionContext {
             work: Arc::default(),
             has_uncharged_wait: Arc::default(),
             refusal: Arc::default(),
-            reconnects_when_broker_silent: Arc::default(),
+            library: Arc::default(),
             principal: Arc::default(),
             account: Arc::default(),
         }
@@ -139,15 +147,26 @@ impl ConnectionContext {
     /// Stores the name and version of the client's software (KIP-511).
     pub fn set_client_software(&self, name: &str, version: &str) {
         // Clients that contain librdkafka have it in their version, for example 2.16.2-rdkafka-2.16.0.
-        let is_librdkafka = name.contains("rdkafka") || version.contains("rdkafka");
-        self.reconnects_when_broker_silent.store(is_librdkafka || name == "kgo", Ordering::Relaxed);
+        let library = match name {
+            _ if name.contains("rdkafka") || version.contains("rdkafka") => ClientLibrary::Librdkafka,
+            "kgo" => ClientLibrary::FranzGo,
+            "apache-kafka-java" => ClientLibrary::Java,
+            _ => return,
+        };
+        _ = self.library.set(library);
+    }
+
+    /// Whether this client asks only one broker at a time for the records of a share group. librdkafka always does, and Java's
+    /// client and franz-go do in the mode `record_limit`.
+    pub fn asks_brokers_in_turn(&self, is_record_limit: bool) -> bool {
+        self.library.get().is_some_and(|library| is_record_limit || *library == ClientLibrary::Librdkafka)
     }
 
     /// Whether this client requests metadata after a lost connection, and then no longer waits for a broker that is not
     /// listed: librdkafka, also within other clients, and franz-go. With Java's client and sarama this stopped the partitions of
     /// other brokers too, for 28 s: they seem to request the metadata from the silent broker.
     pub fn reconnects_when_broker_silent(&self) -> bool {
-        self.reconnects_when_broker_silent.load(Ordering::Relaxed)
+        matches!(self.library.get(), Some(ClientLibrary::Librdkafka | ClientLibrary::FranzGo))
     }
 
     /// The client's identity: anonymous until it has authenticated itself.

@@ -29,6 +29,9 @@ use crate::client_quotas::QuotaClient;
 use crate::fetch_limits::FetchAccount;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 
+/// The wait of a client that asks the brokers in turn. With three brokers, it returns to each within 100 ms.
+const TURN_WAIT: Duration = Duration::from_millis(40);
+
 /// [`Session`] checks the group, and each topic of the session.
 impl Authorize for ShareFetchRequest {}
 
@@ -88,7 +91,8 @@ pub(crate) fn handle(
         is_record_limit: request.share_acquire_mode == ShareAcquireMode::RecordLimit as i8,
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
-        deadline: Instant::now() + if is_limited { Duration::ZERO } else { wait },
+        deadline: Instant::now()
+            + if is_limited { Duration::ZERO } else { wait.min(longest_wait(broker, context, &request)) },
         account,
         stopping,
         connection: Arc::clone(&context.connection.end),
@@ -110,6 +114,18 @@ pub(crate) fn handle(
         prepared.response.throttle_time_ms = fetch.account.throttle.time_ms();
         prepared
     })
+}
+
+/// A client that asks one broker at a time must not wait here for long, since another broker may have jobs for it.
+fn longest_wait(broker: &Broker, context: &RequestContext<'_>, request: &ShareFetchRequest) -> Duration {
+    let is_record_limit = request.share_acquire_mode == ShareAcquireMode::RecordLimit as i8;
+    let takes_turns =
+        context.connection.asks_brokers_in_turn(is_record_limit) && broker.image().brokers().nth(1).is_some();
+    if !takes_turns || request.min_bytes > 1 {
+        return LONGEST_WAIT;
+    }
+    // With a millisecond for each session, the short waits add at most 1,000 requests a second.
+    TURN_WAIT.max(Duration::from_millis(broker.queues.shards.budget.sessions() as u64))
 }
 
 fn validate(request: &ShareFetchRequest, acknowledgements: &Acknowledgements) -> Result<(), ShareError> {

@@ -411,6 +411,15 @@ async fn a_reassignment_that_keeps_the_leader_keeps_the_locks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_asks_the_brokers_in_turn_is_soon_sent_on() {
+    let cluster = replicated_cluster::Cluster::new(&[0, 1]);
+    let mut a = start_group(&cluster, EpochOffset::EARLIEST).await;
+    a.connection.set_client_software("librdkafka", "2.15.0");
+    assert_eq!(timeout(Duration::from_secs(20), a.take()).await.unwrap(), []);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn read_committed_skips_aborted_jobs() {
     let cluster = with_producer().await;
     let (name, value) = ("share.isolation.level".into(), Some("read_committed".into()));
