@@ -325,7 +325,7 @@ pub(crate) fn share_code(error: ShareError) -> ErrorCode {
         ShareError::SessionNotFound => ErrorCode::ShareSessionNotFound,
         ShareError::InvalidSessionEpoch => ErrorCode::InvalidShareSessionEpoch,
         ShareError::SessionLimitReached => ErrorCode::ShareSessionLimitReached,
-        ShareError::InvalidRecordState => ErrorCode::InvalidRecordState,
+        ShareError::InvalidRecordState | ShareError::RenewalDisabled => ErrorCode::InvalidRecordState,
         ShareError::InvalidRequest(_) => ErrorCode::InvalidRequest,
         ShareError::NotLeader
         | ShareError::State(

@@ -164,11 +164,20 @@ pub enum ShareError {
     #[error("the share session expects another epoch")]
     InvalidSessionEpoch,
     /// Error 133.
-    #[error("the broker or the account has too many share sessions, or too many partitions in them")]
+    #[error(
+        "the broker or the account has too many share sessions (group.share.max.share.sessions), or too many \
+         partitions in them"
+    )]
     SessionLimitReached,
     /// Error 121.
-    #[error("the member does not hold the lock of a record: it has expired, or the record was acknowledged before")]
+    #[error(
+        "the member does not hold the lock of a record: the group's share.record.lock.duration.ms has passed, the \
+         partition has a new leader, or the record was acknowledged before"
+    )]
     InvalidRecordState,
+    /// Error 121.
+    #[error("locks cannot be renewed, because the group's share.renew.acknowledge.enable is false")]
+    RenewalDisabled,
     /// Error 42.
     #[error("{0}")]
     InvalidRequest(&'static str),

@@ -105,7 +105,7 @@ impl SharePartition {
                 return Err(ShareError::InvalidRequest("RENEW needs version 2 and the flag IsRenewAck"));
             }
             if !self.config.renew_enabled && types.contains(&RENEW) {
-                return Err(ShareError::InvalidRecordState);
+                return Err(ShareError::RenewalDisabled);
             }
         }
         Ok(())

@@ -100,7 +100,7 @@ fn a_lock_expires_on_time_unless_it_is_renewed() {
     assert_eq!((queue.wakes, queue.leader.take_counters().expired_locks), (wakes + 1, 1));
     queue.config.renew_enabled = false;
     assert_eq!(queue.fetch(a, 2), [(1, 1, 2)]);
-    assert_eq!(queue.acknowledge(a, 0, 0, &[RENEW]), Err(ShareError::InvalidRecordState));
+    assert_eq!(queue.acknowledge(a, 0, 0, &[RENEW]), Err(ShareError::RenewalDisabled));
 }
 
 #[test]

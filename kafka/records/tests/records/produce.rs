@@ -251,6 +251,9 @@ fn create_times_must_be_in_range() {
                 Ok(_) => assert!(accepted, "{timestamp}"),
                 Err(ProduceError::InvalidRecords { timestamps: true, errors, total: 1 }) => {
                     assert!(!accepted, "{timestamp}");
+                    let limit =
+                        if timestamp == NOW - 1_001 { "before.max.ms is 1000" } else { "after.max.ms is 3600000" };
+                    assert!(timestamp == i64::MIN || errors[0].message.ends_with(limit), "{}", errors[0].message);
                     assert_eq!(errors[0].batch_index, 1);
                 }
                 Err(error) => panic!("{timestamp}: {error}"),
