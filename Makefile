@@ -146,7 +146,7 @@ check-groups: setup-frameworks setup-streams ## Consumer and streams groups: eac
 	tools/checks/run groups $(ARGS)
 
 .PHONY: check-queues
-check-queues: setup-clients ## Share groups with Java, Python and franz-go: 200,000 jobs while workers and brokers are killed; back-off and delays; ARGS=name.
+check-queues: setup-clients ## Share groups with Java, Python and franz-go: 200,000 jobs while workers and brokers are killed; slow and large jobs; back-off and delays; ARGS=name.
 	tools/checks/run queues $(ARGS)
 
 .PHONY: check-tools

@@ -53,9 +53,9 @@ public final class QueueWorkers {
             return;
         }
         printEvent("received", jobs);
-        Thread.sleep(workMs);
+        Thread.sleep(workMs + jobs.stream().mapToLong(job -> Long.parseLong(word(job, 1))).sum());
         printEvent("sent", jobs);
-        jobs.forEach(job -> consumer.acknowledge(job, AcknowledgeType.valueOf(job.value().strip())));
+        jobs.forEach(job -> consumer.acknowledge(job, AcknowledgeType.valueOf(word(job, 0))));
         Set<Integer> confirmed = new HashSet<>();
         try {
             consumer.commitSync(COMMIT_TIMEOUT).forEach((partition, error) ->
@@ -66,6 +66,10 @@ public final class QueueWorkers {
         }
         jobs.removeIf(job -> !confirmed.contains(job.partition()));
         printEvent("confirmed", jobs);
+    }
+
+    private static String word(ConsumerRecord<String, String> job, int index) {
+        return job.value().strip().split(" ")[index];
     }
 
     private static void printEvent(String name, List<ConsumerRecord<String, String>> jobs) {

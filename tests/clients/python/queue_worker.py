@@ -22,10 +22,10 @@ def work(consumer, work_ms):
         if job.error():
             sys.exit(f"unreadable record: {job.error()}")
     print_event("received", jobs)
-    time.sleep(work_ms / 1000)
+    time.sleep((work_ms + sum(int(job.value().split()[1]) for job in jobs)) / 1000)
     print_event("sent", jobs)
     for job in jobs:
-        consumer.acknowledge(job, AcknowledgeType[job.value().decode().strip()])
+        consumer.acknowledge(job, AcknowledgeType[job.value().decode().split()[0]])
     results = consumer.commit_sync(COMMIT_TIMEOUT_S)
     confirmed = {partition.partition for partition, error in results.items() if error is None}
     print_event("confirmed", [job for job in jobs if job.partition() in confirmed])

@@ -62,10 +62,17 @@ func main() {
 		jobs := fetches.Records()
 		printEvent("received", jobs)
 		time.Sleep(workTime)
+		for _, job := range jobs {
+			jobTime, err := time.ParseDuration(strings.Fields(string(job.Value))[1] + "ms")
+			if err != nil {
+				log.Fatal(err)
+			}
+			time.Sleep(jobTime)
+		}
 		printEvent("sent", jobs)
 		confirmed.Clear()
 		for _, job := range jobs {
-			job.Ack(statuses[strings.TrimSpace(string(job.Value))])
+			job.Ack(statuses[strings.Fields(string(job.Value))[0]])
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 		if err := client.FlushAcks(ctx); err != nil {

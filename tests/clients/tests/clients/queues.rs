@@ -6,6 +6,7 @@
 
 mod faults;
 mod jobs;
+mod locks;
 mod queue;
 mod scenarios;
 mod workers;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Workers and brokers are killed in turn, while jobs are accepted, rejected and released. `ODRADEK_CHECK_KILLS` sets the
-//! duration of the long form.
+//! Workers and brokers are killed or paused in turn, while jobs are accepted, rejected and released.
+//! `ODRADEK_CHECK_KILLS` sets the duration of the long form.
 
 use super::jobs::{Job, Outcome};
 use super::queue::{BROKER_SETTINGS, Queue};
@@ -17,7 +17,7 @@ struct Plan {
     /// One for each process, in the order of their kills.
     clients: Vec<Client>,
     jobs: usize,
-    /// Each kills a process of workers and a broker.
+    /// Each kills a process of workers and a broker. Every fourth round pauses the broker instead.
     rounds: usize,
     round_time: Duration,
     /// Good jobs whose attempts kills may use up.
@@ -50,11 +50,21 @@ fn check_faults(plan: &Plan) -> Result<()> {
         };
         brokers.wait_until_in_sync(2 * TIMEOUT)?;
         write_quarter(&mut queue, 1)?;
-        brokers.kill(id)?;
+        let pauses = round % 4 == 3;
+        if pauses {
+            brokers.pause(id)?;
+        } else {
+            brokers.kill(id)?;
+        }
         write_quarter(&mut queue, 2)?;
-        brokers.start(id)?;
+        if pauses {
+            brokers.resume(id)?;
+        } else {
+            brokers.start(id)?;
+        }
         write_quarter(&mut queue, 3)?;
-        println!("round {round}: killed broker {id} and {:?}", queue.workers.replace_oldest()?);
+        let fault = if pauses { "paused" } else { "killed" };
+        println!("round {round}: {fault} broker {id}, killed {:?}", queue.workers.replace_oldest()?);
         write_quarter(&mut queue, 4)?;
         brokers.wait_until_ready()?;
     }

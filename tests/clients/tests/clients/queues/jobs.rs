@@ -16,13 +16,6 @@ pub(crate) enum Outcome {
     Release,
 }
 
-impl Outcome {
-    /// The value of the record. The blanks make compression worthwhile for the producer.
-    pub(crate) fn value(self) -> String {
-        format!("{:100}", format!("{self:?}").to_uppercase())
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Event {
     pub(crate) at_ms: i64,
@@ -34,6 +27,10 @@ pub(crate) struct Event {
 #[derive(Clone, Debug)]
 pub(crate) struct Job {
     pub(crate) outcome: Outcome,
+    /// How long a worker needs for this job.
+    pub(crate) work_ms: i64,
+    /// The size of the record's value.
+    pub(crate) bytes: usize,
     /// `None` if the job must not arrive during the check.
     pub(crate) due_ms: Option<i64>,
     pub(crate) received: Vec<Event>,
@@ -47,7 +44,24 @@ pub(crate) struct Job {
 impl Job {
     pub(crate) fn new(outcome: Outcome, due_ms: Option<i64>) -> Self {
         let [received, sent, confirmed] = [const { Vec::new() }; 3];
-        Self { outcome, due_ms, received, sent, confirmed, dead_letters: Vec::new(), has_wrong_dead_letter: false }
+        Self {
+            outcome,
+            work_ms: 0,
+            bytes: 100,
+            due_ms,
+            received,
+            sent,
+            confirmed,
+            dead_letters: Vec::new(),
+            has_wrong_dead_letter: false,
+        }
+    }
+
+    /// The value of the record. The blanks make compression worthwhile for the producer.
+    pub(crate) fn value(&self) -> Vec<u8> {
+        let mut value = format!("{:?} {}", self.outcome, self.work_ms).to_uppercase().into_bytes();
+        value.resize(self.bytes, b' ');
+        value
     }
 
     pub(crate) fn is_dead(&self) -> bool {

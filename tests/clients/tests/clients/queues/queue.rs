@@ -14,7 +14,7 @@ use rdkafka::{Message, Offset, TopicPartitionList};
 use std::time::Duration;
 
 pub(crate) const BROKER_SETTINGS: [(&str, &str); 9] = [
-    // The partitions of a killed worker move before the next kill.
+    // A killed worker leaves its group before the next kill.
     ("group.share.min.session.timeout.ms", "6000"),
     ("group.share.session.timeout.ms", "6000"),
     ("group.share.min.heartbeat.interval.ms", "1000"),
@@ -28,6 +28,8 @@ pub(crate) const BROKER_SETTINGS: [(&str, &str); 9] = [
 ];
 /// Odradek's default.
 const TWO_IN_SYNC: (&str, &str) = ("min.insync.replicas", "2");
+/// The limit on batches, which leaves space for large jobs.
+pub(crate) const MAX_BATCH_BYTES: &str = "20000000";
 /// The header of each job, with its number.
 const HEADER: &str = "trace";
 
@@ -66,7 +68,13 @@ impl Queue {
         client: Client,
     ) -> Result<Self> {
         let dead_topic = format!("dlq.{name}");
-        native::create_replicated_topic(bootstrap, name, partitions as i32, 3, &[TWO_IN_SYNC])?;
+        native::create_replicated_topic(
+            bootstrap,
+            name,
+            partitions as i32,
+            3,
+            &[TWO_IN_SYNC, ("max.message.bytes", MAX_BATCH_BYTES)],
+        )?;
         let enabled = [TWO_IN_SYNC, ("errors.deadletterqueue.group.enable", "true")];
         native::create_replicated_topic(bootstrap, &dead_topic, 1, 3, &enabled)?;
         let mut queue = Self {
@@ -101,12 +109,17 @@ impl Queue {
 
     /// Passes a job to the producer, with a timestamp this far ahead. Returns its number.
     pub(crate) fn write(&mut self, outcome: Outcome, delay_ms: i64) -> Result<usize> {
-        let (number, due_ms) = (self.jobs.len(), now_ms() + delay_ms);
-        let (key, value) = (number.to_string(), outcome.value());
+        self.write_job(Job::new(outcome, Some(now_ms() + delay_ms)))
+    }
+
+    /// Passes a job to the producer, and returns its number.
+    pub(crate) fn write_job(&mut self, job: Job) -> Result<usize> {
+        let (number, due_ms) = (self.jobs.len(), job.due_ms.context("the job has no time")?);
+        let (key, value) = (number.to_string(), job.value());
         let headers = OwnedHeaders::new().insert(Header { key: HEADER, value: Some(&key) });
         let record = BaseRecord::to(self.name).partition((number % self.partitions) as i32).timestamp(due_ms);
         self.producer.send(record.key(&key).payload(&value).headers(headers)).map_err(|(error, _)| error)?;
-        self.jobs.push(Job::new(outcome, Some(due_ms)));
+        self.jobs.push(job);
         Ok(number)
     }
 
@@ -161,7 +174,7 @@ impl Queue {
             job.has_wrong_dead_letter |= [field("topic"), field("group")] != [self.name; 2]
                 || field("message").is_empty()
                 || letter.key() != Some(key.as_bytes())
-                || letter.payload() != Some(job.outcome.value().as_bytes())
+                || letter.payload() != Some(job.value().as_slice())
                 || keeps_headers && header(&letter, HEADER) != Some(&key);
         }
         Ok(())

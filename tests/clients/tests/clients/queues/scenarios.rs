@@ -53,7 +53,7 @@ fn write_delayed_batch(queue: &mut Queue) -> Result<[usize; 3]> {
     Ok([first?, second?, third?])
 }
 
-fn leader(queue: &Queue, topic: &str) -> Result<i32> {
+pub(super) fn leader(queue: &Queue, topic: &str) -> Result<i32> {
     let metadata = queue.producer.client().fetch_metadata(Some(topic), Duration::from_secs(5))?;
     let partition = metadata.topics().first().and_then(|topic| topic.partitions().first());
     let leader = partition.context("no partition")?.leader();

@@ -2,8 +2,9 @@
 //! The workers of a queue as processes, which can be killed.
 //!
 //! Their arguments are the brokers, the name of both topic and group, the milliseconds of work for each poll, and for Java the
-//! number of threads. The key of a job is its number, and the value is the acknowledgement that it gets. Each poll prints three
-//! lines `EVENT TIME_MS NUMBER:DELIVERY_COUNT...`: `received`, `sent` before the acknowledgements, and `confirmed` for those
+//! number of threads. The key of a job is its number, and its value names the acknowledgement that it gets and the milliseconds
+//! of work that it adds. Each poll prints three lines
+//! `EVENT TIME_MS NUMBER:DELIVERY_COUNT...`: `received`, `sent` before the acknowledgements, and `confirmed` for those
 //! that have succeeded.
 
 use crate::franz_go;
