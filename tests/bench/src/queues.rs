@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Share groups (KIP-932) on one broker: the first job, a slow job, processor time, expired locks, and memory.
+//! Share groups (KIP-932) on one broker: the first job, a slow job, processor time, expired locks, and memory. The
+//! latency of jobs beside busy workers is also measured on three brokers.
 
 mod session;
 
@@ -7,7 +8,9 @@ use crate::figures::{Goal, Measure};
 use crate::warm_up::{self, WarmUp};
 use anyhow::{Context, Result, anyhow, ensure};
 use odradek_client_tests::native;
-use odradek_harness::{Broker, Flavor, Process, StartOptions, TIMEOUT, TestFolder, checkout, jars};
+use odradek_harness::{
+    Broker, BrokerProcesses, ClusterOptions, Flavor, Process, StartOptions, TIMEOUT, TestFolder, checkout, jars,
+};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use session::{Acquired, Session, count};
 use std::process::Command;
@@ -28,6 +31,9 @@ const MAX_PASS_DURATION: Duration = Duration::from_secs(3);
 const LOCKS_PER_PARTITION: i64 = 2_000;
 /// Locks that expire in one round, 10 ms apart.
 const ROUND_LOCKS: i64 = 50;
+/// The queue whose latency is measured. A third of its workers hold long jobs.
+const LATENCY_PARTITIONS: i32 = 3;
+const LATENCY_WORKERS: i32 = 30;
 
 #[derive(Clone, Debug)]
 pub(crate) struct QueuesPlan {
@@ -234,6 +240,28 @@ fn locked_megabytes(groups: i32) -> Result<f64> {
     Ok(megabytes)
 }
 
+/// The 99th percentile from the write of a job to its delivery. Unlike [`Session`], Python's workers follow their assignments.
+fn delivery_latency(plan: &QueuesPlan, broker_count: usize) -> Result<Measure> {
+    let brokers = BrokerProcesses::start_local_brokers(Flavor::Odradek, broker_count, ClusterOptions::default())?;
+    let (bootstrap, folder) = (brokers.bootstrap(), TestFolder::create()?);
+    native::create_replicated_topic(&bootstrap, TOPIC, LATENCY_PARTITIONS, broker_count as i32, &[])?;
+    let settings = [
+        ("share.auto.offset.reset", "earliest"),
+        ("share.acquire.mode", "record_limit"),
+        ("share.record.lock.duration.ms", "600000"),
+    ];
+    native::set_group_settings(&bootstrap, TOPIC, &settings)?;
+    let jobs = if plan.quick { 200 } else { 2_000 };
+    let mut command = Command::new(jars::python()?);
+    command.arg(checkout().join("tests/clients/python/job_latency.py")).args([bootstrap.as_str(), TOPIC]);
+    command.args([LATENCY_PARTITIONS, LATENCY_WORKERS, jobs].map(|number| number.to_string()));
+    let mut workers = Process::start("the workers", command, &folder.path().join("workers.log"))?;
+    workers.wait(2 * TIMEOUT)?;
+    let milliseconds = workers.log_tail().parse::<f64>().with_context(|| workers.log_tail())?;
+    let name = format!("queues: write to delivery beside busy workers, cluster of {broker_count}, 99th percentile");
+    Ok(Measure::new(name, "ms").of(&[milliseconds], &[], |value| *value).with_goal(Goal::MedianAtMost(100.0)))
+}
+
 pub(crate) fn measure(plan: &QueuesPlan, alone: bool) -> Result<Vec<Measure>> {
     let (odradek, kafka) = crate::runs_of_both(plan.runs, alone, |flavor| one(plan, flavor))?;
     let of_runs = |name: &str, unit, goal, values: fn(&Run) -> Vec<f64>| {
@@ -262,6 +290,8 @@ pub(crate) fn measure(plan: &QueuesPlan, alone: bool) -> Result<Vec<Measure>> {
         of_runs("expired lock to the next worker, 99th percentile", "ms", Goal::MedianAtMost(100.0), |run| {
             vec![run.expiry.as_secs_f64() * 1e3]
         }),
+        delivery_latency(plan, 1).context("latency on one broker")?,
+        delivery_latency(plan, 3).context("latency on three brokers")?,
         Measure::new(memory, "MB").of(&[megabytes], &[], |value| *value).with_goal(Goal::MedianAtMost(200.0)),
     ])
 }
