@@ -24,6 +24,7 @@ use odradek_admin::position;
 
 mod decoding;
 mod format;
+mod printer;
 mod queue;
 
 use decoding::RecordDecoder;

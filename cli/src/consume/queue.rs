@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek consume --queue`: a worker of a share group, which acknowledges a job only after it was printed.
-use std::io::{self, BufWriter, IsTerminal as _, Write as _};
+use std::cell::Cell;
+use std::io::{self, IsTerminal as _};
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use clap::ValueEnum;
 use odradek_assembly::signals::StopSignals;
-use odradek_client::{AcknowledgeError, Client, Demand, Jobs, Receipt, ShareConsumer, ShareOptions};
+use odradek_client::{AcknowledgeError, Client, Demand, Job, Jobs, Receipt, ShareConsumer, ShareOptions};
 use odradek_model::TopicName;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::AcknowledgeType;
@@ -16,10 +17,16 @@ use tokio::time::{Instant, timeout};
 
 use super::decoding::RecordDecoder;
 use super::format::RecordFormat;
+use super::printer::Printer;
 use crate::output::{self, ClosedOutput, check_output, count};
 
 /// Most jobs that are locked at a time. With the default of 2,000 locks, 20 workers can share a partition.
 const MAX_JOBS: u8 = 100;
+/// Size of the jobs that are formatted at a time, unless one job is larger. A fetch returns 1 MiB of compressed batches.
+const MAX_JOB_BYTES: usize = 32 << 20;
+/// How often a worker with a slow reader acknowledges the printed jobs, and checks whether the other locks need a renewal.
+/// A quarter of the shortest lock.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Printing the jobs of a fetch should take less. Half of the shortest lock that brokers can be configured for.
 const PRINT_TIME: Duration = Duration::from_millis(500);
 /// How long the command waits for its last jobs when it ends. A broker has 5 s to store an
@@ -61,13 +68,15 @@ impl Worker {
         });
         // Released jobs come back first, so small fetches would repeat them.
         let mut fetch_size = if matches!(self.acknowledgement, Acknowledgement::Release) { MAX_JOBS } else { 1 };
+        let is_stopping = Cell::new(false);
         let outcome = loop {
-            let mut step = pin!(self.take_jobs(client, &consumer, &mut fetch_size));
+            let mut step = pin!(self.take_jobs(client, &consumer, &mut fetch_size, &is_stopping));
             tokio::select! {
                 outcome = &mut step => if !matches!(outcome, Ok(ControlFlow::Continue(()))) { break outcome },
                 // The jobs of a cancelled fetch would lose an attempt.
                 () = &mut ended => {
                     consumer.stop_fetching();
+                    is_stopping.set(true);
                     let late = |_| Err(anyhow!("the brokers do not respond; the last jobs may be delivered again"));
                     break timeout(CLOSE_TIMEOUT, step).await.unwrap_or_else(late);
                 }
@@ -86,31 +95,15 @@ impl Worker {
         client: &mut Client,
         consumer: &ShareConsumer,
         fetch_size: &mut u8,
+        is_stopping: &Cell<bool>,
     ) -> anyhow::Result<ControlFlow<()>> {
         let wanted = self.left.and_then(|left| u8::try_from(left).ok()).unwrap_or(MAX_JOBS);
         let jobs = receive(consumer, wanted.min(*fetch_size).into()).await?;
         let is_empty = jobs.as_slice().is_empty();
-        self.load_schemas(&jobs).await?;
-        let (begun, mut outcomes) = (Instant::now(), Vec::new());
-        let printed = self.print(&jobs, &mut outcomes).await;
-        jobs.claim(outcomes.len());
         if !is_empty {
-            *fetch_size = next_fetch_size(*fetch_size, begun.elapsed());
+            self.load_schemas(&jobs).await?;
+            *fetch_size = next_fetch_size(*fetch_size, self.print(consumer, jobs, is_stopping).await?);
         }
-        let mut unconfirmed = 0;
-        for result in consumer.acknowledge(&outcomes).await {
-            match result {
-                Err(AcknowledgeError::Failed(error)) if !error.is_retriable() => return Err(error.into()),
-                result => unconfirmed += usize::from(result.is_err()),
-            }
-        }
-        if unconfirmed > 0 {
-            let jobs = count(unconfirmed, "printed job");
-            output::note(&format!(
-                "odradek: {jobs} may be delivered again: a lock has expired, or a broker has failed"
-            ));
-        }
-        printed?;
         let is_done = self.left == Some(0) || (self.exit_at_end && is_empty && !self.has_jobs(client).await?);
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     }
@@ -128,23 +121,73 @@ impl Worker {
         Ok(())
     }
 
-    async fn print(&mut self, jobs: &Jobs, outcomes: &mut Vec<(Receipt, AcknowledgeType)>) -> anyhow::Result<()> {
-        let is_terminal = io::stdout().is_terminal();
-        let mut out = BufWriter::new(io::stdout().lock());
+    async fn format_jobs(&self, jobs: &Jobs) -> anyhow::Result<Vec<Vec<u8>>> {
+        let (is_terminal, mut texts) = (io::stdout().is_terminal(), Vec::new());
+        let formatted = jobs.for_each(|job, record| {
+            let (record, mut text) = (self.decoder.decode(job.partition(), record), Vec::new());
+            self.format.write(&mut text, is_terminal, job.partition(), &record, Some(job.delivery_count))?;
+            texts.push(text);
+            anyhow::Ok(())
+        });
+        formatted.await?;
+        Ok(texts)
+    }
+
+    /// Acknowledges each job once the reader has taken it, and keeps the other jobs locked. Returns how long the reader
+    /// took. If this ends early, the command ends too, and closing the consumer releases the remaining jobs.
+    async fn print(
+        &mut self,
+        consumer: &ShareConsumer,
+        jobs: Jobs,
+        is_stopping: &Cell<bool>,
+    ) -> anyhow::Result<Duration> {
+        let mut printer = Printer::start(self.format_jobs(&jobs).await?)?;
+        let receipts: Vec<Receipt> = jobs.as_slice().iter().map(|job| job.receipt).collect();
+        let renew_interval = jobs.as_slice().iter().map(Job::lock_time).min().unwrap_or_default() / 3;
+        jobs.claim(receipts.len());
+        let begun = Instant::now();
+        let (mut acknowledged, mut renewed) = (0, begun);
+        loop {
+            // After a signal, the reader gets one more whole interval.
+            let is_last_check = is_stopping.get();
+            let outcome = printer.finish_within(CHECK_INTERVAL).await;
+            let (printed, print_time) = (printer.printed(), begun.elapsed());
+            self.acknowledge(consumer, &receipts[acknowledged..printed]).await?;
+            acknowledged = printed;
+            if outcome.is_some() || is_last_check {
+                return check_output(outcome.unwrap_or(Ok(()))).map(|()| print_time);
+            }
+            if renewed.elapsed() >= renew_interval {
+                renewed = Instant::now();
+                let renewals: Vec<_> = receipts[printed..].iter().map(|one| (*one, AcknowledgeType::Renew)).collect();
+                // A lost lock is reported when its job is acknowledged.
+                consumer.acknowledge(&renewals).await;
+            }
+        }
+    }
+
+    async fn acknowledge(&mut self, consumer: &ShareConsumer, receipts: &[Receipt]) -> anyhow::Result<()> {
+        self.left = self.left.map(|left| left - receipts.len() as u64);
         let outcome = match self.acknowledgement {
             Acknowledgement::Accept => AcknowledgeType::Accept,
             Acknowledgement::Release => AcknowledgeType::Release,
             Acknowledgement::Reject => AcknowledgeType::Reject,
         };
-        let printed = jobs.for_each(|job, record| {
-            let record = self.decoder.decode(job.partition(), record);
-            check_output(self.format.write(&mut out, is_terminal, job.partition(), &record, Some(job.delivery_count)))?;
-            check_output(out.flush())?;
-            outcomes.push((job.receipt, outcome));
-            self.left = self.left.map(|left| left - 1);
-            Ok(())
-        });
-        printed.await
+        let outcomes: Vec<_> = receipts.iter().map(|receipt| (*receipt, outcome)).collect();
+        let mut unconfirmed = 0;
+        for result in consumer.acknowledge(&outcomes).await {
+            match result {
+                Err(AcknowledgeError::Failed(error)) if !error.is_retriable() => return Err(error.into()),
+                result => unconfirmed += usize::from(result.is_err()),
+            }
+        }
+        if unconfirmed > 0 {
+            let jobs = count(unconfirmed, "printed job");
+            output::note(&format!(
+                "odradek: {jobs} may be delivered again: a lock has expired, or a broker has failed"
+            ));
+        }
+        Ok(())
     }
 
     /// Whether jobs wait. An empty fetch does not tell: its partition may be loading. Kafka also counts locked jobs.
@@ -159,7 +202,7 @@ impl Worker {
 async fn receive(consumer: &ShareConsumer, max_jobs: usize) -> anyhow::Result<Jobs> {
     let begun = Instant::now();
     loop {
-        match consumer.receive(Demand { max_jobs, max_bytes: usize::MAX, wait: FETCH_WAIT }).await {
+        match consumer.receive(Demand { max_jobs, max_bytes: MAX_JOB_BYTES, wait: FETCH_WAIT }).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Err(error.into()),
             Err(error) if error.is_retriable() && begun.elapsed() < FAILURE_TIMEOUT => {}
             outcome => return Ok(outcome?),
@@ -167,8 +210,8 @@ async fn receive(consumer: &ShareConsumer, max_jobs: usize) -> anyhow::Result<Jo
     }
 }
 
-/// Follows the reader of the output, so that locks do not expire while the command waits for it. Grows slowly, since the buffer
-/// of a pipe hides a slow reader at first.
+/// Follows the reader of the output, so that a slow reader does not keep jobs from other workers. Grows slowly, because each
+/// locked job loses an attempt if the reader exits.
 fn next_fetch_size(size: u8, print_time: Duration) -> u8 {
     if print_time < PRINT_TIME { (size + 1).min(MAX_JOBS) } else { 1 }
 }

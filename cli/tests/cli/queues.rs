@@ -96,6 +96,20 @@ fn a_job_that_cannot_be_printed_is_delivered_again() {
     assert_eq!(await_jobs(&dev, [0; 4])["state"], "Empty");
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn jobs_that_the_reader_of_a_pipe_never_takes_stay_in_the_queue() {
+    let dev = start(&[]);
+    dev.ok_with(&["produce", "t", "-p0"], b"a\nb\n");
+    let mut worker = dev.command(&["consume", "t", "--queue=q"]).spawn().unwrap();
+    let mut output = BufReader::new(worker.stdout.take().unwrap());
+    assert_eq!(output.fill_buf().unwrap(), b"a\n");
+    await_jobs(&dev, [0, 1, 0, 0]);
+    drop(output);
+    assert!(worker.wait().unwrap().success());
+    assert_eq!(dev.ok(&["consume", "t", "--queue=q", "-e"]), "b\n");
+}
+
 #[tokio::test]
 async fn all_views_show_the_jobs_by_state() {
     let dev = start(&[]);
