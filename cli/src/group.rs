@@ -109,7 +109,7 @@ enum Command {
     /// Send the dead letters of a queue back to their topics.
     ///
     /// Every group that reads these topics receives the copies. Dead letters from a topic that the queue does not read
-    /// are skipped. The dead letters stay in their topic; the group GROUP.redrive stores the position for the next run.
+    /// are not sent. The dead letters stay in their topic; the group GROUP.redrive stores the position for the next run.
     Redrive(redrive::Arguments),
     /// Delete a queue's offsets and unfinished jobs for the given topics. The queue must have no running workers.
     #[command(after_help = "Example:\n  odradek group delete-offsets mailers --topic emails --yes")]
@@ -182,11 +182,16 @@ fn check_position(text: &str) -> Result<String, String> {
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut client = arguments.cluster.connect().await?;
-    let outcome = execute(&mut client, arguments.output, arguments.command).await;
+    let outcome = execute(&mut client, &arguments.cluster, arguments.output, arguments.command).await;
     suggest_name(&mut client, outcome).await
 }
 
-async fn execute(client: &mut Client, output: Output, command: Command) -> anyhow::Result<ExitCode> {
+async fn execute(
+    client: &mut Client,
+    cluster: &ClusterOptions,
+    output: Output,
+    command: Command,
+) -> anyhow::Result<ExitCode> {
     match command {
         Command::List => list(client, output).await?,
         Command::Lag { topic } => lag::run(client, output, topic.as_ref()).await?,
@@ -198,7 +203,7 @@ async fn execute(client: &mut Client, output: Output, command: Command) -> anyho
         }
         Command::Alter(alter) => self::alter(client, output, alter).await?,
         Command::Reset(reset) => self::reset(client, output, reset).await?,
-        Command::Redrive(arguments) => redrive::run(client, output, arguments).await?,
+        Command::Redrive(arguments) => Box::pin(redrive::run(client, cluster, output, arguments)).await?,
         Command::DeleteOffsets { group, topics, yes } => delete_offsets(client, output, &group, &topics, yes).await?,
         Command::Delete { groups, yes } => delete(client, output, &groups, yes).await?,
     }

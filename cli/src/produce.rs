@@ -11,10 +11,9 @@ use bytes::{Bytes, BytesMut};
 use clap::{Args, ValueEnum};
 use odradek_admin::topic::{self, NewTopic};
 use odradek_assembly::signals::StopSignals;
-use odradek_client::{Acks, Client, NewRecord, TopicWriter, WrittenRange};
+use odradek_client::{Acks, NewRecord, TopicWriter, WrittenRange};
 use odradek_model::TopicName;
 use odradek_records::Compression;
-use odradek_wire::ErrorCode;
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -178,7 +177,8 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     let encoders = arguments.schemas.load(&arguments.cluster, &arguments.topic).await?;
     if arguments.create {
-        create_if_missing(&mut client, &arguments.topic).await?;
+        let new = NewTopic { name: arguments.topic.to_string(), ..NewTopic::default() };
+        topic::create_if_missing(&mut client, &new).await?;
     }
     let started = TopicWriter::new(&client, arguments.topic.clone(), arguments.partition, acks).await;
     let mut producer = suggest_name(&mut client, started.map_err(Into::into)).await?;
@@ -221,19 +221,6 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// An account without the Create permission can still write to an existing topic.
-async fn create_if_missing(client: &mut Client, name: &TopicName) -> anyhow::Result<()> {
-    let found = client.topics(Some(std::slice::from_ref(name))).await;
-    if found.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition))
-        && let Err(error) =
-            topic::create(client, &NewTopic { name: name.to_string(), ..NewTopic::default() }, false).await
-        && error.code() != Some(ErrorCode::TopicAlreadyExists)
-    {
-        return Err(error.into());
-    }
-    Ok(())
 }
 
 /// Writes all lines until the end of the input. Lines that are available together are written together, and a single

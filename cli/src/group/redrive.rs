@@ -4,13 +4,17 @@ use std::io::{self, IsTerminal as _};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
-use odradek_admin::redrive::{Progress, Redrive, RedriveRequest};
+use odradek_admin::records::{Filter, TopicMask};
+use odradek_admin::redrive::{Backlog, Progress, Redrive, RedriveRequest};
 use odradek_assembly::signals::StopSignals;
 use odradek_client::Client;
+use odradek_registry_client::{Loader, TopicDecoder};
 use tokio::time::Instant;
 
+use crate::connection::ClusterOptions;
+use crate::connection::registry::RegistryAddress;
 use crate::output::{self, Output, joined};
 
 /// Time between two lines of progress on a terminal.
@@ -21,13 +25,22 @@ Examples:
   Count the dead letters, try one, and then send the others:
     odradek group redrive mailers --dry-run
     odradek group redrive mailers --max-messages 1 --yes
-    odradek group redrive mailers --rate 20 --yes";
+    odradek group redrive mailers --rate 20 --yes
+
+  Send only some letters, and keep the others for later:
+    odradek group redrive mailers --filter 'value:example.com' --yes";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Arguments {
     /// Name of the share group.
     group: String,
+    /// Send only the dead letters that match all terms, as in `odradek consume`. The others are kept for a later redrive.
+    #[arg(long, value_name = "TERMS", allow_hyphen_values = true)]
+    filter: Option<Filter>,
+    /// Give up the dead letters that name a partition which the queue does not read, instead of keeping them.
+    #[arg(long)]
+    skip_unknown: bool,
     /// Maximum number of jobs to write per second.
     #[arg(long, value_name = "N", default_value = "100")]
     rate: NonZeroU32,
@@ -40,11 +53,30 @@ pub(super) struct Arguments {
     /// Do not ask for a confirmation.
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    registry: RegistryAddress,
 }
 
-pub(super) async fn run(client: &mut Client, output: Output, arguments: Arguments) -> anyhow::Result<()> {
-    let Arguments { group, rate, max_messages: limit, dry_run, yes } = arguments;
-    let mut redrive = Redrive::plan(client, RedriveRequest { group, rate, limit, dry_run }).await?;
+pub(super) async fn run(
+    client: &mut Client,
+    cluster: &ClusterOptions,
+    output: Output,
+    arguments: Arguments,
+) -> anyhow::Result<()> {
+    let Arguments { group, filter, skip_unknown, rate, max_messages: limit, dry_run, yes, registry } = arguments;
+    let backlog = Backlog::find(client, &group).await?;
+    let registry = if filter.is_some() { registry.find(cluster).await? } else { None };
+    let decoder = registry.map(|registry| TopicDecoder::shared(registry, Loader::default(), &backlog.topic));
+    let request = RedriveRequest {
+        filter: filter.unwrap_or_default(),
+        mask: TopicMask::default().with_decoder(decoder),
+        skips_unknown: skip_unknown,
+        max_letter_bytes: None,
+        rate,
+        limit,
+        dry_run,
+    };
+    let mut redrive = Redrive::plan(client, backlog, request).await?;
     if redrive.is_done() {
         return output::print_result(output, redrive.progress(), text);
     }
@@ -62,7 +94,15 @@ pub(super) async fn run(client: &mut Client, output: Output, arguments: Argument
     if outcome.is_ok() || redrive.progress().redriven > 0 {
         stored.context("cannot store the position, so the next redrive repeats the last jobs")?;
     }
-    outcome.and(printed)
+    outcome.and(printed)?;
+    let unknown = redrive.progress().of_other_topics;
+    ensure!(
+        unknown == 0 || skip_unknown || dry_run,
+        "kept {} for partitions that the queue does not read, or that this account may not describe; repeat the redrive \
+         once the queue reads them, or give the letters up with --skip-unknown",
+        count(unknown, "dead letter")
+    );
+    Ok(())
 }
 
 async fn copy(client: &mut Client, redrive: &mut Redrive) -> anyhow::Result<()> {
@@ -81,7 +121,8 @@ async fn copy(client: &mut Client, redrive: &mut Redrive) -> anyhow::Result<()> 
 fn text(progress: &Progress) -> String {
     let notes = [
         (progress.of_other_groups, "skipped: not from this group"),
-        (progress.of_other_topics, "skipped: not from a partition of this group; no other partition is written"),
+        (progress.of_other_topics, "not sent: not from a partition of this group; no other partition is written"),
+        (progress.not_selected, "kept: not selected by the filter"),
         (progress.without_content, "skipped: the broker has not copied the job"),
         (progress.aborted, "skipped: the job's transaction was aborted"),
         (progress.in_open_transactions, "kept: the job's transaction is still open; try again later"),
@@ -89,10 +130,7 @@ fn text(progress: &Progress) -> String {
     ];
     let notes = notes.into_iter().filter(|(number, _)| *number > 0);
     let mut notes: Vec<_> = notes.map(|(number, what)| format!("{} {what}", count(number, "dead letter"))).collect();
-    if progress.changed && progress.of_other_topics > 0 {
-        let group = output::escaped(&progress.group);
-        notes.push(format!("the next redrive does not try skipped letters, unless group {group}.redrive is reset"));
-    }
+    notes.extend_from_slice(&progress.missing);
     notes.extend((!progress.changed).then(|| "nothing was changed (--dry-run)".to_owned()));
     let (verb, jobs) = (if progress.changed { "sent" } else { "can send" }, count(progress.redriven, "job"));
     let (source, targets) = (&progress.dead_letter_topic, joined(&progress.topics));

@@ -77,6 +77,39 @@ fn only_committed_jobs_go_back() {
 }
 
 #[test]
+fn a_filter_neither_loses_nor_repeats_letters() {
+    let dev = start(&[]);
+    dev.ok_with(&["produce", "t", "-p0"], b"a1\nb1\na2\nc1\nb2\n");
+    work(&dev, &["-n5", "--acknowledge=reject"]);
+    await_jobs(&dev, [0, 0, 0, 5]);
+    assert_eq!(redrive(&dev, &["--filter=value:b", "--dry-run"])["notSelected"], 3);
+    assert!(!dev.ok(&["topic", "list"]).contains("dlq.t.redriven"));
+    for (filter, sent) in [("value:b", 2), ("value:b", 0), ("value:1", 2), ("", 1), ("", 0)] {
+        assert_eq!(redrive(&dev, &["--filter", filter])["redriven"], sent, "{filter}");
+    }
+    assert_eq!(dev.ok(&["consume", "t", "--queue=q", "-e"]), "b1\nb2\na1\nc1\na2\n");
+    dev.ok(&["group", "reset", "q.redrive", "--to=beginning"]);
+    assert_eq!(redrive(&dev, &["--dry-run"])["redriven"], 5);
+}
+
+#[test]
+fn a_letter_for_a_topic_without_state_is_kept_and_holds_up_no_other() {
+    let dev = start(&[]);
+    for (topic, dead) in [("u", 1), ("t", 2)] {
+        dev.ok(&["produce", topic, "--create", "-p0", "--value=a"]);
+        dev.ok(&["consume", topic, "--queue=q", "-n1", "--acknowledge=reject"]);
+        await_jobs(&dev, [0, 0, 0, dead]);
+    }
+    let contents = || ["u", "t"].map(|topic| dev.ok(&["consume", topic, "-e"]));
+    dev.ok(&["group", "delete-offsets", "q", "--topic=u", "--yes"]);
+    assert_has(&dev.error(&["group", "redrive", "q", "--yes"]), "kept 1 dead letter");
+    assert_eq!(contents(), ["a\n", "a\na\n"]);
+    dev.ok(&["group", "reset", "q", "--topic=u", "--to=end", "--yes"]);
+    assert_eq!(redrive(&dev, &[])["redriven"], 1);
+    assert_eq!(contents(), ["a\na\n", "a\na\n"]);
+}
+
+#[test]
 fn forged_letters_reach_no_other_topic() {
     let dev = start(&[]);
     dev.ok(&["topic", "create", "payments"]);
@@ -94,16 +127,16 @@ fn forged_letters_reach_no_other_topic() {
             .map(|(name, value)| format!("-H__dlq.errors.{name}={value}"));
         dev.ok(&["produce", "dlq.t", "-p1", "--empty-as-null", "--value", value, &group, &topic, &partition]);
     }
-    let text = dev.ok(&["group", "redrive", "q", "--yes"]);
+    let text = dev.ok(&["group", "redrive", "q", "--yes", "--skip-unknown"]);
     for part in [
         "sent 1 job from dlq.t back to t\n",
-        "3 dead letters skipped: not from a partition of this group",
-        "unless group q.redrive is reset",
+        "3 dead letters not sent: not from a partition of this group",
         "1 dead letter skipped: not from this group",
         "1 dead letter skipped: the broker has not copied the job",
     ] {
         assert_has(&text, part);
     }
+    assert_eq!(redrive(&dev, &[])["ofOtherTopics"], 0);
     assert_eq!(["t", "payments"].map(|topic| dev.ok(&["consume", topic, "-e"])), ["real\nreal\n", ""]);
 }
 

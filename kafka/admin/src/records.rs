@@ -5,6 +5,7 @@
 
 mod backward;
 mod columns;
+mod cursor;
 mod decimal;
 mod decoder;
 mod field;
@@ -22,6 +23,7 @@ mod tests;
 mod write;
 
 pub use columns::{Columns, Mark};
+pub(crate) use cursor::{Cursor, stored_ranges};
 pub use decoder::{Decoded, DecodedRecord, Decoder, Decoding, Lookup, WriterSchema};
 pub use filter::{Filter, FilterError};
 pub use json::{Token, indent, tokens};

@@ -7,6 +7,12 @@
 //!
 //! The position in the dead letter topic is stored as the start offsets of a share group that has no members. Unlike
 //! committed offsets, start offsets do not expire, and they do not carry over to a recreated topic.
+//!
+//! The position never passes a letter that a later redrive may want to send, such as one that the filter does not select.
+//! The module `sent` remembers the letters that were sent from beyond such a letter.
+
+mod backlog;
+mod sent;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU32;
@@ -14,25 +20,23 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_client::{
-    Acks, Client, ConsumedRecord, Consumer, Fetched, NewRecord, Position, Producer, ProducerOptions, Write,
-};
+use odradek_client::{Acks, Client, ConsumedRecord, NewRecord, Producer, ProducerOptions, Write};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_records::{BatchBuilder, BatchOptions, Compression, RecordHeader};
 use odradek_wire::ErrorCode;
+use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 use crate::command::Command;
-use crate::error::{Error, topic_name};
-use crate::group;
+use crate::error::Error;
 use crate::letter_marks::{JobTransaction, TransactionLookup, key_of_job};
 use crate::overview::REDRIVE_SUFFIX;
 use crate::position::now_ms;
-use crate::settings::{self, dead_letter_topic};
+use crate::records::{Cursor, Filter, RecordId, TopicMask};
+pub use backlog::Backlog;
+pub(crate) use backlog::{HEADER_PREFIX, letter_header};
 
-/// The start of the names of the headers that a broker adds to a dead letter.
-const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
 /// After a crash, the letters of about this time are copied again.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
 /// Memory for decompressed letters, besides one of any size. Four batches of the default size.
@@ -43,8 +47,14 @@ const MAX_UNCOMPRESSED_BYTES: usize = 1 << 20;
 /// Which dead letters to copy, and how fast.
 #[derive(Clone, Debug)]
 pub struct RedriveRequest {
-    /// Name of the share group.
-    pub group: String,
+    /// Selects the letters. The others are kept for a later redrive.
+    pub filter: Filter,
+    /// Decodes and masks the letters for the filter. The copies always contain the stored bytes.
+    pub mask: TopicMask,
+    /// Gives up the letters that name no partition of the group, instead of keeping them.
+    pub skips_unknown: bool,
+    /// For a process that others use: keeps larger letters, and letters for which the filter could take too long.
+    pub max_letter_bytes: Option<usize>,
     /// Most jobs a second.
     pub rate: NonZeroU32,
     /// Most jobs in all.
@@ -54,8 +64,9 @@ pub struct RedriveRequest {
 }
 
 /// What a redrive has done so far.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(rename = "RedriveProgress")]
 pub struct Progress {
     pub group: String,
     pub dead_letter_topic: String,
@@ -67,46 +78,51 @@ pub struct Progress {
     pub redriven: u64,
     /// Skipped records that are no letters of this group.
     pub of_other_groups: u64,
-    /// Skipped letters that name no partition of the group.
+    /// Letters that name no partition of the group. They are kept, unless the request says to skip them.
     pub of_other_topics: u64,
     /// Skipped letters without the key, value and headers of their job.
     pub without_content: u64,
+    /// Offsets that existed at the start, and are not handled yet.
+    pub remaining: i64,
+    /// Letters that are kept because they do not match the filter.
+    pub not_selected: u64,
+    /// Letters that are kept because they exceed the limits of the console.
+    pub too_large: u64,
     /// Skipped letters whose job belongs to an aborted transaction.
     pub aborted: u64,
     /// Letters that are kept because the transaction of their job is still open.
     pub in_open_transactions: u64,
-    /// Offsets that existed at the start, and are not handled yet.
-    pub remaining: i64,
+    /// What this redrive could not take into account, and why.
+    pub missing: Vec<String>,
 }
 
-/// What the offsets up to a position in the dead letter topic have.
-#[derive(Debug)]
+/// What a record in the dead letter topic means for this redrive.
+#[derive(Clone, Debug)]
 enum Letter {
     Job(TopicPartition, NewRecord, JobTransaction),
     OfOtherGroup,
     OfOtherTopic,
     WithoutContent,
-    /// Offsets without a record.
-    Gap,
+    AlreadySent,
+    NotSelected,
+    TooLarge,
 }
 
 /// A running redrive. It ends at the letters that existed at its start, so a job that fails again does not loop.
 #[derive(Debug)]
 pub struct Redrive {
     progress: Progress,
-    limit: Option<u64>,
+    request: RedriveRequest,
+    backlog: Backlog,
     pace: Interval,
     targets: BTreeSet<TopicPartition>,
     producer: Producer,
+    cursor: Cursor,
     transactions: TransactionLookup,
-    consumer: Consumer,
-    /// The unread part of the last response.
-    fetched: Vec<Fetched>,
-    /// Letters with their partitions and the offsets behind them.
-    letters: VecDeque<(TopicPartition, Offset, Letter)>,
-    ends: BTreeMap<TopicPartition, Offset>,
-    /// All letters before these offsets are handled.
-    positions: BTreeMap<TopicPartition, Offset>,
+    /// The letters that are read but not handled yet. All belong to one partition.
+    letters: VecDeque<(RecordId, Letter)>,
+    /// The first letter in each partition that is kept for a later redrive.
+    first_kept: BTreeMap<i32, Offset>,
     /// The positions that were stored last, and when.
     stored: Option<(BTreeMap<TopicPartition, Offset>, Instant)>,
 }
@@ -117,54 +133,45 @@ pub fn command(group: &str) -> Command {
 }
 
 impl Redrive {
-    /// Finds the letters behind those of the last redrive. Changes nothing.
+    /// Prepares to send the letters of a backlog. Changes nothing.
     ///
     /// # Errors
-    /// Fails if the group is not a share group, has no dead letter topic or has no topic that the account may describe,
-    /// or if its settings or the offsets cannot be read.
-    pub async fn plan(client: &mut Client, request: RedriveRequest) -> Result<Self, Error> {
-        let RedriveRequest { group, rate, limit, dry_run } = request;
-        group::check_is_queue(client, &group).await?;
-        let settings = settings::group_settings(client, &group).await?;
-        let source = topic_name(dead_letter_topic(&settings).ok_or_else(|| {
-            Error::Conflict(format!("group {group} has no dead letter topic; see `odradek group alter --help`"))
-        })?)?;
+    /// Fails if the group has no topic that the account may describe, or if its offsets cannot be read.
+    pub async fn plan(client: &mut Client, backlog: Backlog, mut request: RedriveRequest) -> Result<Self, Error> {
+        let group = backlog.group.clone();
         let mut targets: BTreeSet<_> = client.share_start_offsets(&group).await?.into_keys().collect();
-        targets.retain(|target| target.topic != source);
+        targets.retain(|target| target.topic != backlog.topic);
         if targets.is_empty() {
             let message = format!("group {group} has no topic that this account may describe; start a worker first");
             return Err(Error::Conflict(message));
         }
-        let partitions = client.leaders(std::slice::from_ref(&source)).await?.into_keys().collect();
-        let earlier = client.share_start_offsets(&format!("{group}{REDRIVE_SUFFIX}")).await?;
-        let mut positions = client.offsets(&partitions, Position::Beginning).await?;
-        let ends = client.offsets(&partitions, Position::End).await?;
-        for (partition, position) in &mut positions {
-            *position = earlier.get(partition).copied().unwrap_or(0).max(*position).min(ends[partition]);
+        if request.filter.is_empty() {
+            // Only a filter needs the schemas.
+            request.mask = TopicMask::default();
         }
-        let unread = positions.clone().into_iter().filter(|(partition, position)| *position < ends[partition]);
-        let mut pace = interval((Duration::from_secs(1) / rate.get()).max(Duration::from_nanos(1)));
+        let cursor = Cursor::open(client, &backlog.topic, backlog.ranges.clone()).await?;
+        let mut pace = interval((Duration::from_secs(1) / request.rate.get()).max(Duration::from_nanos(1)));
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let progress = Progress {
             group,
-            dead_letter_topic: source.to_string(),
+            dead_letter_topic: backlog.topic.to_string(),
             topics: targets.iter().map(|target| target.topic.to_string()).collect(),
-            changed: !dry_run,
-            remaining: positions.iter().map(|(partition, position)| ends[partition] - position).sum(),
+            changed: !request.dry_run,
+            remaining: backlog.ranges.offsets(),
+            missing: backlog.sent.missing().into_iter().collect(),
             ..Progress::default()
         };
         Ok(Self {
             progress,
-            limit,
+            request,
+            backlog,
             pace,
             targets,
             producer: Producer::new(client.config().clone(), ProducerOptions::for_command(Acks::All)),
+            cursor,
             transactions: TransactionLookup::default(),
-            consumer: Consumer::new(unread.collect()),
-            fetched: Vec::new(),
             letters: VecDeque::new(),
-            ends,
-            positions,
+            first_kept: BTreeMap::new(),
             stored: None,
         })
     }
@@ -173,11 +180,9 @@ impl Redrive {
         &self.progress
     }
 
-    /// Whether all letters are handled, or the limit or the letter of an open transaction is reached.
+    /// Whether all letters are handled, or the limit is reached.
     pub fn is_done(&self) -> bool {
-        self.progress.remaining <= 0
-            || self.progress.in_open_transactions > 0
-            || self.limit == Some(self.progress.redriven)
+        self.progress.remaining <= 0 || self.request.limit == Some(self.progress.redriven)
     }
 
     /// Handles at most one letter. The caller calls [`Self::store_position`] at the end, and after a step that failed or was
@@ -191,116 +196,120 @@ impl Redrive {
         if self.stored.as_ref().is_none_or(|(_, time)| time.elapsed() >= STORE_INTERVAL) {
             self.store_position(client).await?;
         }
-        let Some((partition, next, mut letter)) = self.letters.pop_front() else { return self.read(client).await };
+        if let Some((id, letter)) = self.letters.front().cloned() {
+            Box::pin(self.handle(client, id, letter)).await?;
+            self.letters.pop_front();
+        } else {
+            self.read().await?;
+        }
+        let ranges = self.backlog.ranges.iter();
+        self.progress.remaining = ranges.map(|(index, range)| range.end - self.next_offset(index, range.end)).sum();
+        Ok(())
+    }
+
+    /// The first offset in a partition that is not handled yet.
+    fn next_offset(&self, partition: i32, end: Offset) -> Offset {
+        match self.letters.front() {
+            Some((id, _)) if id.partition == partition => id.offset,
+            _ => self.cursor.unread().get(partition).map_or(end, |unread| unread.start),
+        }
+    }
+
+    async fn handle(&mut self, client: &mut Client, id: RecordId, mut letter: Letter) -> Result<(), Error> {
         if let Letter::Job(target, _, transaction) = &mut letter {
             *transaction = Box::pin(self.transactions.update(client.config(), target, *transaction)).await?;
         }
-        match letter {
-            Letter::Job(_, _, JobTransaction::Aborted) => self.progress.aborted += 1,
-            Letter::Job(_, _, JobTransaction::Open(_)) => {
-                // The position stays before this letter, so that the next redrive looks at it again.
-                self.progress.in_open_transactions += 1;
-                return Ok(());
-            }
+        let (counter, is_kept) = match letter {
+            Letter::Job(_, _, JobTransaction::Aborted) => (&mut self.progress.aborted, false),
+            Letter::Job(_, _, JobTransaction::Open(_)) => (&mut self.progress.in_open_transactions, true),
             Letter::Job(target, job, JobTransaction::Committed) => {
                 if self.progress.changed {
-                    self.pace.tick().await;
-                    self.write(target, job).await.map_err(|error| {
-                        let error = Error::from(error);
-                        Error::Conflict(format!("cannot redrive offset {} of {partition}: {error}", next - 1))
-                    })?;
+                    self.send(client, id, target, job).await?;
                 }
-                self.progress.redriven += 1;
+                (&mut self.progress.redriven, false)
             }
-            Letter::OfOtherGroup => self.progress.of_other_groups += 1,
-            Letter::OfOtherTopic => self.progress.of_other_topics += 1,
-            Letter::WithoutContent => self.progress.without_content += 1,
-            Letter::Gap => {}
+            Letter::AlreadySent => return Ok(()),
+            Letter::OfOtherGroup => (&mut self.progress.of_other_groups, false),
+            Letter::WithoutContent => (&mut self.progress.without_content, false),
+            // The group may read that partition later, or another account may be allowed to see it.
+            Letter::OfOtherTopic => (&mut self.progress.of_other_topics, !self.request.skips_unknown),
+            Letter::NotSelected => (&mut self.progress.not_selected, true),
+            Letter::TooLarge => (&mut self.progress.too_large, true),
+        };
+        *counter += 1;
+        if is_kept {
+            self.first_kept.entry(id.partition).or_insert(id.offset);
         }
-        self.progress.remaining -= next - self.positions.insert(partition, next).unwrap_or(next);
         Ok(())
     }
 
-    /// Lets the next redrive continue behind the handled letters. Does nothing in a dry run.
+    async fn send(
+        &mut self,
+        client: &mut Client,
+        id: RecordId,
+        target: TopicPartition,
+        job: NewRecord,
+    ) -> Result<(), Error> {
+        let (is_ahead, timestamp) = (self.first_kept.contains_key(&id.partition), job.timestamp);
+        if is_ahead {
+            self.backlog.sent.prepare_insert(client).await?;
+        }
+        self.pace.tick().await;
+        if let Err(error) = self.write(target, job).await {
+            let (error, topic) = (Error::from(error), &self.backlog.topic);
+            let RecordId { partition, offset } = id;
+            return Err(Error::Conflict(format!("cannot redrive offset {offset} of {topic}-{partition}: {error}")));
+        }
+        if is_ahead {
+            self.backlog.sent.insert(id, timestamp);
+        }
+        Ok(())
+    }
+
+    /// Lets the next redrive continue with the letters that are kept or not handled yet. Does nothing in a dry run.
     ///
     /// # Errors
-    /// Fails if the coordinator of the redrive's own group is unavailable or rejects the offsets.
+    /// Fails if the coordinator of the redrive's own group is unavailable or rejects the offsets, or if the letters that
+    /// were sent ahead of the position cannot be recorded.
     pub async fn store_position(&mut self, client: &mut Client) -> Result<(), Error> {
-        let mut changed = self.positions.clone();
+        if !self.progress.changed {
+            return Ok(());
+        }
+        let (topic, mut positions) = (self.backlog.topic.clone(), self.backlog.starts.clone());
+        let name = |partition: i32| TopicPartition { topic: topic.clone(), partition };
+        for (index, range) in self.backlog.ranges.iter() {
+            let next = self.next_offset(index, range.end);
+            positions.insert(name(index), self.first_kept.get(&index).map_or(next, |kept| next.min(*kept)));
+        }
+        let mut changed = positions.clone();
         if let Some((stored, _)) = &self.stored {
             changed.retain(|partition, position| stored.get(partition) != Some(position));
         }
-        if self.progress.changed && !changed.is_empty() {
+        if !changed.is_empty() {
             client.reset_share_offsets(&format!("{}{REDRIVE_SUFFIX}", self.progress.group), &changed).await?;
         }
-        self.stored = Some((self.positions.clone(), Instant::now()));
+        let is_ahead = |id: RecordId| positions.get(&name(id.partition)).is_some_and(|position| id.offset >= *position);
+        self.backlog.sent.store(client, is_ahead).await?;
+        self.stored = Some((positions, Instant::now()));
         Ok(())
     }
 
-    async fn read(&mut self, client: &mut Client) -> Result<(), Error> {
-        let Some(mut fetched) = self.fetched.pop() else {
-            self.fetched = self.consumer.next(client).await?;
-            for skipped in self.consumer.take_skipped() {
-                // A truncated log would never reach the planned end.
-                if skipped.to < skipped.from {
-                    return Err(Error::Conflict(format!(
-                        "partition {} has lost records; try again",
-                        skipped.partition
-                    )));
-                }
-                self.advance(skipped.partition, skipped.to);
-            }
-            return Ok(());
-        };
-        let (end, mut bytes) = (self.ends[&fetched.partition], 0);
-        fetched.offset = fetched.for_each(|record| {
-            if record.offset >= end {
-                return Ok::<_, Error>(ControlFlow::Break(()));
-            }
-            let letter = self.parse(&record);
+    async fn read(&mut self) -> Result<(), Error> {
+        let mut bytes = 0;
+        let step = self.cursor.step(&self.request.mask, |partition, record| {
+            let id = RecordId { partition, offset: record.offset };
+            let letter = if letter_header(&record, b"group") != Some(self.backlog.group.as_str()) {
+                Letter::OfOtherGroup
+            } else if self.backlog.sent.contains(id, record.timestamp) {
+                Letter::AlreadySent
+            } else {
+                parse(&record, &self.request, &self.targets)
+            };
             bytes += size_of::<Letter>() + if let Letter::Job(_, job, _) = &letter { size_in_memory(job) } else { 0 };
-            self.letters.push_back((fetched.partition.clone(), record.offset + 1, letter));
-            Ok(if bytes < MAX_BUFFERED_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-        })?;
-        self.advance(fetched.partition.clone(), fetched.offset);
-        if bytes >= MAX_BUFFERED_BYTES {
-            self.fetched.push(fetched);
-        }
-        Ok(())
-    }
-
-    fn advance(&mut self, partition: TopicPartition, offset: Offset) {
-        let end = self.ends[&partition];
-        if offset < end {
-            self.consumer.advance(&partition, offset);
-        } else {
-            self.consumer.remove(&partition);
-        }
-        self.letters.push_back((partition, offset.min(end), Letter::Gap));
-    }
-
-    fn parse(&self, record: &ConsumedRecord<'_>) -> Letter {
-        // The broker's headers follow those of the job, which can have the same names.
-        let header = |name: &[u8]| {
-            let last = record.headers.iter().filter(|one| one.key.strip_prefix(HEADER_PREFIX) == Some(name)).last()?;
-            str::from_utf8(last.value?).ok()
-        };
-        if header(b"group") != Some(&self.progress.group) {
-            return Letter::OfOtherGroup;
-        }
-        let named = || {
-            let topic = TopicName::new(header(b"topic")?).ok()?;
-            Some(TopicPartition { topic, partition: header(b"partition")?.parse().ok()? })
-        };
-        let Some(target) = named().filter(|target| self.targets.contains(target)) else { return Letter::OfOtherTopic };
-        let (copy, own) =
-            (Bytes::copy_from_slice, record.headers.iter().filter(|one| !one.key.starts_with(HEADER_PREFIX)));
-        let headers: Vec<_> = own.map(|one| (copy(one.key), one.value.map(copy))).collect();
-        if key_of_job(record).is_none() && record.value.is_none() && headers.is_empty() {
-            return Letter::WithoutContent;
-        }
-        let (key, value) = (key_of_job(record).map(copy), record.value.map(copy));
-        Letter::Job(target, NewRecord { key, value, headers, timestamp: record.timestamp }, JobTransaction::of(record))
+            self.letters.push_back((id, letter));
+            if bytes < MAX_BUFFERED_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        step.await
     }
 
     async fn write(&mut self, target: TopicPartition, mut job: NewRecord) -> Result<(), odradek_client::Error> {
@@ -323,6 +332,38 @@ impl Redrive {
         }
         send(best_compression(&job), job).await
     }
+}
+
+/// Decides about an unsent letter of the group.
+fn parse(record: &ConsumedRecord<'_>, request: &RedriveRequest, targets: &BTreeSet<TopicPartition>) -> Letter {
+    let masked = request.mask.apply(*record);
+    if request.max_letter_bytes.is_some_and(|max| size_of_copy(record) > max || request.filter.exceeds_budget(&masked))
+    {
+        return Letter::TooLarge;
+    }
+    if !request.filter.matches(&masked) {
+        return Letter::NotSelected;
+    }
+    let (copy, own) = (Bytes::copy_from_slice, record.headers.iter().filter(|one| !one.key.starts_with(HEADER_PREFIX)));
+    let headers: Vec<_> = own.map(|one| (copy(one.key), one.value.map(copy))).collect();
+    if key_of_job(record).is_none() && record.value.is_none() && headers.is_empty() {
+        return Letter::WithoutContent;
+    }
+    let named = || {
+        let topic = TopicName::new(letter_header(record, b"topic")?).ok()?;
+        Some(TopicPartition { topic, partition: letter_header(record, b"partition")?.parse().ok()? })
+    };
+    let Some(target) = named().filter(|target| targets.contains(target)) else { return Letter::OfOtherTopic };
+    let (key, value) = (key_of_job(record).map(copy), record.value.map(copy));
+    Letter::Job(target, NewRecord { key, value, headers, timestamp: record.timestamp }, JobTransaction::of(record))
+}
+
+/// As [`size_in_memory`], before the record is copied.
+fn size_of_copy(record: &ConsumedRecord<'_>) -> usize {
+    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers =
+        record.headers.iter().map(|one| size_of::<(Bytes, Option<Bytes>)>() + one.key.len() + length(one.value));
+    length(record.key) + length(record.value) + headers.sum::<usize>()
 }
 
 fn size_in_memory(job: &NewRecord) -> usize {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_client::{Client, Position};
 use odradek_model::{Offset, TopicId, TopicName, TopicPartition};
+use odradek_wire::ErrorCode;
 use odradek_wire::messages::MetadataResponseTopic;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -189,6 +190,25 @@ pub async fn create(client: &mut Client, topic: &NewTopic, dry_run: bool) -> Res
         partitions: topic.partitions.unwrap_or(created.num_partitions),
         replicas: topic.replicas.unwrap_or(created.replication_factor),
     })
+}
+
+/// Creates a topic unless it exists, and returns whether it was created. An existing topic stays as it is, and needs no
+/// Create permission.
+///
+/// # Errors
+/// Fails if the account may not describe the topic, or if the topic is missing and [`create`] fails.
+pub async fn create_if_missing(client: &mut Client, topic: &NewTopic) -> Result<bool, Error> {
+    match client.topics(Some(&[check_name(&topic.name)?])).await {
+        Ok(_) => return Ok(false),
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+        // Kafka reports this for a topic that another client has just created.
+        Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) => return Ok(false),
+        Err(error) => return Err(error.into()),
+    }
+    match create(client, topic, false).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(false),
+        outcome => outcome.map(|created| created.created),
+    }
 }
 
 /// Changes of a topic.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
-use odradek_client::{Client, Consumer, Error, Fetched, Isolation, Position, RecordMemory, Subject};
+use odradek_client::{Client, ConsumedRecord, Consumer, Error, Fetched, Isolation, Position, RecordMemory, Subject};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use tokio::time::{Instant, sleep};
@@ -140,6 +140,16 @@ impl Scan {
         mask: &TopicMask,
         mut visit: impl FnMut(Masked<'_>) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, Error> {
+        self.read_unmasked(fetched, mask, move |record| visit(mask.apply(record))).await
+    }
+
+    /// As [`Self::read`], but `visit` gets the stored record. The schemas that `mask` needs for that record are loaded.
+    pub(super) async fn read_unmasked(
+        &mut self,
+        fetched: &mut Fetched,
+        mask: &TopicMask,
+        mut visit: impl FnMut(ConsumedRecord<'_>) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, Error> {
         let (index, memory) = (fetched.partition.partition, self.client.memory().clone());
         let (mut flow, mut reserved) = (ControlFlow::Continue(()), RecordMemory::SMALL_BATCH_BYTES);
         // One lookup for each record, so that the scan advances also if the schemas are not kept.
@@ -156,7 +166,7 @@ impl Scan {
                     return Ok(ControlFlow::Break(()));
                 }
                 next = record.offset + 1;
-                flow = visit(mask.apply(record));
+                flow = visit(record);
                 Ok(if next < end { flow } else { ControlFlow::Break(()) })
             });
             if let Some(lookup) = lookup.take() {

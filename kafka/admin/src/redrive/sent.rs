@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Remembers the dead letters that a redrive has sent ahead of its position.
+//!
+//! Suppose that a filter selects offset 7, but not 5 and 6. The position must stay at 5, and the next redrive must not send
+//! 7 again. The redrive therefore writes the key `0:7 GROUP` to the compacted topic `DEAD_LETTER_TOPIC.redriven`, and deletes
+//! that key once the position has passed 7. The value is the letter's timestamp, so that the entry does not apply to another
+//! letter that gets the same offset after a truncation or in a recreated topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use odradek_client::{Acks, Client, NewRecord, TopicWriter};
+use odradek_model::{Timestamp, TopicName};
+
+use crate::error::{Error, topic_name};
+use crate::position::now_ms;
+use crate::records::{Cursor, RecordId, TopicMask, stored_ranges};
+use crate::topic::{self, NewTopic};
+
+/// Entries of one group. They take about 5 MB, and their ids take another 3 MB while they are being deleted.
+const MAX_ENTRIES: usize = 100_000;
+/// Entries in one write, which stays below 1 MiB even with the longest group id.
+const WRITE_ENTRIES: usize = 1000;
+/// Each redrive reads the whole topic, and compaction leaves the active segment alone, so segments are small.
+const TOPIC_SETTINGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.bytes", "4194304")];
+
+#[derive(Debug, Default)]
+pub(crate) struct SentLetters {
+    topic: String,
+    group: String,
+    entries: BTreeMap<RecordId, Timestamp>,
+    /// The entries that were added or removed since the last write.
+    unstored: BTreeSet<RecordId>,
+    /// Whether the account may not even find out if the topic exists.
+    is_hidden: bool,
+    writer: Option<TopicWriter>,
+}
+
+impl SentLetters {
+    pub(super) async fn load(client: &mut Client, group: &str, source: &TopicName) -> Result<Self, Error> {
+        let mut sent = Self { topic: format!("{source}.redriven"), group: group.to_owned(), ..Self::default() };
+        // A topic whose name would be too long cannot exist.
+        let Ok(topic) = TopicName::new(&sent.topic) else { return Ok(sent) };
+        if let Err(error) = client.topics(Some(std::slice::from_ref(&topic))).await.map_err(Error::from) {
+            sent.is_hidden = error.is_denied();
+            return if sent.is_hidden || error.is_not_found() { Ok(sent) } else { Err(error) };
+        }
+        let (ranges, mask) = (stored_ranges(client, &topic).await?, TopicMask::default());
+        let mut cursor = Cursor::open(client, &topic, ranges.into_iter().collect()).await?;
+        while !cursor.unread().is_empty() {
+            let step = cursor.step(&mask, |_, record| {
+                sent.replay(record.key.unwrap_or_default(), record.value.unwrap_or_default());
+                ControlFlow::Continue(())
+            });
+            step.await?;
+        }
+        Ok(sent)
+    }
+
+    fn replay(&mut self, key: &[u8], value: &[u8]) {
+        let [key, value] = [key, value].map(|bytes| str::from_utf8(bytes).unwrap_or_default());
+        let own = key.split_once(' ').filter(|(_, group)| *group == self.group);
+        let Some(id) = own.and_then(|(id, _)| id.parse::<RecordId>().ok()) else { return };
+        self.entries.remove(&id);
+        if let Ok(timestamp) = value.parse::<Timestamp>()
+            && self.entries.len() < MAX_ENTRIES
+        {
+            self.entries.insert(id, timestamp);
+        }
+    }
+
+    /// A warning if the entries are unknown.
+    pub(crate) fn missing(&self) -> Option<String> {
+        self.is_hidden.then(|| {
+            format!(
+                "This account may not read topic {}. If an earlier redrive kept some dead letters, the letters that it \
+                 sent count as not sent.",
+                self.topic
+            )
+        })
+    }
+
+    pub(crate) fn contains(&self, id: RecordId, timestamp: Timestamp) -> bool {
+        self.entries.get(&id) == Some(&timestamp)
+    }
+
+    /// Fails unless one more entry can be stored. The redrive calls this before it sends the letter.
+    pub(super) async fn prepare_insert(&mut self, client: &mut Client) -> Result<(), Error> {
+        if self.entries.len() >= MAX_ENTRIES {
+            return Err(Error::Conflict(format!(
+                "at most {MAX_ENTRIES} dead letters can be sent ahead of older ones; redrive the older letters first"
+            )));
+        }
+        self.connect(client).await
+    }
+
+    pub(super) fn insert(&mut self, id: RecordId, timestamp: Timestamp) {
+        self.entries.insert(id, timestamp);
+        self.unstored.insert(id);
+    }
+
+    /// Removes the entries that are no longer needed, and writes all changes. Can be cancelled and repeated.
+    pub(super) async fn store(
+        &mut self,
+        client: &mut Client,
+        is_needed: impl Fn(RecordId) -> bool,
+    ) -> Result<(), Error> {
+        self.entries.retain(|id, _| {
+            let is_kept = is_needed(*id);
+            self.unstored.extend((!is_kept).then_some(*id));
+            is_kept
+        });
+        while !self.unstored.is_empty() {
+            self.connect(client).await?;
+            let records: Vec<_> = self.unstored.iter().take(WRITE_ENTRIES).map(|id| self.record(*id)).collect();
+            self.writer.as_mut().expect("the writer is connected").write(records).await?;
+            for _ in 0..WRITE_ENTRIES {
+                self.unstored.pop_first();
+            }
+        }
+        Ok(())
+    }
+
+    /// The record for an entry, or a tombstone if there is no such entry.
+    fn record(&self, id: RecordId) -> NewRecord {
+        let key = Some(Bytes::from(format!("{id} {}", self.group)));
+        let value = self.entries.get(&id).map(|timestamp| Bytes::from(timestamp.to_string()));
+        NewRecord { key, value, headers: Vec::new(), timestamp: now_ms() }
+    }
+
+    async fn connect(&mut self, client: &mut Client) -> Result<(), Error> {
+        if self.writer.is_none() {
+            let writer = Box::pin(self.open_writer(client)).await.map_err(|error| {
+                Error::Conflict(format!("cannot record which dead letters were sent ahead of older ones: {error}"))
+            })?;
+            self.writer = Some(writer);
+        }
+        Ok(())
+    }
+
+    async fn open_writer(&self, client: &mut Client) -> Result<TopicWriter, Error> {
+        let settings = BTreeMap::from(TOPIC_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let new = NewTopic { name: self.topic.clone(), partitions: Some(1), replicas: None, settings };
+        topic::create_if_missing(client, &new).await?;
+        let mut writer = TopicWriter::new(client, topic_name(&self.topic)?, Some(0), Acks::All).await?;
+        // A tombstone for an offset that no letter has reveals a missing Write permission.
+        writer.write(vec![self.record(RecordId { partition: 0, offset: -1 })]).await?;
+        Ok(writer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_applies_to_one_letter_of_one_group_until_it_is_deleted() {
+        let mut sent = SentLetters { group: "a b".to_owned(), ..SentLetters::default() };
+        for (key, value) in [("0:1 a b", "50"), ("0:2 a", "50"), ("0:3 a b", "50"), ("0:3 a b", ""), ("0:4 a b", "49")]
+        {
+            sent.replay(key.as_bytes(), value.as_bytes());
+        }
+        let found = [1, 2, 3, 4].map(|offset| sent.contains(RecordId { partition: 0, offset }, 50));
+        assert_eq!(found, [true, false, false, false]);
+    }
+}
