@@ -20,6 +20,7 @@ mod convert;
 mod copy;
 mod dev;
 mod download_plugins;
+mod duration;
 mod group;
 mod health;
 mod help;

@@ -48,6 +48,9 @@ Examples:
   Delete the key alice in a compacted topic:
     echo alice: | odradek produce scores --key-separator : --empty-as-null
 
+  Write a job that the workers of a queue get in ten minutes:
+    echo ada@example.com | odradek produce emails --delay 10m
+
   Copy records with their keys, headers and timestamps:
     odradek consume orders -e --raw -o json | odradek produce orders-copy --create --input json";
 
@@ -83,6 +86,10 @@ pub(crate) struct Arguments {
     /// A header of all records; may be repeated.
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     headers: Vec<(String, String)>,
+    /// Set the timestamps this far into the future. A queue with share.delay.by.timestamp=true delivers the jobs only then.
+    /// Other consumers get them at once.
+    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse_ms)]
+    delay: Option<i64>,
     /// Write to this partition. By default the key determines it, as in Kafka's Java client.
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
@@ -144,14 +151,19 @@ struct LineFormat {
     key_separator: Option<String>,
     empty_as_null: bool,
     headers: Vec<(Bytes, Option<Bytes>)>,
+    delay_ms: Option<i64>,
     encoders: Encoders,
 }
 
 impl LineFormat {
     /// The record of a line. An error completes "line 7".
-    fn record(&self, line: Bytes, timestamp: i64) -> Result<NewRecord, String> {
+    fn record(&self, line: Bytes, now: i64) -> Result<NewRecord, String> {
+        let timestamp = now.saturating_add(self.delay_ms.unwrap_or(0));
         if self.input == Output::Json {
             let mut record = json::record(&line, timestamp, &self.encoders)?;
+            if self.delay_ms.is_some() {
+                record.timestamp = timestamp;
+            }
             record.headers.extend_from_slice(&self.headers);
             return self.encoders.encode(record);
         }
@@ -189,6 +201,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         key_separator: arguments.key_separator,
         empty_as_null: arguments.empty_as_null,
         headers: arguments.headers.into_iter().map(|(name, value)| (name.into(), Some(value.into()))).collect(),
+        delay_ms: arguments.delay,
         encoders,
     };
     let write = async {
@@ -310,6 +323,7 @@ mod tests {
                 key_separator,
                 empty_as_null,
                 headers: Vec::new(),
+                delay_ms: None,
                 encoders: Encoders::default(),
             };
             let record = format.record(Bytes::from_static(line), 1).ok()?;

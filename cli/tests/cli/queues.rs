@@ -160,6 +160,15 @@ async fn all_views_show_the_jobs_by_state() {
 }
 
 #[test]
+fn a_delay_beyond_the_limit_names_the_setting() {
+    let dev = start(&[]);
+    let begun = now_ms();
+    dev.ok(&["produce", "t", "--value=a", "--delay=10m"]);
+    assert!(dev.records("t", &[])[0]["timestamp"].as_i64().unwrap() >= begun + 600_000);
+    assert_has(&dev.error(&["produce", "t", "--delay=1d"]), "message.timestamp.after.max.ms is 3600000");
+}
+
+#[test]
 fn a_queue_is_purged_replayed_and_deleted() {
     let dev = start(&[]);
     dev.ok_with(&["produce", "t", "-p0"], b"a\nb\nc\n");

@@ -81,7 +81,7 @@ fn parse_at(text: &str, now_ms: i64) -> Result<Position, String> {
 }
 
 /// Parses a number of seconds, minutes, hours or days.
-fn duration_ms(text: &str) -> Option<i64> {
+pub fn duration_ms(text: &str) -> Option<i64> {
     let unit = match text.chars().last()? {
         's' => 1000,
         'm' => 60_000,

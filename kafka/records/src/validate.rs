@@ -509,16 +509,13 @@ impl<'a> RecordValidator<'a> {
             self.add_error(index, false, || "records of a compacted topic need a key".to_owned());
         } else if self.rules.timestamp_type == TimestampType::CreateTime && timestamp != -1 {
             if timestamp < self.earliest_ms || timestamp > self.latest_ms {
-                let (direction, bound, limit_ms) = if timestamp > self.latest_ms {
-                    ("future", "after", self.rules.timestamp_after_max_ms)
+                let (direction, setting, limit_ms) = if timestamp > self.latest_ms {
+                    ("future", "message.timestamp.after.max.ms", self.rules.timestamp_after_max_ms)
                 } else {
-                    ("past", "before", self.rules.timestamp_before_max_ms)
+                    ("past", "message.timestamp.before.max.ms", self.rules.timestamp_before_max_ms)
                 };
                 self.add_error(index, true, || {
-                    format!(
-                        "timestamp {timestamp} is too far in the {direction}: the topic's \
-                         message.timestamp.{bound}.max.ms is {limit_ms}"
-                    )
+                    format!("timestamp {timestamp} is too far in the {direction}: the topic's {setting} is {limit_ms}")
                 });
             }
         } else if self.header.timestamp_type() == TimestampType::LogAppendTime {
