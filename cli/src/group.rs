@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek group`: administers consumer groups and queues.
-mod describe;
+pub(crate) mod describe;
 mod lag;
-mod redrive;
+pub(crate) mod redrive;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -106,10 +106,7 @@ enum Command {
     /// queue.
     #[command(after_help = format!("{RESET_EXAMPLES}\n{}", position::FORMS))]
     Reset(Reset),
-    /// Send the dead letters of a queue back to their topics.
-    ///
-    /// Every group that reads these topics receives the copies. Dead letters from a topic that the queue does not read
-    /// are not sent. The dead letters stay in their topic; the group GROUP.redrive stores the position for the next run.
+    /// Send the dead letters of a queue back to their topics; the same as `odradek queue redrive`.
     Redrive(redrive::Arguments),
     /// Delete a queue's offsets and unfinished jobs for the given topics. The queue must have no running workers.
     #[command(after_help = "Example:\n  odradek group delete-offsets mailers --topic emails --yes")]

@@ -92,7 +92,8 @@ enum Command {
     Consume(consume::Arguments),
     /// Copy selected records to another topic.
     Copy(copy::Arguments),
-    /// Post the jobs of a queue to a URL.
+    /// Create, inspect, purge and redrive queues, and post their jobs to a URL.
+    #[command(alias = "queues")]
     Queue(queue::Arguments),
     /// List, describe, register, check and delete schemas.
     #[command(alias = "schemas")]

@@ -1,7 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek queue`: workers for queues (docs/guides/queues.md).
+//! `odradek queue`: administers queues, and posts their jobs to a URL (docs/guides/queues.md).
 mod backoff;
+mod create;
+mod peek;
+mod purge;
 mod push;
+mod report;
 mod target;
 
 use std::path::Path;
@@ -17,11 +21,24 @@ use odradek_http::HttpClient;
 use odradek_model::TopicName;
 
 use crate::connection::{ClusterOptions, Files, system_tls};
-use crate::output::{self, UsageError};
+use crate::group::redrive;
+use crate::next_steps::suggest_name;
+use crate::output::{self, Output, UsageError};
 use push::{State, Worker};
 use target::Target;
 
 const EXAMPLES: &str = "\
+Examples:
+  odradek queue create mailers --topic emails --backoff 1s
+  odradek queue list
+  odradek queue peek mailers --dead
+  odradek queue redrive mailers --dry-run
+
+  Write a job, and take one:
+    echo ada@example.com | odradek produce emails
+    odradek consume emails --queue mailers --max-messages 1";
+
+const PUSH_EXAMPLES: &str = "\
 Examples:
   odradek queue push mailers --topic emails --url http://localhost:3000/send
 
@@ -38,16 +55,48 @@ pub(crate) struct Arguments {
     command: Command,
     #[command(flatten)]
     cluster: ClusterOptions,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value_t = Output::Text, global = true)]
+    output: Output,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Create a queue: a topic, a share group and a dead letter topic.
+    ///
+    /// The queue starts with the jobs that the topic already holds, and delivers a job no earlier than its timestamp. You
+    /// can repeat the command: it creates what is missing and applies the settings, but never changes an existing topic or
+    /// resets the queue.
+    Create(create::Arguments),
+    /// List all queues with their workers and their jobs by state.
+    #[command(alias = "ls", after_help = "Example:\n  odradek queue list --output json")]
+    List,
+    /// Describe a queue: jobs by state, workers, partitions, settings and dead letters.
+    #[command(after_help = "Example:\n  odradek queue describe mailers")]
+    Describe {
+        /// Name of the queue.
+        queue: String,
+    },
+    /// Show jobs or dead letters without taking them.
+    ///
+    /// Jobs are read from the first unfinished job of each partition onwards. A note says if later jobs in the list may be
+    /// finished already.
+    Peek(peek::Arguments),
+    /// Drop all unfinished jobs of a queue that has no running workers, or drop its dead letters.
+    ///
+    /// The records stay in their topic, and other groups still get them.
+    Purge(purge::Arguments),
+    /// Send the dead letters of a queue back to their topics.
+    ///
+    /// Every group that reads these topics receives the copies. Dead letters from a topic that the queue does not read
+    /// are not sent. The dead letters stay in their topic; the group QUEUE.redrive stores the position for the next run.
+    Redrive(redrive::Arguments),
     /// Post each job of a queue to a URL.
     ///
     /// The request body is the value of the record. A 2xx status accepts the job, and any other result releases it;
     /// attempts, back-off and dead letters are settings of the group. No jobs are taken while the target does not
     /// accept connections. On SIGTERM or Ctrl-C, running requests are allowed to finish.
-    #[command(after_help = EXAMPLES)]
+    #[command(after_help = PUSH_EXAMPLES)]
     Push(Push),
 }
 
@@ -72,7 +121,24 @@ struct Push {
     headers: Vec<String>,
 }
 
-pub(crate) async fn run(Arguments { command: Command::Push(push), cluster }: Arguments) -> Result<ExitCode> {
+pub(crate) async fn run(Arguments { command, cluster, output }: Arguments) -> Result<ExitCode> {
+    if let Command::Push(push) = command {
+        return Box::pin(run_push(push, &cluster)).await;
+    }
+    let client = &mut cluster.connect().await?;
+    let outcome = match command {
+        Command::Create(arguments) => Box::pin(create::run(client, output, arguments)).await,
+        Command::List => Box::pin(report::list(client, output)).await,
+        Command::Describe { queue } => Box::pin(report::describe(client, output, &queue)).await,
+        Command::Peek(arguments) => Box::pin(peek::run(client, &cluster, output, arguments)).await,
+        Command::Purge(arguments) => Box::pin(purge::run(client, output, arguments)).await,
+        Command::Redrive(arguments) => Box::pin(redrive::run(client, &cluster, output, arguments)).await,
+        Command::Push(_) => unreachable!("the worker has run above"),
+    };
+    suggest_name(client, outcome.map(|()| ExitCode::SUCCESS)).await
+}
+
+async fn run_push(push: Push, cluster: &ClusterOptions) -> Result<ExitCode> {
     let Push { group, topic, url, concurrency, timeout, headers } = push;
     let headers = read_headers(&headers)?;
     cluster.connect().await?.topics(Some(std::slice::from_ref(&topic))).await?;

@@ -10,7 +10,7 @@ use super::lag;
 use crate::output::{self, count, escaped, or_dash};
 use crate::settings;
 
-pub(super) fn text(group: &DescribedGroup) -> String {
+pub(crate) fn text(group: &DescribedGroup) -> String {
     let (mut text, is_queue) = (heading(group), group.group_type == "share");
     if let Some(Jobs { waiting, locked, delayed, dead, removed, oldest_age_ms, .. }) = group.queue {
         let oldest = oldest_age_ms.map(|ms| format!("; the oldest is {} old", format_duration(ms))).unwrap_or_default();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek group redrive`: sends the dead letters of a queue back to their topics.
+//! `odradek queue redrive` and `odradek group redrive`: send the dead letters of a queue back to their topics.
 use std::io::{self, IsTerminal as _};
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -23,17 +23,18 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const EXAMPLES: &str = "\
 Examples:
   Count the dead letters, try one, and then send the others:
-    odradek group redrive mailers --dry-run
-    odradek group redrive mailers --max-messages 1 --yes
-    odradek group redrive mailers --rate 20 --yes
+    odradek queue redrive mailers --dry-run
+    odradek queue redrive mailers --max-messages 1 --yes
+    odradek queue redrive mailers --rate 20 --yes
 
   Send only some letters, and keep the others for later:
-    odradek group redrive mailers --filter 'value:example.com' --yes";
+    odradek queue redrive mailers --filter 'value:example.com' --yes";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-pub(super) struct Arguments {
-    /// Name of the share group.
+pub(crate) struct Arguments {
+    /// Name of the queue.
+    #[arg(value_name = "QUEUE")]
     group: String,
     /// Send only the dead letters that match all terms, as in `odradek consume`. The others are kept for a later redrive.
     #[arg(long, value_name = "TERMS", allow_hyphen_values = true)]
@@ -57,7 +58,7 @@ pub(super) struct Arguments {
     registry: RegistryAddress,
 }
 
-pub(super) async fn run(
+pub(crate) async fn run(
     client: &mut Client,
     cluster: &ClusterOptions,
     output: Output,

@@ -122,7 +122,7 @@ fn the_examples_for_clients_run() -> Result<()> {
                     terminal.run(&example.replace("http://registry.example.com:8081", dev.registry_url())).map(drop)
                 }
                 "console" | "registry" | "rest-proxy" => terminal.serve(&example),
-                "queue" => terminal.serve(&example).and_then(|()| terminal.stop_server()),
+                "queue" if example.contains(" push ") => terminal.serve(&example).and_then(|()| terminal.stop_server()),
                 "user" => terminal.run(&format!("exec < password.txt; {example}")).map(drop),
                 _ => terminal.run(&example.replace("kafka:9093", dev.bootstrap())).map(drop),
             };

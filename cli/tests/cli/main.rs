@@ -24,6 +24,7 @@ mod login;
 mod options;
 mod plugins;
 mod process;
+mod queue_commands;
 mod queues;
 mod records;
 mod redrive;
@@ -204,6 +205,12 @@ fn every_command_has_examples_and_completions() {
         &["group", "settings"],
         &["group", "redrive"],
         &["group", "delete-offsets"],
+        &["queue", "create"],
+        &["queue", "list"],
+        &["queue", "describe"],
+        &["queue", "peek"],
+        &["queue", "purge"],
+        &["queue", "redrive"],
         &["transaction"],
         &["transaction", "list"],
         &["transaction", "describe"],

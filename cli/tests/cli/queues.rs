@@ -144,7 +144,7 @@ async fn all_views_show_the_jobs_by_state() {
         "Delayed</dt><dd>2<",
         "Dead</dt><dd>1<",
         "Oldest job</dt><dd>2 h",
-        "odradek group redrive q",
+        "odradek queue redrive q",
     ] {
         assert_has(&html, part);
     }

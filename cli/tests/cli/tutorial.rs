@@ -69,6 +69,23 @@ fn the_guide_to_the_rest_proxy_runs() -> Result<()> {
 }
 
 #[test]
+fn six_commands_lead_from_an_empty_laptop_to_a_redriven_job() -> Result<()> {
+    let mut steps = read_steps("docs/guides/queues.md")?;
+    steps.retain(|step| step.heading == "Try a queue");
+    assert!(steps.iter().flat_map(|step| step.commands.lines()).count() <= 6);
+    let mut terminal = Terminal::open()?;
+    terminal.run(&format!("export PATH=~/{PROGRAMS}:$PATH"))?;
+    terminal.serve(steps[0].commands.trim())?;
+    for step in &steps[1..] {
+        let mut run = || step.check_output(&terminal.run(&step.commands)?);
+        // A reader is slower than this test, so the dead letter is written.
+        if step.commands.contains(" peek ") { eventually(TIMEOUT, run)? } else { run()? }
+    }
+    assert_eq!(terminal.run("odradek consume thumbnails --queue thumbnails --max-messages 1")?, "cat.png\n");
+    Ok(())
+}
+
+#[test]
 #[ignore = "needs Python: make test-all"]
 fn the_guide_to_queues_runs() -> Result<()> {
     const PAGE: &str = "docs/guides/queues.md";
@@ -80,8 +97,8 @@ fn the_guide_to_queues_runs() -> Result<()> {
     terminal.run(&format!("export PATH=~/{PROGRAMS}:$PATH"))?;
     terminal.serve("odradek dev")?;
     terminal.run(&format!("cat > worker.py <<'END'\n{program}END"))?;
-    // `e2e` and the tests of the REST proxy run these sections.
-    let others = ["On Kubernetes", "Work over HTTP", "Push jobs to a URL"];
+    // The test above, `e2e` and the tests of the REST proxy run these sections.
+    let others = ["Try a queue", "On Kubernetes", "Work over HTTP", "Push jobs to a URL"];
     for step in read_steps(PAGE)?.iter().filter(|step| !others.contains(&step.heading.as_str())) {
         let mut run = || step.check_output(&terminal.run(&step.commands)?);
         // Single commands only read. A reader is slower than this test, so the dead letters are written.

@@ -22,6 +22,7 @@ pub mod json_scanner;
 mod letter_marks;
 pub mod overview;
 pub mod position;
+pub mod queue;
 pub mod quota;
 pub mod reassignment;
 pub mod records;

@@ -129,7 +129,7 @@ pub struct Redrive {
 
 /// The command that redrives the dead letters of a group, after a confirmation.
 pub fn command(group: &str) -> Command {
-    Command::new("group redrive").argument(group)
+    Command::new("queue redrive").argument(group)
 }
 
 impl Redrive {

@@ -10,7 +10,7 @@ use super::sent::SentLetters;
 use crate::error::{Error, topic_name};
 use crate::group;
 use crate::overview::REDRIVE_SUFFIX;
-use crate::records::{Ranges, stored_ranges};
+use crate::records::{Ranges, RecordId, stored_ranges};
 use crate::settings::{self, dead_letter_topic};
 
 /// Name prefix of the headers that a broker adds to a dead letter.
@@ -38,7 +38,7 @@ impl Backlog {
         group::check_is_queue(client, group).await?;
         let settings = settings::group_settings(client, group).await?;
         let topic = topic_name(dead_letter_topic(&settings).ok_or_else(|| {
-            Error::Conflict(format!("group {group} has no dead letter topic; see `odradek group alter --help`"))
+            Error::Conflict(format!("group {group} has no dead letter topic; `odradek queue create {group}` adds one"))
         })?)?;
         // Read before the position: a running redrive deletes entries after it has moved the position past them.
         let sent = Box::pin(SentLetters::load(client, group, &topic)).await?;
@@ -51,6 +51,12 @@ impl Backlog {
             ranges.push((index, start..stored.end));
         }
         Ok(Self { group: group.to_owned(), topic, starts, ranges: ranges.into_iter().collect(), sent })
+    }
+
+    /// An upper bound for the number of letters: the topic can also hold the letters of other groups.
+    pub(crate) fn letters(&self) -> i64 {
+        let is_unread = |id: &RecordId| self.ranges.get(id.partition).is_some_and(|range| range.contains(&id.offset));
+        self.ranges.offsets() - self.sent.ids().filter(is_unread).count() as i64
     }
 }
 

@@ -81,6 +81,10 @@ impl SentLetters {
         })
     }
 
+    pub(super) fn ids(&self) -> impl Iterator<Item = RecordId> {
+        self.entries.keys().copied()
+    }
+
     pub(crate) fn contains(&self, id: RecordId, timestamp: Timestamp) -> bool {
         self.entries.get(&id) == Some(&timestamp)
     }

@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Creates, lists, describes, inspects and purges queues. A queue is a share group together with its topics and its dead
+//! letter topic, and is named after the group (docs/guides/queues.md).
+
+mod creation;
+mod peek;
+
+use std::collections::BTreeSet;
+
+use odradek_client::Client;
+use serde::Serialize;
+
+use crate::error::Error;
+use crate::group::{self, DescribedGroup};
+use crate::overview::{Jobs, REDRIVE_SUFFIX, Survey};
+use crate::redrive::Backlog;
+use crate::reset::{self, ResetPlan, ResetRequest, Selection, Target};
+use crate::settings::dead_letter_topic;
+pub use creation::{CreatedQueue, NewQueue, create};
+pub use peek::{PeekRequest, Peeked, PeekedJob, peek_dead_letters, peek_jobs};
+
+/// Queues, ordered by name.
+#[derive(Clone, Debug, Serialize)]
+pub struct QueueList {
+    pub queues: Vec<ListedQueue>,
+    /// What this result lacks, and why.
+    pub missing: Vec<String>,
+}
+
+/// A queue in the list. Figures that are unknown are null.
+#[derive(Clone, Debug, Serialize)]
+pub struct ListedQueue {
+    pub name: String,
+    pub topics: BTreeSet<String>,
+    pub workers: Option<usize>,
+    /// The number of unfinished jobs, which Apache Kafka reports too.
+    pub unfinished: Option<i64>,
+    /// The jobs by state. The field has the same name as in the description of a group.
+    pub queue: Option<Jobs>,
+}
+
+/// Lists the share groups, except those that only store the position of a redrive.
+///
+/// # Errors
+/// Fails if no broker returns the cluster's metadata. Other requests that fail only leave the result incomplete.
+pub async fn list(client: &mut Client) -> Result<QueueList, Error> {
+    let list = Survey::new(client).groups("", None).await?;
+    let queues = list.groups.into_iter().filter(|group| group.is_queue() && !group.name.ends_with(REDRIVE_SUFFIX));
+    let queues = queues.map(|group| ListedQueue {
+        name: group.name,
+        topics: group.partitions.into_iter().map(|partition| partition.topic).collect(),
+        workers: group.members.as_ref().map(Vec::len),
+        unfinished: group.lag,
+        queue: group.queue,
+    });
+    Ok(QueueList { queues: queues.collect(), missing: list.missing })
+}
+
+/// A share group with its dead letters.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DescribedQueue {
+    #[serde(flatten)]
+    pub group: DescribedGroup,
+    /// Null if the queue has none, or if the account may not read the settings.
+    pub dead_letter_topic: Option<String>,
+    /// At most this number of dead letters wait for a redrive. Null if the number is unknown.
+    pub dead_letters: Option<i64>,
+}
+
+/// Describes a queue.
+///
+/// # Errors
+/// Fails if the group does not exist or is not a share group, the account may not describe it, or its coordinator is
+/// unavailable.
+pub async fn describe(client: &mut Client, name: &str) -> Result<DescribedQueue, Error> {
+    group::check_is_queue(client, name).await?;
+    let mut group = Box::pin(group::describe(client, name)).await?;
+    let (topic, mut dead_letters) = (dead_letter_topic(&group.settings).map(str::to_owned), None);
+    if topic.is_some() {
+        match Box::pin(Backlog::find(client, name)).await {
+            Ok(backlog) => dead_letters = Some(backlog.letters()),
+            Err(error) => group.missing.push(format!("The number of dead letters is missing: {error}.")),
+        }
+    }
+    Ok(DescribedQueue { group, dead_letter_topic: topic, dead_letters })
+}
+
+/// What a purge drops. The records stay in their topics.
+#[derive(Clone, Debug)]
+pub struct PurgePlan {
+    /// An upper bound for the number of jobs or dead letters.
+    pub dropped: i64,
+    /// [`reset::execute`] carries the purge out.
+    pub reset: ResetPlan,
+}
+
+/// Plans to drop all unfinished jobs. Changes nothing.
+///
+/// # Errors
+/// Fails if the group is not a share group or has no topics, or if its offsets cannot be read.
+pub async fn plan_purge(client: &mut Client, name: &str) -> Result<PurgePlan, Error> {
+    group::check_is_queue(client, name).await?;
+    let topics: Vec<_> = client.share_offsets(name).await?.iter().map(|topic| topic.topic_name.to_string()).collect();
+    if topics.is_empty() {
+        return Err(Error::Conflict(format!("queue {name} has no topic that this account may describe")));
+    }
+    let reset = plan_reset_to_end(client, name.to_owned(), topics).await?;
+    Ok(PurgePlan { dropped: reset.skipped, reset })
+}
+
+/// Plans to give up all dead letters that wait for a redrive. Changes nothing.
+///
+/// # Errors
+/// Fails if [`Backlog::find`] fails, or if the offsets of the dead letter topic cannot be read.
+pub async fn plan_dead_letter_purge(client: &mut Client, name: &str) -> Result<PurgePlan, Error> {
+    let backlog = Box::pin(Backlog::find(client, name)).await?;
+    let reset = plan_reset_to_end(client, format!("{name}{REDRIVE_SUFFIX}"), vec![backlog.topic.to_string()]).await?;
+    Ok(PurgePlan { dropped: backlog.letters(), reset })
+}
+
+async fn plan_reset_to_end(client: &mut Client, group: String, topics: Vec<String>) -> Result<ResetPlan, Error> {
+    let topics = topics.into_iter().map(|topic| Selection { topic, partitions: BTreeSet::new() }).collect();
+    let request = ResetRequest { group, topics, target: Target::To("end".to_owned()) };
+    Box::pin(reset::plan(client, &request)).await
+}
