@@ -258,7 +258,12 @@ check("hostile records, names and origins", async ({ browser, step }) => {
     );
   });
 
-  const changes = changesOf("victim");
+  const redrive = {
+    label: "Redrive",
+    form: ["/group/redrive?name=victim", { filter: "" }],
+    api: ["/api/v1/changes/redrive", { name: "victim" }],
+  };
+  const changes = [redrive, ...changesOf("victim")];
   await step("the list of changes has each change of the API", async () => {
     const { paths } = await (await callApi(url, ["/api/v1/openapi.json"])).json();
     const posts = Object.keys(paths).filter((path) => paths[path].post && !path.endsWith("preview"));
@@ -307,8 +312,8 @@ check("hostile records, names and origins", async ({ browser, step }) => {
     await page.goto("/brokers");
     for (const { label, form } of changes) {
       const status = await submitForm(page, form);
-      // No move lasts long enough to be cancelled.
-      assert.ok(label === "Cancel move" ? status !== 403 : status === 303, `${label}: status ${status}`);
+      // No move lasts long enough to be cancelled, and the group is not a queue.
+      assert.ok(["Cancel move", "Redrive"].includes(label) ? status !== 403 : status === 303, `${label}: status ${status}`);
     }
     await eventually(async () => assert.ok(!(await client.admin.listTopics()).includes("victim")));
   });

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek group redrive`.
+//! Redrives with the command line and with the console.
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -8,6 +9,7 @@ use odradek_harness::{TIMEOUT, eventually};
 use serde_json::{Value, json};
 
 use crate::assert_has;
+use crate::http::{Console, NOTHING};
 use crate::process::Dev;
 use crate::queues::{await_jobs, start, work};
 
@@ -107,6 +109,30 @@ fn a_letter_for_a_topic_without_state_is_kept_and_holds_up_no_other() {
     dev.ok(&["group", "reset", "q", "--topic=u", "--to=end", "--yes"]);
     assert_eq!(redrive(&dev, &[])["redriven"], 1);
     assert_eq!(contents(), ["a\na\n", "a\na\n"]);
+}
+
+#[test]
+fn the_console_shows_masked_letters_and_redrives_their_stored_content() {
+    const PAGE: &str = "/group/dead-letters?name=q";
+    let dev = start(&[]);
+    dev.ok_with(&["produce", "t", "-p0", "--key-separator=:"], b"<ada>:pin-1\n<bob>:pin-2\n");
+    work(&dev, &["-n2", "--acknowledge=reject"]);
+    await_jobs(&dev, [0, 0, 0, 2]);
+    let config = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(config.path(), format!("bootstrap.servers={}\n", dev.bootstrap())).unwrap();
+    let open = |option| Console::start(config.path(), &["--allow-changes", option], Stdio::null());
+    let submit = |console: &Console, form| console.post("/group/redrive?name=q", NOTHING, form).status;
+
+    let console = open("--no-records");
+    assert_eq!([console.get(PAGE, NOTHING).status, submit(&console, "filter=")], [403, 403]);
+    let console = open("--mask=*:value");
+    assert_has(&console.get("/group?name=q", NOTHING).body, PAGE);
+    for (form, status) in [("filter=id%3D1", 400), ("filter=value:pin", 303), ("filter=key:bob", 303)] {
+        assert_eq!(submit(&console, form), status, "{form}");
+    }
+    let page = console.get(PAGE, NOTHING).body;
+    assert!(page.contains("&lt;ada&gt;") && !page.contains("&lt;bob&gt;") && !page.contains("pin-"), "{page}");
+    assert_eq!(dev.ok(&["consume", "t", "--queue=q", "-e"]), "pin-2\n");
 }
 
 #[test]

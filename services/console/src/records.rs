@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The pages and operations for records: listing, searching and tailing a topic, showing a single record, and the forms
-//! that write and copy records.
+//! that write, copy and redrive records.
 //!
-//! The contents of records reach a visitor only through `odradek_admin::records`, which applies the masks first. They
+//! The contents of records reach a visitor only through `odradek_admin`, which applies the masks first. They
 //! are never logged.
 
 mod api;
 mod buffer;
 mod content;
+mod dead_letters;
 mod detail;
 mod export;
 mod forms;
@@ -30,6 +31,7 @@ pub(crate) fn register(routes: &mut Routes) {
     routes.change("/topics/{name}/write/preview", forms::preview_write);
     routes.form("/topics/{name}/copy", forms::show_copy, forms::submit_copy);
     routes.change("/topics/{name}/copy/preview", forms::preview_copy);
+    dead_letters::register(routes);
 
     let summary = "Searches the records of a topic. Without `filter` and `from`, lists the newest ones.";
     let search = Operation::get("/topics/{name}/records", "searchRecords", summary);

@@ -153,7 +153,7 @@ async fn page(
             (charts(&group, &history, &span))
             (section("Partitions", partitions(&group, page, &url, console.options().no_records)))
         }
-        (queue::dead_letters(&group, &settings))
+        (queue::dead_letters(&group, &settings, console.options().no_records))
         (section("Members", html! { (protocol(&group)) (members(&group)) }))
         @if !settings.is_empty() { (section("Settings", settings::table("Settings", &Vec::from_iter(&settings)))) }
     };

@@ -37,7 +37,7 @@ pub(super) fn partitions(partitions: &[&PartitionLag]) -> Markup {
 }
 
 /// Nothing for other groups, and if the account may not read the settings.
-pub(super) fn dead_letters(group: &Group, settings: &[Setting]) -> Markup {
+pub(super) fn dead_letters(group: &Group, settings: &[Setting], hides_records: bool) -> Markup {
     if !group.is_queue() || settings.is_empty() {
         return Markup::default();
     }
@@ -46,6 +46,9 @@ pub(super) fn dead_letters(group: &Group, settings: &[Setting]) -> Markup {
             p {
                 "Jobs that are rejected or out of attempts go to " (link(&urls::topic(topic), topic)) ". "
                 code { bdi { (redrive::command(&group.name).to_string()) } } " sends them back."
+            }
+            @if !hides_records {
+                p { a.button href=(urls::group_page(&group.name, "dead-letters")) { "Show dead letters" } }
             }
         } @else {
             p.muted { "The group has no dead letter topic. It skips jobs that are rejected or out of attempts." }
