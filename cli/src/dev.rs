@@ -120,7 +120,7 @@ enum DevCommand {
 
 #[derive(Debug, Args)]
 struct Options {
-    /// Run a demo shop: live orders, a compacted topic, and groups that keep up, are stuck or have stopped.
+    /// Run a demo shop: live orders, a compacted topic, a queue with dead letters, and groups that keep up, are stuck or have stopped.
     #[arg(long, conflicts_with_all = ["files", "data_dir"])]
     demo: bool,
     /// Number of brokers; by default 1, or the number in the Cluster resource of --file.

@@ -159,6 +159,20 @@ check("the shop of the demo", async ({ browser, step }) => {
     await examine("reset");
   });
 
+  await step("redrive one dead letter of the queue", async () => {
+    const letters = page.getByRole("table", { name: "Dead letters" }).getByRole("rowheader");
+    await page.goto("/group?name=mailers");
+    await open(link("Show dead letters"));
+    assert.equal(await letters.count(), 3);
+    await examine("dead-letters");
+    await field("Filter").fill("key=franz");
+    await open(page.getByRole("button", { name: "Apply filter" }));
+    await open(page.getByRole("button", { name: "Redrive all matching letters" }));
+    await page.getByText("Sent 1 job back to the queue.").waitFor();
+    await page.goto("/group/dead-letters?name=mailers");
+    assert.equal(await letters.count(), 2);
+  });
+
   await step("a chart shows the bytes under the pointer", async () => {
     await eventually(async () => {
       await page.goto("/");

@@ -2,6 +2,7 @@
 //! `odradek dev --demo`: simulates a small shop, so that the console and the commands have something to show.
 //!
 //! The demo is an ordinary client, and keeps running when brokers are killed and restarted.
+mod mailer;
 mod shop;
 
 use std::collections::BTreeSet;
@@ -14,6 +15,8 @@ use odradek_admin::topic::{self, NewTopic};
 use odradek_client::{Acks, Client, ClientConfig, Membership, NewRecord, Position, TopicWriter};
 use odradek_model::{TopicName, TopicPartition};
 use tokio::time::sleep;
+
+use mailer::Mailer;
 
 const PARTITIONS: i32 = 3;
 /// Orders of the hour before the start: about 400 KB.
@@ -29,10 +32,11 @@ const STUCK_PARTITION: i32 = 2;
 pub(super) struct Demo {
     writer: Writer,
     members: Vec<Member>,
+    mailer: Mailer,
 }
 
 impl Demo {
-    /// Creates the topics with an hour of orders, and the groups. The client's timeouts bound each step.
+    /// Creates the topics with an hour of orders, the groups and the queue. The client's timeouts bound each step.
     pub(super) async fn prepare(config: ClientConfig) -> Result<Self> {
         let mut client = Client::connect(config.clone()).await?;
         let orders = create_topic(&mut client, "orders", ("retention.ms", "86400000")).await?;
@@ -47,6 +51,7 @@ impl Demo {
             let offsets = client.offsets(&partitions, Position::Time(now - lag_ms)).await?;
             client.reset_offsets(group, &offsets).await?;
         }
+        let mailer = Box::pin(Mailer::prepare(&mut client)).await?;
         let mut members = Vec::new();
         for (group, stuck_partition) in [("shipping", None), ("billing", Some(STUCK_PARTITION))] {
             let membership = Membership::new(group.to_owned(), vec![orders.clone()]);
@@ -55,18 +60,22 @@ impl Demo {
             member.commit().await?;
             members.push(member);
         }
-        Ok(Self { writer: Writer { client, topic: orders, next_order: PAST_ORDERS }, members })
+        Ok(Self { writer: Writer { client, topic: orders, next_order: PAST_ORDERS }, members, mailer })
     }
 
     /// Runs until it is dropped.
     pub(super) async fn run(self) {
-        tokio::join!(self.writer.run(), join_all(self.members.into_iter().map(Member::run)));
+        tokio::join!(self.writer.run(), self.mailer.run(), join_all(self.members.into_iter().map(Member::run)));
     }
 }
 
-async fn create_topic(client: &mut Client, name: &str, setting: (&str, &str)) -> Result<TopicName> {
+async fn replicas(client: &mut Client) -> Result<i16> {
     client.metadata(Some(&[])).await?;
-    let replicas = Some(client.brokers().take(3).count().try_into()?);
+    Ok(client.brokers().take(3).count().try_into()?)
+}
+
+async fn create_topic(client: &mut Client, name: &str, setting: (&str, &str)) -> Result<TopicName> {
+    let replicas = Some(replicas(client).await?);
     // Retention and compaction leave the active segment alone.
     let settings = [setting, ("segment.ms", "3600000")].map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     topic::create(client, &NewTopic { name: name.to_owned(), partitions: Some(PARTITIONS), replicas, settings }, false)

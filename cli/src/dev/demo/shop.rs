@@ -58,3 +58,14 @@ pub(super) fn customers(timestamp: i64) -> Vec<NewRecord> {
     let updated = CUSTOMERS.into_iter().take(3).map(|customer| record(customer, Some("gold")));
     created.chain(updated).chain([record(DELETED, None)]).collect()
 }
+
+/// A job for each customer.
+pub(super) fn emails(timestamp: i64) -> Vec<NewRecord> {
+    let email = |(name, _): (&'static str, &str)| NewRecord {
+        key: Some(name.into()),
+        value: Some(format!(r#"{{"to":"{name}@example.com","template":"welcome"}}"#).into()),
+        headers: Vec::new(),
+        timestamp,
+    };
+    CUSTOMERS.into_iter().map(email).collect()
+}

@@ -15,6 +15,7 @@ fn the_shop_is_there_when_the_cluster_is_ready_and_goes_on_after_a_restart() {
     assert!(cancelled.lines().count() > 5, "{cancelled}");
     wait_until("the summary", || console.get("/topics/customers", NOTHING).body.contains("compacted"));
     assert!(!console.get("/", NOTHING).body.contains("No topics yet"));
+    wait_until("the dead letters", || dev.json(&["queue", "describe", "mailers"])["deadLetters"] == 3);
 
     let offsets = |group: &str| -> Vec<Value> {
         let described = dev.json(&["group", "describe", group]);
