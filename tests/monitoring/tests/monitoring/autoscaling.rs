@@ -23,7 +23,7 @@ pub(crate) fn rules() -> Result<String> {
     Ok(file.to_string())
 }
 
-/// Fails unless each resource has a value, and the queries of both samples find load.
+/// Fails unless each resource has a value, and the queries of all samples find load.
 pub(crate) fn expect_signal(prometheus: &Prometheus) -> Result<()> {
     let resources = prometheus.label_values("odradek:busy_brokers:by_resource >= 0", "resource")?;
     ensure!(resources.iter().eq(["network", "threads", "volume"]), "only {resources:?} have a value");
@@ -33,5 +33,9 @@ pub(crate) fn expect_signal(prometheus: &Prometheus) -> Result<()> {
     let labels = format!("odradek_cluster={}", metric["selector"]["matchLabels"]["odradek_cluster"]);
     let query = text(&rule["metricsQuery"]).replace("<<.Series>>", text(&rule["seriesQuery"]));
     prometheus.expect_data(&format!("{} > 0", query.replace("<<.LabelMatchers>>", &labels)))?;
+    // The queue `shipping` has jobs and no workers.
+    let workers = sample("queue-workers")?;
+    let jobs = text(&workers["spec"]["triggers"][0]["metadata"]["query"]);
+    prometheus.expect_data(&format!("{} > 0", jobs.replace("demo", CLUSTER).replace("mailers", "shipping").trim()))?;
     prometheus.expect_data(&format!("{} > 0", text(&keda["spec"]["triggers"][0]["metadata"]["query"])))
 }
