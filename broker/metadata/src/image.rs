@@ -4,6 +4,7 @@
 //!
 //! Readers hold a clone (or an `Arc`) and need no lock. This module makes no decisions, and must not depend on the log.
 
+mod account_totals;
 mod apply;
 mod client_quotas;
 mod deleted_topics;
@@ -19,6 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+pub(crate) use account_totals::AccountTotals;
+use account_totals::TotalsByAccount;
 pub use apply::{ApplyError, apply};
 use bytes::Bytes;
 pub(crate) use client_quotas::client_quota_record;
@@ -35,7 +38,6 @@ use rpds::{RedBlackTreeMapSync, VectorSync};
 pub use scram_credentials::ScramUsers;
 use scram_credentials::UserCredentials;
 pub(crate) use scram_credentials::scram_credential_record;
-pub(crate) use size::topic_size;
 pub(crate) use snapshot::{acl_record, doubted_record, last_known_record, partition_record};
 use uuid::Uuid;
 
@@ -314,6 +316,7 @@ pub struct Image {
     group_settings: RedBlackTreeMapSync<String, BTreeMap<String, String>>,
     /// The first account that has set a value, for each group with settings. Does not list the common account.
     group_accounts: RedBlackTreeMapSync<String, Account>,
+    account_totals: TotalsByAccount,
     acls: AclIndex,
     scram_credentials: RedBlackTreeMapSync<String, UserCredentials>,
     client_quotas: QuotaIndex,

@@ -1,41 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Measures how much of the cluster's capacity one account uses, while a request of that account is decided.
+//! Tracks how much of the cluster's capacity one account uses, while a request of that account is decided.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use odradek_model::{Account, BrokerId, Shares, TopicId};
+use odradek_model::{Account, Shares, TopicId};
 use uuid::Uuid;
 
-use crate::image::topic_size;
+use crate::image::AccountTotals;
 use crate::records::RecordBody;
-use crate::{Image, Record, TopicImage};
+use crate::{Image, Record};
 
 /// The default is for the common account, which has no share to check.
 #[derive(Debug, Default)]
 pub(super) struct AccountUsage {
     pub(super) account: Account,
-    /// The account's part of [`Image::size`].
-    pub(super) size: usize,
-    pub(super) groups: usize,
-    pub(super) replicas: BTreeMap<BrokerId, usize>,
+    pub(super) totals: AccountTotals,
     /// See [`Self::include_changed_topic`].
     included: BTreeSet<TopicId>,
 }
 
 impl AccountUsage {
-    /// Takes time in proportion to the number of all topics and groups, and of the account's own partitions.
-    pub(super) fn measure(image: &Image, account: &Account) -> Self {
-        let mut usage = Self { account: account.clone(), ..Self::default() };
-        if !account.is_common() {
-            for topic in image.topics().filter(|topic| topic.account == *account) {
-                usage.add_topic(topic);
-            }
-            for group in image.groups_of(account) {
-                usage.groups += 1;
-                usage.size += image.group_size(group);
-            }
-        }
-        usage
+    pub(super) fn new(image: &Image, account: &Account) -> Self {
+        Self { account: account.clone(), totals: image.account_totals(account), included: BTreeSet::new() }
     }
 
     /// Counts the topic that `record` changes, if another account has created it. Otherwise a tenant could add
@@ -51,7 +37,7 @@ impl AccountUsage {
             && topic.account != self.account
             && self.included.insert(topic.id)
         {
-            self.add_topic(topic);
+            self.totals.add_topic(topic);
         }
     }
 
@@ -61,12 +47,5 @@ impl AccountUsage {
         shares.add(&self.account, own);
         shares.add(&Account::COMMON, total.saturating_sub(own));
         shares
-    }
-
-    fn add_topic(&mut self, topic: &TopicImage) {
-        self.size += topic_size(topic);
-        for broker in topic.partitions.iter().flat_map(|partition| &partition.replicas) {
-            *self.replicas.entry(*broker).or_default() += 1;
-        }
     }
 }

@@ -106,7 +106,7 @@ impl<'a> Headroom<'a> {
 
     /// Limits the changes of topics and groups to the share of `account`.
     pub(super) fn for_account(self, account: &Account) -> Self {
-        Self { own: AccountUsage::measure(self.image, account), ..self }
+        Self { own: AccountUsage::new(self.image, account), ..self }
     }
 
     pub(super) fn account(&self) -> &Account {
@@ -119,7 +119,7 @@ impl<'a> Headroom<'a> {
     }
 
     fn replica_shares(&self, broker: BrokerId) -> Shares<Account> {
-        let own = self.own.replicas.get(&broker).copied().unwrap_or(0);
+        let own = self.own.totals.replicas.get(&broker).copied().unwrap_or(0);
         self.own.shares(self.max_replicas(broker), self.replicas(broker), own)
     }
 
@@ -134,16 +134,16 @@ impl<'a> Headroom<'a> {
         }
         let (growth, new_replicas) =
             (self.size_after(records).saturating_sub(self.size), self.new_replicas_in(records));
-        let sizes = self.own.shares(max_size, self.size, self.own.size);
+        let sizes = self.own.shares(max_size, self.size, self.own.totals.size);
         sizes.check(self.account(), growth).map_err(CapacityError::MetadataShare)?;
         for (&broker, &new) in &new_replicas {
             let checked = self.replica_shares(broker).check(self.account(), new);
             checked.map_err(|exceeded| CapacityError::ReplicaShare(broker, exceeded))?;
         }
         self.take(records, max_size, |_| 0)?;
-        self.own.size += growth;
+        self.own.totals.size += growth;
         for (broker, new) in new_replicas {
-            *self.own.replicas.entry(broker).or_default() += new;
+            *self.own.totals.replicas.entry(broker).or_default() += new;
         }
         Ok(())
     }
@@ -155,10 +155,10 @@ impl<'a> Headroom<'a> {
         if is_new && groups >= MAX_GROUPS_WITH_SETTINGS {
             return Err(CapacityError::Groups);
         }
-        let shares = self.own.shares(MAX_GROUPS_WITH_SETTINGS, groups, self.own.groups);
+        let shares = self.own.shares(MAX_GROUPS_WITH_SETTINGS, groups, self.own.totals.groups);
         shares.check(self.account(), usize::from(is_new)).map_err(CapacityError::GroupShare)?;
         self.take_for_topics(records)?;
-        self.own.groups += usize::from(is_new);
+        self.own.totals.groups += usize::from(is_new);
         self.new_groups += usize::from(is_new);
         Ok(())
     }

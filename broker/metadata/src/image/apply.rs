@@ -13,6 +13,7 @@ use rpds::VectorSync;
 use thiserror::Error;
 use uuid::Uuid;
 
+use super::size::{PARTITION_BYTES, SizeChange, topic_size};
 use super::{
     BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Doubt, Endpoint, FLUSH_EACH, FLUSH_MESSAGES,
     Image, LastKnownReplica, PartitionImage, TopicImage,
@@ -74,7 +75,7 @@ impl Image {
             RecordBody::Topic(r) => self.create_topic(r, unknown),
             RecordBody::RemoveTopic(r) => self.remove_topic(&r.id),
             RecordBody::Partition(r) => self.change_partition(epoch, r, unknown),
-            RecordBody::TopicSetting(r) => self.topic_setting(r, unknown),
+            RecordBody::TopicSetting(r) => self.topic_setting(r, unknown, size_change),
             RecordBody::ProducerIds(r) => self.producer_ids(r, unknown),
             RecordBody::UnregisterBroker(r) => self.unregister_broker(r),
             RecordBody::BrokerChange(r) => self.change_broker(r),
@@ -262,6 +263,7 @@ impl Image {
             account: Account::from_name(record.account.as_deref()),
             unknown: unknown.clone(),
         };
+        self.account_totals.update(&topic.account, |totals| totals.add_topic(&topic));
         self.topics.insert_mut(id, Arc::new(topic));
         self.recent_changes.add(self.end_offset, id);
         self.collision_forms.insert_mut(name.collision_form(), name.clone());
@@ -277,6 +279,12 @@ impl Image {
             let key = TopicIdPartition { topic: topic.id, partition: index as i32 };
             self.indexes.update(key, Some(partition), None);
         }
+        self.account_totals.update(&topic.account, |totals| {
+            totals.size -= topic_size(&topic);
+            for partition in &topic.partitions {
+                totals.replace_replicas(&partition.replicas, &[]);
+            }
+        });
         self.topics.remove_mut(&topic.id);
         self.deleted_topics.add(topic.id);
         self.recent_changes.add(self.end_offset, topic.id);
@@ -342,6 +350,13 @@ impl Image {
             old.as_deref(),
             Some(&partition),
         );
+        let old_replicas = old.as_ref().map_or(&[][..], |old| &old.replicas);
+        if old_replicas != partition.replicas {
+            self.account_totals.update(&topic.account, |totals| {
+                totals.size += usize::from(old.is_none()) * PARTITION_BYTES;
+                totals.replace_replicas(old_replicas, &partition.replicas);
+            });
+        }
         drop(old);
         self.recent_changes.add(self.end_offset, id);
         // Copies the topic only if an older image shares it, so at most once per batch.
@@ -355,10 +370,16 @@ impl Image {
         Ok(())
     }
 
-    fn topic_setting(&mut self, record: &TopicSettingRecord, unknown: &Bytes) -> Result<(), ApplyError> {
+    fn topic_setting(
+        &mut self,
+        record: &TopicSettingRecord,
+        unknown: &Bytes,
+        size_change: SizeChange,
+    ) -> Result<(), ApplyError> {
         let id = self.topic_of(&record.topic_id)?.id;
         // Copies the topic and its settings only if an older image shares them, so at most once per batch.
         let changed = Arc::make_mut(self.topics.get_mut(&id).expect("found above"));
+        self.account_totals.update(&changed.account, |totals| totals.size = size_change.applied_to(totals.size));
         let overrides = Arc::make_mut(&mut changed.overrides);
         match &record.value {
             Some(value) => overrides.insert(record.name.clone(), value.clone()),

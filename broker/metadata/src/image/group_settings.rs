@@ -26,12 +26,14 @@ impl Image {
         !self.group_settings.ptr_eq(&earlier.group_settings)
     }
 
-    /// The groups whose settings are charged to an authenticated account.
-    pub(crate) fn groups_of(&self, account: &Account) -> impl Iterator<Item = &str> {
-        self.group_accounts.iter().filter(move |(_, of_group)| *of_group == account).map(|(id, _)| id.as_str())
-    }
-
     pub(super) fn change_group_setting(&mut self, record: &GroupSettingRecord, unknown: &Bytes) {
+        if let Some(account) = self.group_accounts.get(&record.group_id) {
+            let size = self.group_size(&record.group_id);
+            self.account_totals.update(account, |totals| {
+                totals.groups -= 1;
+                totals.size -= size;
+            });
+        }
         let mut settings = self.group_settings(&record.group_id).cloned().unwrap_or_default();
         match &record.value {
             Some(value) => settings.insert(record.name.clone(), value.clone()),
@@ -48,6 +50,13 @@ impl Image {
             {
                 self.group_accounts.insert_mut(record.group_id.clone(), Account::user(user));
             }
+        }
+        if let Some(account) = self.group_accounts.get(&record.group_id) {
+            let size = self.group_size(&record.group_id);
+            self.account_totals.update(account, |totals| {
+                totals.groups += 1;
+                totals.size += size;
+            });
         }
         let unknown = if record.value.is_some() { unknown } else { &Bytes::new() };
         self.keep_unknown("GroupSetting", &unknown_key(record), unknown);

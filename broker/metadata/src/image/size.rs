@@ -17,7 +17,7 @@ use crate::records::{AclRecord, ClientQuotaRecord, RecordBody};
 /// A topic is in three maps, and in an index for each of its brokers.
 const TOPIC_BYTES: usize = 768;
 /// Seven lists of brokers. Their lengths do not count: the replicas of each broker have a limit of their own.
-const PARTITION_BYTES: usize = 224;
+pub(super) const PARTITION_BYTES: usize = 224;
 /// The first setting of a topic allocates the node of a B-tree, of 540 bytes.
 const SETTING_BYTES: usize = 256;
 /// An entry in a set, which may be the only one of its resource.
@@ -105,7 +105,7 @@ impl Image {
     }
 
     /// The size of a group's settings.
-    pub(crate) fn group_size(&self, group_id: &str) -> usize {
+    pub(super) fn group_size(&self, group_id: &str) -> usize {
         let settings = self.group_settings(group_id).into_iter().flatten();
         settings.map(|(name, value)| group_id.len() + setting_size(name, value)).sum()
     }
@@ -128,7 +128,7 @@ fn name_size(name: &str) -> usize {
     TOPIC_BYTES + 2 * name.len()
 }
 
-pub(crate) fn topic_size(topic: &TopicImage) -> usize {
+pub(super) fn topic_size(topic: &TopicImage) -> usize {
     let settings: usize = topic.overrides.iter().map(|(name, value)| setting_size(name, value)).sum();
     name_size(&topic.name) + settings + topic.partitions.len() * PARTITION_BYTES
 }

@@ -162,6 +162,31 @@ fn an_account_gets_only_its_share_of_the_replicas() {
 }
 
 #[test]
+fn the_totals_of_an_account_follow_its_topics_and_settings() {
+    let (mut cluster, account) = (with_capacity(&[200], 0), Account::user("tenant"));
+    let initial_size = cluster.image.size();
+    create_for(&mut cluster, account.clone(), &[("a", 3), ("b", 4)]);
+    for (value, groups) in [(Some("50000"), 1), (Some("45000"), 1), (None, 0)] {
+        let settings = [
+            (SettingsResource::Topic("a".into()), "retention.ms"),
+            (SettingsResource::Group("g".into()), "share.record.lock.duration.ms"),
+        ];
+        let resources = settings.map(|(resource, name)| ResourceChanges {
+            resource,
+            changes: Vec::from_iter(value.map(|value| (name.into(), SettingOperation::Set(Some(value.into()))))),
+            replace_all: true,
+        });
+        let command = AlterSettings { resources: resources.into(), validate_only: false };
+        cluster.decide(&ControllerCommand::AlterSettings(command).for_account(account.clone()));
+        let totals = cluster.image.account_totals(&account);
+        assert_eq!((totals.size, totals.groups), (cluster.image.size() - initial_size, groups));
+    }
+    cluster.decide(&DeleteTopics { topics: vec![TopicReference::Name("a".into())] }.into());
+    let totals = cluster.image.account_totals(&account);
+    assert_eq!((totals.size, totals.replicas[&BrokerId(1)]), (cluster.image.size() - initial_size, 4));
+}
+
+#[test]
 fn an_account_gets_only_its_share_of_the_settings_of_groups() {
     fn configure(cluster: &mut Cluster, user: &str, groups: std::ops::Range<usize>) -> usize {
         let resources = groups.map(|group| ResourceChanges {
