@@ -216,9 +216,14 @@ impl Entry {
 
     /// Its memory, with room for the largest update.
     pub(crate) fn bytes(&self, key: &ShareKey) -> usize {
-        let ranges = self.state.as_ref().map_or(0, |state| state.ranges.len().max(PREPAID_RANGES));
+        let range_bytes = |ranges: usize| (ranges + ranges / 4) * size_of::<StoredRange>();
+        let state = self.state.as_ref().map_or(0, |state| {
+            // Even the longest payer fits into the prepaid bytes, so a full budget does not stop dead letters.
+            let payer = state.payer.user().len() + state.payer.client_id.len();
+            (range_bytes(state.ranges.len()) + payer).max(range_bytes(PREPAID_RANGES))
+        });
         let names = key.group.len() + self.account.name().map_or(0, str::len);
-        ENTRY_BYTES + names + (ranges + ranges / 4) * size_of::<StoredRange>()
+        ENTRY_BYTES + names + state
     }
 
     /// The record that brings the journal up to date.
