@@ -39,7 +39,8 @@ pub(crate) struct Arguments {
     /// Send only the dead letters that match all terms, as in `odradek consume`. The others are kept for a later redrive.
     #[arg(long, value_name = "TERMS", allow_hyphen_values = true)]
     filter: Option<Filter>,
-    /// Give up the dead letters that name a partition which the queue does not read, instead of keeping them.
+    /// Give up the dead letters that name a partition which the queue does not read, or whose transaction has an
+    /// unknown outcome, instead of keeping them.
     #[arg(long)]
     skip_unknown: bool,
     /// Maximum number of jobs to write per second.
@@ -103,6 +104,13 @@ pub(crate) async fn run(
          once the queue reads them, or give the letters up with --skip-unknown",
         count(unknown, "dead letter")
     );
+    let unknown = redrive.progress().in_unknown_transactions;
+    ensure!(
+        unknown == 0 || skip_unknown || dry_run,
+        "kept {} of transactions that may have been aborted; send the jobs that should run with `odradek copy`, and \
+         then give the letters up with --skip-unknown",
+        count(unknown, "dead letter")
+    );
     Ok(())
 }
 
@@ -127,6 +135,7 @@ fn text(progress: &Progress) -> String {
         (progress.without_content, "skipped: the broker has not copied the job"),
         (progress.aborted, "skipped: the job's transaction was aborted"),
         (progress.in_open_transactions, "kept: the job's transaction is still open; try again later"),
+        (progress.in_unknown_transactions, "not sent: the outcome of the job's transaction is no longer known"),
         (progress.remaining.unsigned_abs(), "left, at most"),
     ];
     let notes = notes.into_iter().filter(|(number, _)| *number > 0);

@@ -79,6 +79,30 @@ fn only_committed_jobs_go_back() {
 }
 
 #[test]
+fn a_letter_is_kept_if_the_outcome_of_its_transaction_is_lost() {
+    let dev = start(&["--set=transaction.state.log.num.partitions=1"]);
+    let producer = TransactionalProducer::start(dev.bootstrap(), "billing").unwrap();
+    producer.begin().unwrap();
+    producer.write("t", 0, "pay").unwrap();
+    work(&dev, &["-n1", "--acknowledge=reject"]);
+    let await_letter = |counter: &str| {
+        eventually(TIMEOUT, || {
+            ensure!(redrive(&dev, &["--dry-run"])[counter] == 1, "no letter counts as {counter}");
+            Ok(())
+        })
+        .unwrap();
+    };
+    await_letter("inOpenTransactions");
+    producer.abort().unwrap();
+    await_letter("aborted");
+    dev.ok(&["topic", "trim", "t", "--before=end", "--yes"]);
+    assert_has(&dev.error(&["group", "redrive", "q", "--yes"]), "kept 1 dead letter of transactions");
+    assert_eq!(redrive(&dev, &["--skip-unknown"])["inUnknownTransactions"], 1);
+    assert_eq!(redrive(&dev, &[])["inUnknownTransactions"], 0);
+    assert_eq!(dev.ok(&["consume", "t", "-e"]), "");
+}
+
+#[test]
 fn a_filter_neither_loses_nor_repeats_letters() {
     let dev = start(&[]);
     dev.ok_with(&["produce", "t", "-p0"], b"a1\nb1\na2\nc1\nb2\n");

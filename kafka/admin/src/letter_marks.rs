@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use odradek_client::{Client, ClientConfig, ConsumedRecord, Consumer, Fetched, Isolation, Position};
+use odradek_client::{Client, ClientConfig, ConsumedRecord, Consumer, Isolation, Position};
 use odradek_model::{Offset, TopicPartition};
 use tokio::time::Instant;
 
@@ -34,6 +34,8 @@ pub(crate) enum JobTransaction {
     Aborted,
     /// Contains the offset of the job.
     Open(Offset),
+    /// Retention or compaction has removed the job, so the outcome can no longer be looked up.
+    Unknown,
 }
 
 impl JobTransaction {
@@ -45,7 +47,7 @@ impl JobTransaction {
         };
         match mark(letter, b"__dlq.errors.transaction") {
             Some(b"aborted") => Self::Aborted,
-            Some(_) => offset().map_or(Self::Committed, Self::Open),
+            Some(_) => offset().map_or(Self::Unknown, Self::Open),
             None => Self::Committed,
         }
     }
@@ -56,8 +58,7 @@ impl JobTransaction {
 pub(crate) struct TransactionLookup(Option<(Client, Consumer)>);
 
 impl TransactionLookup {
-    /// The present state of a job's transaction. A job that its partition no longer contains counts as committed, since
-    /// skipping it could lose a committed job.
+    /// The present state of a job's transaction.
     pub(crate) async fn update(
         &mut self,
         config: &ClientConfig,
@@ -79,11 +80,15 @@ impl TransactionLookup {
         let deadline = Instant::now() + LOOKUP_TIMEOUT;
         while Instant::now() < deadline {
             let fetched = consumer.next(reader).await?;
-            if fetched.iter().any(Fetched::starts_with_aborted) {
-                return Ok(JobTransaction::Aborted);
+            if !consumer.take_skipped().is_empty() {
+                return Ok(JobTransaction::Unknown);
             }
-            if !consumer.take_skipped().is_empty() || !fetched.is_empty() {
-                return Ok(JobTransaction::Committed);
+            if let Some(first) = fetched.first() {
+                return Ok(match first.starts_with_aborted() {
+                    Some(true) => JobTransaction::Aborted,
+                    Some(false) => JobTransaction::Committed,
+                    None => JobTransaction::Unknown,
+                });
             }
         }
         Ok(earlier)

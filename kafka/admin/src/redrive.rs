@@ -51,7 +51,8 @@ pub struct RedriveRequest {
     pub filter: Filter,
     /// Decodes and masks the letters for the filter. The copies always contain the stored bytes.
     pub mask: TopicMask,
-    /// Gives up the letters that name no partition of the group, instead of keeping them.
+    /// Gives up the letters that name no partition of the group or whose transaction has an unknown outcome, instead of
+    /// keeping them.
     pub skips_unknown: bool,
     /// For a process that others use: keeps larger letters, and letters for which the filter could take too long.
     pub max_letter_bytes: Option<usize>,
@@ -92,6 +93,8 @@ pub struct Progress {
     pub aborted: u64,
     /// Letters that are kept because the transaction of their job is still open.
     pub in_open_transactions: u64,
+    /// Letters that are not sent because their job is no longer in its topic, and may have been aborted.
+    pub in_unknown_transactions: u64,
     /// What this redrive could not take into account, and why.
     pub missing: Vec<String>,
 }
@@ -222,6 +225,9 @@ impl Redrive {
         let (counter, is_kept) = match letter {
             Letter::Job(_, _, JobTransaction::Aborted) => (&mut self.progress.aborted, false),
             Letter::Job(_, _, JobTransaction::Open(_)) => (&mut self.progress.in_open_transactions, true),
+            Letter::Job(_, _, JobTransaction::Unknown) => {
+                (&mut self.progress.in_unknown_transactions, !self.request.skips_unknown)
+            }
             Letter::Job(target, job, JobTransaction::Committed) => {
                 if self.progress.changed {
                     self.send(client, id, target, job).await?;

@@ -282,6 +282,7 @@ async fn submit(
         (progress.without_content, "Skipped", "without content."),
         (progress.aborted, "Skipped", "from aborted transactions."),
         (progress.in_open_transactions, "Kept", "from transactions that are still open."),
+        (progress.in_unknown_transactions, "Kept", "from transactions whose outcome is no longer known."),
         (progress.remaining.unsigned_abs(), "Stopped with up to", "left; redrive again to continue."),
     ];
     let content = html! {
