@@ -83,6 +83,18 @@ spec:
               paused:
                 description: If true, the operator does not change the group.
                 type: boolean
+              queueTopics:
+                description: |-
+                  Makes the group a queue (a share group) for these topics, which reports its backlog before the first worker starts.
+                  share.auto.offset.reset then defaults to earliest. The progress of an existing queue is never changed or deleted.
+                items:
+                  maxLength: 249
+                  minLength: 1
+                  pattern: ^[a-zA-Z0-9._-]+$
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: set
             required:
             - clusterRef
             type: object
