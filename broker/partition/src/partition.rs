@@ -21,8 +21,8 @@ mod transactions;
 
 use odradek_log::{CompletedFlush, FlushError, FlushHandle, LogError, ProducerDescription};
 use odradek_model::{
-    BrokerId, LeaderEpoch, MonotonicTime, NamedPartition, Offset, PartitionEpoch, Timestamp, TopicPartition,
-    TopicSettings,
+    BrokerId, LeaderEpoch, MonotonicTime, NamedPartition, Offset, PartitionEpoch, ProducerIdAndEpoch, Timestamp,
+    TopicPartition, TopicSettings,
 };
 
 use self::appends::QueuedBatch;
@@ -357,6 +357,16 @@ impl Partition {
     pub fn producers(&mut self) -> Result<Vec<ProducerDescription>, LeadershipError> {
         self.check_open(None)?;
         Ok(self.log.get().producers().collect())
+    }
+
+    /// Whether the log has state for a producer. `None` if that is unknown until the running job or the queued batches are done.
+    ///
+    /// # Errors
+    /// Fails if this replica is closed or does not lead.
+    pub fn knows_producer(&mut self, producer: ProducerIdAndEpoch) -> Result<Option<bool>, LeadershipError> {
+        self.leader(None)?;
+        let is_known = self.log.present().map(|log| log.next_sequence(producer).is_some());
+        Ok(is_known.filter(|is_known| *is_known || !self.has_unwritten_batches()))
     }
 
     /// The number of producers that [`Self::producers`] returns, also while a job has the log.

@@ -24,7 +24,8 @@ use std::sync::{Arc, Condvar, Weak};
 use odradek_log::{LeaderEpochs, LogAppendInfo, LogReader, ProducerDescription};
 use odradek_metadata::ReplicaLog;
 use odradek_model::{
-    BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicId, TopicIdPartition, TopicName, TopicSettings,
+    BrokerId, LeaderEpoch, MonotonicTime, Offset, ProducerIdAndEpoch, TopicId, TopicIdPartition, TopicName,
+    TopicSettings,
 };
 use odradek_partition::{
     AppendError, DeleteOutcome, Isolation, IsrChange, LeadershipError, Partition, PartitionEffect, PartitionView,
@@ -300,6 +301,14 @@ impl Replica {
     /// Fails if the replica is closed.
     pub fn producers(self: &Arc<Self>) -> Result<Vec<ProducerDescription>, LeadershipError> {
         self.with_log(Partition::producers)
+    }
+
+    /// Whether the log has state for a producer. `None` if that is unknown until the running job or the queued batches are done.
+    ///
+    /// # Errors
+    /// Fails if this replica is closed or does not lead.
+    pub fn knows_producer(&self, producer: ProducerIdAndEpoch) -> Result<Option<bool>, LeadershipError> {
+        self.lock().knows_producer(producer)
     }
 
     /// The last stable offset while an open transaction holds it back; `None` unless this replica leads.

@@ -30,7 +30,7 @@ pub(crate) struct ProducerLimit {
 
 #[derive(Debug)]
 struct State {
-    /// Bounded by `shares`.
+    /// Bounded by `shares`, and for exempt producers by the state in the logs.
     topics: BTreeMap<TopicId, TopicProducers>,
     shares: Shares<Account>,
     next_expiry: MonotonicTime,
@@ -76,6 +76,14 @@ impl ProducerLimit {
         }
         Ok(())
     }
+
+    /// Admits a producer that [`Self::admit`] has rejected although the log has its state, for example from another leader.
+    /// No account pays for it, because units beyond a share would shrink the shares of the others.
+    pub(crate) fn exempt(&self, partition: TopicIdPartition, producer: ProducerId, now: MonotonicTime) {
+        let mut state = self.state.lock();
+        let producers = state.topics.entry(partition.topic).or_default();
+        producers.entry((partition.partition, producer)).or_insert((Account::COMMON, now));
+    }
 }
 
 #[cfg(test)]
@@ -94,5 +102,7 @@ mod tests {
         assert_eq!(admitted("greedy", 3..10, 50_000, true), 1);
         assert_eq!(admitted("greedy", 20..30, 100_000, true), 3, "all producers but one have expired");
         assert_eq!(admitted("greedy", 30..40, 160_000, false), 4, "the topic was deleted");
+        (40..50).for_each(|id| limit.exempt(partition, id, MonotonicTime(160_000)));
+        assert_eq!([admitted("greedy", 40..60, 160_000, true), admitted("other", 60..70, 160_000, true)], [10, 2]);
     }
 }

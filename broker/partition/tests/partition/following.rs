@@ -5,6 +5,7 @@
 use crate::harness::{NOW, Replicas, plain, sequenced};
 use bytes::Bytes;
 use odradek_disk::{DiskOperation, Fault, Outage, Resource, Shortage};
+use odradek_model::ProducerIdAndEpoch;
 use odradek_partition::{
     Acks, AppendError, FollowError, FollowerStep, Isolation, IsrChangeOutcome, LeaderFetchResponse, LeaderOffsets,
     LeadershipError, PartitionEffect, PartitionSettings, ProduceOutcome, WaitToken, Waiting,
@@ -731,4 +732,19 @@ fn an_append_that_overlaps_a_stop_does_not_prevent_a_clean_close() {
     assert!(matches!(result, Err(FollowError::Storage(_))), "{result:?}");
     follower.close_log().expect("the log is intact");
     assert_eq!(follower.log_end_offset(), 1);
+}
+
+#[test]
+fn a_new_leader_knows_the_producers_that_it_has_replicated() {
+    let knows = |replicas: &mut Replicas, id| replicas.on(0).knows_producer(ProducerIdAndEpoch { id, epoch: 0 });
+    let mut replicas = Replicas::new(2, plain(1));
+    replicas.elect(1, 1, 1, &[1, 0]);
+    replicas.on(1).append(sequenced(0), Acks::Leader, None, NOW).expect("appended");
+    replicas.catch_up(0);
+    assert!(matches!(knows(&mut replicas, 1), Err(LeadershipError::NotLeader)));
+    replicas.become_leader(0, 2, 2, &[0]);
+    assert_eq!([1, 2].map(|id| knows(&mut replicas, id).expect("it leads")), [Some(true), Some(false)]);
+    let job = replicas.on(0).start_maintenance().expect("it is open");
+    assert_eq!(knows(&mut replicas, 1).expect("it leads"), None);
+    replicas.on(0).complete_maintenance(job);
 }

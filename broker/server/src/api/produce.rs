@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use odradek_log::LogAppendInfo;
 use odradek_metadata::Feature;
-use odradek_model::{TopicId, TopicIdPartition};
+use odradek_model::{ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_net::direct_wake::wake_directly;
 use odradek_net::{CloseReason, ConnectionContext};
 use odradek_partition::Acks;
@@ -27,7 +27,7 @@ use super::current_leader;
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
-use crate::error_table::{append_code, older_transaction_code, produce_code, produce_outcome_code};
+use crate::error_table::{append_code, leadership_code, older_transaction_code, produce_code, produce_outcome_code};
 use crate::metrics::GaugeGuard;
 use crate::producer_limit::UNCOUNTED_PRODUCERS;
 use crate::refused_batches::SentBatch;
@@ -92,14 +92,26 @@ fn check_producer_limit(
     let Some(account) = account.filter(|account| !account.is_common()) else { return Ok(()) };
     let partition = TopicIdPartition { topic: replica.topic_id, partition: replica.index };
     let (now, has_topic) = (broker.platform.clock.monotonic(), |id| broker.replicas.topic_by_id(id).is_some());
-    broker.limits.producers.admit(&account, partition, batch.header().producer_id, now, has_topic).map_err(|exceeded| {
-        replica.metrics.failed_produce_requests.inc();
-        let message = format!(
-            "{account} has too many idempotent producers, each counted once for each partition ({exceeded}); reuse \
-             producers, lower producer.id.expiration.ms, or give the broker more memory"
-        );
-        failed(replica.index, ErrorCode::PolicyViolation, Some(message))
-    })
+    let producer = ProducerIdAndEpoch { id: batch.header().producer_id, epoch: batch.header().producer_epoch };
+    let Err(exceeded) = broker.limits.producers.admit(&account, partition, producer.id, now, has_topic) else {
+        return Ok(());
+    };
+    let code = match replica.knows_producer(producer) {
+        Ok(Some(true)) => {
+            broker.limits.producers.exempt(partition, producer.id, now);
+            return Ok(());
+        }
+        Ok(Some(false)) => ErrorCode::PolicyViolation,
+        // This thread must not wait for the disk. All clients retry after this error.
+        Ok(None) => ErrorCode::NotEnoughReplicas,
+        Err(error) => return Err(failed(replica.index, leadership_code(&error), None)),
+    };
+    replica.metrics.failed_produce_requests.inc();
+    let message = format!(
+        "{account} has too many idempotent producers, each counted once for each partition ({exceeded}); reuse \
+         producers, lower producer.id.expiration.ms, or give the broker more memory"
+    );
+    Err(failed(replica.index, code, Some(message)))
 }
 
 pub(crate) fn handle(
