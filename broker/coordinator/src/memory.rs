@@ -23,6 +23,9 @@ use crate::timers::Timers;
 /// New groups and transactional ids leave this part of their account's share to those that exist. Transient state can
 /// always have this part of the budget.
 const RESERVE_FRACTION: usize = 4;
+/// Accounts that are above their shares may together add this part of the budget to their existing keys, as long as half
+/// as much stays free. With the smallest budget for groups, a lone account can add 13,000 offsets.
+const ALLOWANCE_FRACTION: usize = 8;
 /// A state is measured once its reservations exceed this part of it, so that each request pays a constant share of the work.
 const UNMEASURED_FRACTION: usize = 4;
 /// Smaller reservations are not worth a measurement.
@@ -46,7 +49,11 @@ pub struct MemoryBudget {
 impl MemoryBudget {
     /// A budget of which nothing is used.
     pub fn new(limit_bytes: usize) -> Self {
-        let ledger = Ledger { all: Shares::new(limit_bytes), transient: Shares::new(limit_bytes / RESERVE_FRACTION) };
+        let ledger = Ledger {
+            all: Shares::new(limit_bytes),
+            transient: Shares::new(limit_bytes / RESERVE_FRACTION),
+            allowance: Shares::new(limit_bytes / ALLOWANCE_FRACTION),
+        };
         Self { ledger: Arc::new(Mutex::new(ledger)), used: Arc::default(), limit_bytes }
     }
 
@@ -90,6 +97,8 @@ struct Ledger {
     all: Shares<Account>,
     /// The part of `all` that is [`Growth::Transient`].
     transient: Shares<Account>,
+    /// The part of `all` that accounts have added while they were above their shares.
+    allowance: Shares<Account>,
 }
 
 impl Ledger {
@@ -109,6 +118,20 @@ impl Ledger {
             Growth::NewKey(bytes) | Growth::ExistingKey(bytes) => check(&self.all, bytes),
             Growth::Transient(bytes) => check(&self.transient, bytes).or_else(|_| check(&self.all, bytes)),
         }
+    }
+
+    /// Admits growth that [`Self::check`] has rejected, so that running clients continue. An account gets above its share
+    /// without growing: when others grow, in a failover, or when it takes over the state of an earlier version.
+    fn take_allowance(
+        &mut self,
+        account: &Account,
+        growth: Growth,
+        exceeded: ShareExceeded,
+    ) -> Result<(), ShareExceeded> {
+        let (Growth::ExistingKey(bytes) | Growth::Transient(bytes)) = growth else { return Err(exceeded) };
+        let has_room = self.all.used() + bytes <= self.all.limit() - self.allowance.limit() / 2;
+        let is_taken = exceeded.used > exceeded.share && has_room && self.allowance.try_take(account, bytes).is_ok();
+        if is_taken { Ok(()) } else { Err(exceeded) }
     }
 
     fn add(&mut self, account: &Account, bytes: usize, transient: usize) {
@@ -163,7 +186,10 @@ impl StateMemory {
             Growth::NewKey(bytes) | Growth::ExistingKey(bytes) => (bytes, 0),
             Growth::Transient(bytes) => (bytes, bytes),
         };
-        let take = |ledger: &mut Ledger| ledger.check(account, growth).map(|()| ledger.add(account, bytes, transient));
+        let take = |ledger: &mut Ledger| {
+            let admitted = ledger.check(account, growth).or_else(|error| ledger.take_allowance(account, growth, error));
+            admitted.map(|()| ledger.add(account, bytes, transient))
+        };
         let Err(exceeded) = self.budget.change(take) else {
             self.reserved += bytes;
             self.charged.add(account, bytes, transient);
@@ -203,7 +229,10 @@ impl StateMemory {
             if *own == 0 {
                 self.charged.0.remove(account);
             }
-            self.budget.change(|ledger| ledger.all.release(account, bytes));
+            self.budget.change(|ledger| {
+                ledger.all.release(account, bytes);
+                ledger.allowance.release(account, bytes);
+            });
         }
     }
 
@@ -232,6 +261,10 @@ impl StateMemory {
             }
             for (account, (bytes, transient)) in &usage.0 {
                 ledger.add(account, *bytes, *transient);
+            }
+            for (account, (before, _)) in &self.charged.0 {
+                let after = usage.0.get(account).map_or(0, |(bytes, _)| *bytes);
+                ledger.allowance.release(account, before.saturating_sub(after));
             }
         });
         self.measured = usage.0.values().map(|(bytes, _)| bytes).sum();
@@ -266,6 +299,24 @@ mod tests {
         assert!(first.reserve(&all, Growth::ExistingKey(0), now));
         drop(first);
         assert_eq!(budget.used(), 700);
+    }
+
+    #[test]
+    fn existing_keys_can_grow_a_little_after_their_account_was_pushed_above_its_share() {
+        let [app, other] = ["app", "other"].map(Account::user);
+        // An upgrade, the growth of another account, and a budget that is almost full.
+        for (own, others, allowed) in [(1_000, 0, 100), (600, 500, 100), (1_480, 0, 20)] {
+            let mut memory = StateMemory::new(MemoryBudget::new(1_600), "journal");
+            // In the second round, the measurement finds that the added memory is free again.
+            for _ in 0..2 {
+                let mut usage = MemoryUsage::of(&app, own, 0);
+                usage.add(&other, others, 0);
+                memory.set_measured(usage);
+                let added = [Growth::NewKey(1), Growth::ExistingKey(1)]
+                    .map(|growth| (0..200).filter(|_| memory.reserve(&app, growth, MonotonicTime(0))).count());
+                assert_eq!(added, [0, allowed]);
+            }
+        }
     }
 
     #[test]
