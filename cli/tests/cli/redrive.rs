@@ -97,9 +97,16 @@ fn a_letter_is_kept_if_the_outcome_of_its_transaction_is_lost() {
     await_letter("aborted");
     dev.ok(&["topic", "trim", "t", "--before=end", "--yes"]);
     assert_has(&dev.error(&["group", "redrive", "q", "--yes"]), "kept 1 dead letter of transactions");
+    assert_eq!(dev.ok(&["consume", "t", "-e"]), "");
+
+    // A committed record gets the offset of the aborted job.
+    dev.ok(&["topic", "delete", "t", "--yes"]);
+    dev.ok(&["topic", "create", "t", "--partitions=1"]);
+    dev.ok(&["produce", "t", "--value=other"]);
+    work(&dev, &["-n1"]);
     assert_eq!(redrive(&dev, &["--skip-unknown"])["inUnknownTransactions"], 1);
     assert_eq!(redrive(&dev, &[])["inUnknownTransactions"], 0);
-    assert_eq!(dev.ok(&["consume", "t", "-e"]), "");
+    assert_eq!(dev.records("t", &[]).len(), 1);
 }
 
 #[test]

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use odradek_client::{Client, ClientConfig, ConsumedRecord, Consumer, Isolation, Position};
-use odradek_model::{Offset, TopicPartition};
+use odradek_model::{Offset, ProducerEpoch, ProducerId, TopicPartition};
+use odradek_records::BatchHeader;
 use tokio::time::Instant;
 
 use crate::error::Error;
@@ -26,15 +27,30 @@ pub(crate) fn key_of_job<'a>(letter: &ConsumedRecord<'a>) -> Option<&'a [u8]> {
     letter.key.filter(|_| mark(letter, b"__dlq.errors.key.generated").is_none())
 }
 
+/// Identifies the batch of a job. After a truncation or in a recreated topic, another batch can have its offsets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BatchId(ProducerId, ProducerEpoch, i32);
+
+impl BatchId {
+    fn of(letter: &ConsumedRecord<'_>) -> Option<Self> {
+        let mut parts = str::from_utf8(mark(letter, b"__dlq.errors.batch")?).ok()?.split(':');
+        Some(Self(parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    }
+
+    fn matches(self, header: &BatchHeader) -> bool {
+        (self.0, self.1, self.2) == (header.producer_id, header.producer_epoch, header.base_sequence)
+    }
+}
+
 /// The state of the transaction that wrote a job.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum JobTransaction {
     /// Also stands for a job that was written without a transaction.
     Committed,
     Aborted,
-    /// Contains the offset of the job.
-    Open(Offset),
-    /// Retention or compaction has removed the job, so the outcome can no longer be looked up.
+    /// Contains the offset and the batch of the job.
+    Open(Offset, BatchId),
+    /// The job is no longer in its topic, so the outcome can no longer be looked up.
     Unknown,
 }
 
@@ -47,7 +63,7 @@ impl JobTransaction {
         };
         match mark(letter, b"__dlq.errors.transaction") {
             Some(b"aborted") => Self::Aborted,
-            Some(_) => offset().map_or(Self::Unknown, Self::Open),
+            Some(_) => offset().zip(BatchId::of(letter)).map_or(Self::Unknown, |(at, batch)| Self::Open(at, batch)),
             None => Self::Committed,
         }
     }
@@ -65,7 +81,7 @@ impl TransactionLookup {
         partition: &TopicPartition,
         earlier: JobTransaction,
     ) -> Result<JobTransaction, Error> {
-        let JobTransaction::Open(offset) = earlier else { return Ok(earlier) };
+        let JobTransaction::Open(offset, batch) = earlier else { return Ok(earlier) };
         let (reader, consumer) = self.0.get_or_insert_with(|| {
             let (mut reader, mut consumer) = (Client::unconnected(config.clone()), Consumer::new(BTreeMap::new()));
             reader.set_isolation(Isolation::ReadCommitted);
@@ -84,7 +100,7 @@ impl TransactionLookup {
                 return Ok(JobTransaction::Unknown);
             }
             if let Some(first) = fetched.first() {
-                return Ok(match first.starts_with_aborted() {
+                return Ok(match first.starts_with_aborted(|header| batch.matches(header)) {
                     Some(true) => JobTransaction::Aborted,
                     Some(false) => JobTransaction::Committed,
                     None => JobTransaction::Unknown,

@@ -224,7 +224,7 @@ impl Redrive {
         }
         let (counter, is_kept) = match letter {
             Letter::Job(_, _, JobTransaction::Aborted) => (&mut self.progress.aborted, false),
-            Letter::Job(_, _, JobTransaction::Open(_)) => (&mut self.progress.in_open_transactions, true),
+            Letter::Job(_, _, JobTransaction::Open(..)) => (&mut self.progress.in_open_transactions, true),
             Letter::Job(_, _, JobTransaction::Unknown) => {
                 (&mut self.progress.in_unknown_transactions, !self.request.skips_unknown)
             }

@@ -67,11 +67,11 @@ impl Fetched {
     }
 
     /// Whether the first wanted record belongs to an aborted transaction. Only a response for `read_committed` shows that.
-    /// `None` if the log no longer contains any record of its batch.
-    pub fn starts_with_aborted(&self) -> Option<bool> {
+    /// `None` if the log no longer contains any record of its batch, or if `is_expected` rejects the batch at that offset.
+    pub fn starts_with_aborted(&self, is_expected: impl FnOnce(&BatchHeader) -> bool) -> Option<bool> {
         let header = Batch::parse(&self.batches).ok()?.header;
         let is_present = (header.base_offset..header.next_offset()).contains(&self.offset) && header.record_count > 0;
-        is_present.then(|| AbortedBatches::new(&self.aborted).includes(&header))
+        (is_present && is_expected(&header)).then(|| AbortedBatches::new(&self.aborted).includes(&header))
     }
 
     /// Calls `read` with each record until it breaks or fails. Returns the offset behind the last record that was read,

@@ -117,7 +117,7 @@ impl Origin {
         builder: &mut BatchBuilder,
         (offset, letter): (Offset, Letter),
         job: Result<Record<'_>, &str>,
-        transaction: Option<&str>,
+        transaction: Option<&TransactionMark>,
     ) {
         let content = if self.copies { job } else { Err("errors.deadletterqueue.copy.record.enable is false") };
         let [partition, offset, count] =
@@ -138,7 +138,8 @@ impl Origin {
         ];
         let added = added.into_iter().chain(content.err().map(|reason| ("__dlq.errors.content.omitted", reason)));
         let added = added.chain(generated_key.is_some().then_some(("__dlq.errors.key.generated", "true")));
-        let added = added.chain(transaction.map(|state| ("__dlq.errors.transaction", state)));
+        let added = added.chain(transaction.map(|mark| ("__dlq.errors.transaction", mark.state)));
+        let added = added.chain(transaction.map(|mark| ("__dlq.errors.batch", mark.batch.as_str())));
         let added = added.map(|(key, value)| RecordHeader { key: key.as_bytes(), value: Some(value.as_bytes()) });
         let own = job.iter().flat_map(|job| job.headers.iter()).filter(|header| self.copies || names_group(header));
         let key = key.or(generated_key.as_deref().map(str::as_bytes));
@@ -150,9 +151,16 @@ impl Origin {
     }
 }
 
+/// The additional headers for a job that is not known to be committed.
+struct TransactionMark {
+    state: &'static str,
+    /// Identifies the job's batch. After a truncation or in a recreated topic, another batch can have its offsets.
+    batch: String,
+}
+
 /// Tells a redrive that the batch read at `offset` is not known to be committed. "open" also stands for an outcome that
 /// cannot be read yet; the redrive then looks it up.
-fn transaction_mark(view: &PartitionView, header: &BatchHeader, offset: Offset) -> Option<&'static str> {
+fn transaction_state(view: &PartitionView, header: &BatchHeader, offset: Offset) -> Option<&'static str> {
     if !header.is_transactional() {
         return None;
     }
@@ -176,8 +184,8 @@ struct Draft<'a, I: Iterator> {
     offsets: Peekable<I>,
     /// Has the codec of its first job.
     builder: Option<BatchBuilder>,
-    /// The [`transaction_mark`] of the batch that is being read.
-    transaction: Option<&'static str>,
+    /// The mark of the batch that is being read.
+    transaction: Option<TransactionMark>,
     is_full: bool,
     /// The last offset that is done.
     last: Option<(Offset, Letter)>,
@@ -193,7 +201,11 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
         let reason = match view.read(offset, 1, Isolation::ReadUncommitted, true) {
             Ok(fetched) => match Batch::parse(&fetched.records) {
                 Ok(batch) => {
-                    self.transaction = transaction_mark(view, &batch.header, offset);
+                    let BatchHeader { producer_id, producer_epoch, base_sequence, .. } = batch.header;
+                    self.transaction = transaction_state(view, &batch.header, offset).map(|state| TransactionMark {
+                        state,
+                        batch: format!("{producer_id}:{producer_epoch}:{base_sequence}"),
+                    });
                     return Ok(self.add_batch(&batch));
                 }
                 Err(_) if fetched.records.is_empty() => DELETED,
@@ -266,7 +278,7 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
         let builder = self.builder.get_or_insert_with(|| BatchBuilder::new(options));
         let fits = builder.is_empty() || builder.size_bytes() + bytes <= FULL_BATCH_BYTES;
         if let Some(next) = self.offsets.next_if(|_| fits) {
-            self.origin.append(builder, next, job, self.transaction.filter(|_| job.is_ok()));
+            self.origin.append(builder, next, job, self.transaction.as_ref().filter(|_| job.is_ok()));
             self.last = Some(next);
         }
         self.is_full = !fits || builder.size_bytes() >= FULL_BATCH_BYTES;
