@@ -45,10 +45,17 @@ struct RealFile {
 #[derive(Debug)]
 struct RealLock {
     /// Dropping the file releases the lock.
-    _file: File,
+    file: File,
 }
 
 impl DiskLock for RealLock {}
+
+impl Drop for RealLock {
+    fn drop(&mut self) {
+        // Closing the file is not enough while another thread starts a process, which shares the lock until its `exec`.
+        _ = self.file.unlock();
+    }
+}
 
 fn at(operation: DiskOperation, path: &Path) -> impl FnOnce(io::Error) -> DiskError + '_ {
     move |source| DiskError::new(operation, path, source)
@@ -208,7 +215,7 @@ impl Disk for RealDisk {
             .open(path)
             .map_err(at(DiskOperation::Lock, path))?;
         match file.try_lock() {
-            Ok(()) => Ok(Box::new(RealLock { _file: file })),
+            Ok(()) => Ok(Box::new(RealLock { file })),
             Err(fs::TryLockError::WouldBlock) => {
                 let reason = "another process holds the lock";
                 Err(DiskError::new(DiskOperation::Lock, path, io::Error::new(io::ErrorKind::WouldBlock, reason)))
