@@ -8,4 +8,5 @@ pub mod disk_threads;
 pub mod failure;
 pub mod health;
 pub mod simulation;
+pub mod task_set;
 pub mod threads;

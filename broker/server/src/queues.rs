@@ -13,6 +13,7 @@
 mod batch_cache;
 pub(crate) mod calls;
 pub mod client;
+pub mod events;
 pub(crate) mod leader;
 mod letter_limits;
 mod letter_target;
@@ -28,7 +29,7 @@ use odradek_model::BrokerId;
 use odradek_peers::Peers;
 use odradek_platform::failure::FatalFailure;
 use odradek_replication_tasks::Replicas;
-use odradek_share_state::ShareStateSettings;
+use odradek_share_state::{ShareKey, ShareStateSettings, Writer};
 use odradek_transactions::SharedResponses;
 use odradek_wire::private::{ShareAnswer, ShareCall};
 use parking_lot::Mutex;
@@ -147,6 +148,11 @@ impl Queues {
             metrics: parts.metrics,
             failure: parts.failure,
         }
+    }
+
+    /// The epochs with which this broker has loaded a share partition, for the checkers of the simulation.
+    pub fn writer(&self, key: &ShareKey) -> Option<Writer> {
+        self.shards.all[self.shards.index_of(&key.group)].state.lock().ok()?.leader.writer(key)
     }
 
     /// Starts the tasks for share partitions and their stored state, until `stopping`. Further calls have no effect.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig, TopicId, TopicIdPartition};
-use odradek_share_state::{Loaded, Payer, ShareKey, StateEpoch, StateError, StateResult};
+use odradek_share_state::{Loaded, Payer, ShareKey, StateEpoch, StateError, StateResult, Writer};
 
 use crate::budget::Budget;
 use crate::entry::{Entry, MIN_RETRY_MS, Outbox, Phase};
@@ -86,6 +86,11 @@ impl<W> ShareLeader<W> {
     /// Whether [`Self::keys`] has this one.
     pub fn contains(&self, key: &ShareKey) -> bool {
         self.entries.contains_key(key)
+    }
+
+    /// The epochs of a share partition, if it is loaded.
+    pub fn writer(&self, key: &ShareKey) -> Option<Writer> {
+        if let Phase::Loaded(partition) = &self.entries.get(key)?.phase { Some(partition.writer) } else { None }
     }
 
     /// When [`Self::tick`] has work.

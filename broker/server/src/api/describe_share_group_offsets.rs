@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use odradek_groups::{GroupError, GroupType, MAX_SHARE_PARTITIONS, ShareGroupDescription};
 use odradek_model::{TopicId, TopicIdPartition};
+use odradek_platform::task_set::TaskSet;
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_share_state::{ShareKey, StateError};
 use odradek_wire::messages::{
@@ -16,7 +17,6 @@ use odradek_wire::messages::{
     DescribeShareGroupOffsetsResponseTopic as DescribedTopic,
 };
 use odradek_wire::{ErrorCode, Text};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::modern_groups::{Failure, check_enabled};
@@ -121,7 +121,7 @@ async fn answer_all(broker: &Arc<Broker>, groups: &mut [DescribedGroup]) {
             }
         }
     }
-    let (mut keys, mut calls) = (keys.into_iter().enumerate(), JoinSet::new());
+    let (mut keys, mut calls) = (keys.into_iter().enumerate(), TaskSet::default());
     loop {
         for (at, key) in keys.by_ref().take(MAX_RUNNING_CALLS - calls.len()) {
             let broker = Arc::clone(broker);

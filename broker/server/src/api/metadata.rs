@@ -54,8 +54,9 @@ pub(crate) fn handle(
     let stopping = context.connection.stopping.clone();
     HandlerOutcome::PendingOutcome(Box::pin(async move {
         let image = tokio::select! {
-            image = broker.cluster.await_leaders(&topics) => image,
+            biased;
             () = stopping.cancelled() => broker.image(),
+            image = broker.cluster.await_leaders(&topics) => image,
         };
         describe(image)
     }))

@@ -19,10 +19,10 @@ use odradek_metadata::{BrokerImage, Image, TopicImage, TypedCommand};
 use odradek_model::{BrokerId, TopicId};
 use odradek_net::Flow;
 use odradek_peers::controller::ControllerError;
+use odradek_platform::task_set::TaskSet;
 use odradek_replication_tasks::replication::{MAX_PARTITIONS, ReplicaClient as _};
 use odradek_replication_tasks::{APPLY_TIMEOUT, LOGS_PER_CREATION_STEP};
 use odradek_wire::private::{ConfirmLeadershipRequest, LedPartition};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Cluster;
@@ -121,6 +121,7 @@ impl Cluster {
                 return image;
             };
             tokio::select! {
+                biased;
                 Ok(()) = applied.changed() => {}
                 Ok(()) = losses.changed() => {}
                 () = sleep_until(until) => {
@@ -200,7 +201,7 @@ impl Cluster {
     /// Checks all leaders of these topics at the same time. Repeats the check of a live leader until it has applied the
     /// image, or until the deadline.
     async fn check_leaders(&self, image: &Image, of: &TopicSelection, deadline: Instant) {
-        let mut checks = JoinSet::new();
+        let mut checks = TaskSet::default();
         for leader in self.remote_leaders(image, of) {
             let (peers, end) = (Arc::clone(&self.peers), image.end_offset());
             checks.spawn(async move { while !peers.check_alive(leader, end).await && Instant::now() < deadline {} });

@@ -8,7 +8,7 @@ pub(super) mod lanes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
+use odradek_platform::task_set::TaskSet;
 
 pub(crate) use self::answers::answer_all;
 use super::{Queues, client};
@@ -25,7 +25,7 @@ pub(super) async fn resume_dead_letters(queues: Arc<Queues>) {
         tokio::time::sleep(RESUME_INTERVAL).await;
         queues.batches.drop_unused();
         queues.letter_limits.drop_expired(queues.replicas.clock.monotonic());
-        let mut calls = JoinSet::new();
+        let mut calls = TaskSet::default();
         for key in queues.coordinators.pending_dead_letters() {
             if calls.len() >= MAX_RESUMING {
                 calls.join_next().await;

@@ -25,6 +25,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::encoding::{call_about, decode_log, decode_result, encode_operation};
+use super::events::{self, StateStep};
 use super::{QueuedCall, Queues, SHARE_CALL_TIMEOUT_MS, log_epochs};
 use crate::topic_creation::create_internal_topic;
 
@@ -165,9 +166,11 @@ pub(crate) async fn initialize_for(
     state_epoch: StateEpoch,
     start: StartAt,
 ) -> Result<(), StateError> {
-    let (start, log) = resolve(queues, key.clone(), start).await?;
-    let operation = Operation::Initialize { state_epoch, start, log };
+    let (resolved, log) = resolve(queues, key.clone(), start).await?;
+    let operation = Operation::Initialize { state_epoch, start: resolved, log };
+    events::report(&key, state_epoch, StateStep::Initializing(start, resolved));
     retry(|| execute_once_for(queues, account, &key, &operation)).await?;
+    events::report(&key, state_epoch, StateStep::Initialized);
     invalidate(queues, &key, state_epoch).await
 }
 
@@ -188,8 +191,12 @@ pub(crate) async fn delete_for(
     state_epoch: StateEpoch,
 ) -> Result<(), StateError> {
     let operation = Operation::Delete { state_epoch };
+    events::report(&key, state_epoch, StateStep::Deleting);
     match retry(|| execute_once_for(queues, account, &key, &operation)).await {
-        Ok(_) => invalidate(queues, &key, state_epoch.saturating_add(1)).await,
+        Ok(_) => {
+            events::report(&key, state_epoch, StateStep::Deleted);
+            invalidate(queues, &key, state_epoch.saturating_add(1)).await
+        }
         // Coordinators remove the state of a deleted topic themselves.
         Err(StateError::UnknownPartition) => Ok(()),
         Err(error) => Err(error),

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The share partitions and share sessions of this broker, in shards by group. [`super::leader`] drives them.
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, RandomState};
 use std::sync::{Arc, Mutex};
 
 use odradek_metadata::BrokerSettings;
 use odradek_model::{MonotonicTime, TopicIdPartition};
 use odradek_net::log_rate_limiter::LogRateLimiter;
+use odradek_platform::simulation;
 use odradek_share::{Budget, Limits, RANGE_BYTES, ShareError, ShareLeader};
 use tokio::sync::{Notify, oneshot};
 
@@ -24,7 +25,7 @@ pub(crate) struct Shards {
     /// Limits the warnings about dead letters.
     pub(super) warnings: LogRateLimiter,
     /// Random, so that a client cannot choose the shard of another group.
-    hasher: RandomState,
+    secret: u64,
 }
 
 #[derive(Debug)]
@@ -49,22 +50,27 @@ impl Shards {
     /// `range_bytes` is the memory for the ranges of all share partitions.
     pub(super) fn new(settings: &BrokerSettings, range_bytes: usize) -> Self {
         let (max_sessions, defaults) = (settings.number("group.share.max.share.sessions") as usize, Limits::default());
-        let budget = Arc::new(Budget::new(Limits {
+        let budget = Arc::new(Budget::new(simulation::adjusted(Limits {
             max_sessions,
             max_ranges: defaults.max_ranges.min(range_bytes / RANGE_BYTES),
             ..defaults
-        }));
-        let hasher = RandomState::new();
+        })));
+        // A simulation has to repeat its histories.
+        let secret = if simulation::current().is_some() { 0 } else { RandomState::new().hash_one(SHARDS) };
         let shard = |index| {
-            let leader = ShareLeader::new(Arc::clone(&budget), hasher.hash_one(index));
+            let leader = ShareLeader::new(Arc::clone(&budget), hash(secret, index));
             let state = Mutex::new(ShardState { leader, timer: None, waiting: BTreeMap::new() });
             Shard { state, timer_changed: Notify::new() }
         };
-        Self { all: (0..SHARDS).map(shard).collect(), budget, warnings: LogRateLimiter::default(), hasher }
+        Self { all: (0..SHARDS).map(shard).collect(), budget, warnings: LogRateLimiter::default(), secret }
     }
 
     /// The index of a group's shard.
     pub(crate) fn index_of(&self, group: &str) -> usize {
-        self.hasher.hash_one(group) as usize % SHARDS
+        hash(self.secret, group) as usize % SHARDS
     }
+}
+
+fn hash(secret: u64, value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one((secret, value))
 }

@@ -286,6 +286,7 @@ impl Pass<'_> {
         }
         let _counted = GaugeGuard::new(self.fetch.session.broker.metrics.waiting_fetches.clone());
         tokio::select! {
+            biased;
             () = notify.notified() => {}
             () = sleep_until(until) => {}
             () = self.fetch.stopping.cancelled() => {}

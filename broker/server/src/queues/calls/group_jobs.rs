@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_groups::Job;
+use odradek_platform::task_set::TaskSet;
 use odradek_share_state::StateError;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::queues::client::{TIMEOUT, delete_for, initialize_for};
@@ -19,11 +19,12 @@ const JOB_TIMEOUT: Duration = TIMEOUT.saturating_mul(3);
 
 pub(crate) async fn run(queues: Arc<Queues>, mut jobs: mpsc::UnboundedReceiver<Job>) {
     let permits = Arc::new(Semaphore::new(MAX_RUNNING_CALLS));
-    let mut running = JoinSet::new();
+    let mut running = TaskSet::default();
     loop {
         tokio::select! {
-            Some(job) = jobs.recv() => drop(running.spawn(run_job(Arc::clone(&queues), Arc::clone(&permits), job))),
+            biased;
             Some(_) = running.join_next() => {}
+            Some(job) = jobs.recv() => running.spawn(run_job(Arc::clone(&queues), Arc::clone(&permits), job)),
             else => return,
         }
     }
@@ -33,7 +34,7 @@ pub(crate) async fn run(queues: Arc<Queues>, mut jobs: mpsc::UnboundedReceiver<J
 async fn run_job(queues: Arc<Queues>, permits: Arc<Semaphore>, job: Job) {
     let mut results = vec![Err(StateError::Unavailable); job.state_calls().len()];
     let run_calls = async {
-        let mut calls = JoinSet::new();
+        let mut calls = TaskSet::default();
         // A call that panics stays unavailable.
         let mut record = |ended: Result<(usize, _), _>| _ = ended.map(|(index, result)| results[index] = result);
         for (index, call) in job.state_calls().iter().cloned().enumerate() {

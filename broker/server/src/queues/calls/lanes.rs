@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use odradek_model::BrokerId;
 use odradek_peers::PeerLane;
+use odradek_platform::task_set::TaskSet;
 use odradek_wire::private::{ShareCall, ShareCallsRequest};
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::answers::{answer, lane_of};
@@ -24,7 +24,7 @@ const LOAD_BYTES: usize = FULL_REQUEST_BYTES / 64;
 pub(crate) async fn run(queues: Arc<Queues>, mut queue: mpsc::Receiver<QueuedCall>) {
     // Four for each broker.
     let mut lanes = HashMap::new();
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     while let Some(queued) = queue.recv().await {
         while let Some(ended) = tasks.try_join_next() {
             // A panic fails the calls of its task; a lane starts again.
