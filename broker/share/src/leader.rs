@@ -63,8 +63,8 @@ impl<W> ShareLeader<W> {
     }
 
     /// Switches a planted bug on in the share partitions that are loaded from now on.
-    #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: PlantedBug) {
+    #[cfg(test)]
+    pub(crate) fn plant(&mut self, bug: PlantedBug) {
         self.context.planted.bug = Some(bug);
     }
 

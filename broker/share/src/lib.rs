@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The share partitions and share sessions that a partition leader manages (KIP-932), as state machines without I/O.
 //!
-//! The broker's server and the simulation drive them. Start reading at `leader.rs`. `docs/protocol/share-partitions.md`
+//! The broker's server drives them. Start reading at `leader.rs`. `docs/protocol/share-partitions.md`
 //! explains the rules and the reasons for them.
 //!
 //! A fetch takes three steps: [`ShareLeader::plan_read`] says what to read, the caller reads that part of the log into

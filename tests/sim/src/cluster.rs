@@ -21,6 +21,8 @@
 //! that commit offsets, a client that deletes records, and an administrator. Each broker compacts its logs of some
 //! topics, including the group coordinators' logs.
 //!
+//! In runs with a [`QueueProfile`], the workers, the producer and the administrator of a queue replace most of these clients.
+//!
 //! A broker whose metadata stops advancing must be fenced. Runs with [`Emphasis::Links`] begin with link faults only,
 //! and must recover while all links are slow (see `links`).
 //!
@@ -74,5 +76,5 @@ mod scheduler;
 mod workload;
 mod world;
 
-pub use profile::{Emphasis, Planted, Profile, Refusals};
+pub use profile::{Emphasis, Planted, Profile, QueueProfile, Refusals};
 pub use run::run;

@@ -209,29 +209,48 @@ happenings! {
         ClassicGroupReplaced,
         StreamsGroupReplaced,
     }
-    /// In the simulation of share groups.
+    /// In the histories of whole clusters with a queue.
     QUEUES {
         JobDelivered,
-        /// A broker could not send the jobs that it had locked.
-        JobsGivenBack,
-        /// Retention moved the start of a log.
-        JobsExpired,
-        /// A new leader lacked the end of the log.
-        JobsTruncated,
-        AcknowledgementConfirmed,
-        AcknowledgementFailed,
-        LockExpired,
-        FetchAtRangeLimit,
-        DeadLettersWritten,
-        DeadLettersFailed,
+        /// A worker got an offset whose record compaction had removed from its batch.
+        CompactedJobDelivered,
         DeposedLeaderDelivered,
-        /// The share coordinator refused an old leader epoch.
-        ShareLeaderFenced,
-        ClockSetBack,
-        DelaysSwitched,
+        /// A finished job was delivered again, by a deposed leader or after an unclean election.
+        RepeatExcused,
+        JobRedriven,
+        AcknowledgementConfirmed,
+        LateAcknowledgementConfirmed,
+        /// A broker answered INVALID_RECORD_STATE, and had a reason.
+        AcknowledgementRejected,
+        /// An acknowledgement got an error after which it may still take effect.
+        AcknowledgementInDoubt,
+        LockOutlastedLeaderEpoch,
+        /// A broker closed the connection of a worker.
+        WorkerDisconnected,
+        DeadLetterChecked,
+        /// An offset had another letter, after a fault, a reset or a change of leader.
+        SecondLetterExcused,
+        /// A reported count was compared with a single number other than zero.
+        CountExact,
+        /// The checker knew only a range for a reported count.
+        CountWithinRange,
+        /// A lock had to appear in the reported counts.
+        LocksCounted,
+        /// The due jobs of a partition were checked while a worker was idle.
+        WaitsChecked,
+        /// A partition of the queue had a leader that may have lacked committed jobs.
+        JobLogDiverged,
+        QueuePartitionAdded,
         QueueReset,
         QueueDeleted,
-        QueueTopicRecreated,
+        QueueTopicDeleted,
+        /// All jobs, letters and counts of a partition were checked at the end.
+        QueueDrained,
+    }
+    /// Too rare to be required in each run of those histories.
+    QUEUE_EXEMPTIONS {
+        /// A partition was not checked at the end, because a log that it needs has no leader or may have lost records.
+        QueueExcused,
     }
     /// In the simulation of the schema registry.
     REGISTRY {

@@ -178,7 +178,7 @@ pub enum ViolationKind {
     // === queues ===
     /// After the faults, a job is neither accepted nor dead.
     JobLost,
-    /// A group got a job that is aborted or lies before its start offset.
+    /// A group got a job that its response does not contain, or that lies before its start offset.
     ForeignJobDelivered,
     /// A job was delivered again after its acknowledgement was confirmed.
     FinishedJobRedelivered,
@@ -188,7 +188,7 @@ pub enum ViolationKind {
     JobDeliveredEarly,
     /// A job's delivery count does not match its deliveries.
     WrongDeliveryCount,
-    /// A rejected job has no dead letter.
+    /// A dead job has no dead letter.
     DeadLetterMissing,
     /// A job that has not failed became a dead letter.
     DeadLetterWithoutFailure,
@@ -196,10 +196,16 @@ pub enum ViolationKind {
     StateEpochFell,
     /// The state of a share partition was not initialised, reset or deleted as requested, or changed without a request.
     WrongShareStart,
-    /// After the faults, state remains for a deleted topic, for finished jobs, or for workers that have left.
+    /// After the faults, state remains for a deleted topic.
     ShareStateLeaked,
-    /// A share partition exceeded its limit of locks or ranges.
-    ShareLimitExceeded,
+    /// A broker rejected the acknowledgement of a job's last owner.
+    OwnerRejected,
+    /// A due job waited for seconds in a healthy cluster, although a worker was idle.
+    JobDeliveredLate,
+    /// A job has two dead letters, although nothing has failed.
+    DeadLetterRepeated,
+    /// DescribeShareGroupOffsets lacks a partition, or reports counts that cannot be true.
+    WrongQueueCounts,
 
     // === the schema registry ===
     /// One id was given to two schemas.

@@ -13,6 +13,7 @@ use super::links::BYTES_PER_SECOND;
 use super::process::{Input, Process};
 use super::profile::Emphasis;
 use super::workload::Drain;
+use super::workload::queue::JOBS;
 use super::world::{Event, Machine, World};
 use crate::Happening;
 
@@ -68,6 +69,8 @@ pub(super) enum Fault {
     Absence(usize, u32),
     /// All links become slow, and stay so after the faults.
     SlowDownForGood,
+    /// Lets the logs of a queue diverge. The number counts the turns.
+    AlternateReplicas(usize),
 }
 
 impl World {
@@ -78,6 +81,9 @@ impl World {
         self.schedule_fault(self.profile.pause_ms, Fault::Random);
         if self.profile.absences {
             self.schedule_absence(0);
+        }
+        if self.profile.queue.is_some_and(|queue| queue.diverges) {
+            self.schedule_fault((500, duration_ms / 2), Fault::AlternateReplicas(0));
         }
         if self.profile.restores {
             self.plan_snapshot();
@@ -151,6 +157,7 @@ impl World {
             Fault::LosePower(id, attempts) => self.lose_power(id, attempts),
             Fault::LoseFolder(id, attempts) => self.lose_folder(id, attempts),
             Fault::DamageLog(id, attempts) => self.damage_log(id, attempts),
+            Fault::AlternateReplicas(turn) => self.alternate_replicas(turn),
             Fault::Snapshot => self.take_snapshot(),
             Fault::Restore(attempts) => self.continue_restore(attempts),
             Fault::Leave(id) => self.leave(id),
@@ -203,9 +210,7 @@ impl World {
             return;
         }
         if self.sim.random.per_mille(CLOCK_STEPS) {
-            self.sim.tally.note(Happening::ClockStepped);
-            let offset_ms = self.sim.random.between(0, 2 * CLOCK_OFFSET_MS) as i64 - CLOCK_OFFSET_MS as i64;
-            self.step_clock(id, offset_ms);
+            self.step_clock_at_random(id);
             return;
         }
         let is_responsive = self.sim.is_responsive(id);
@@ -246,7 +251,27 @@ impl World {
         }
     }
 
+    pub(super) fn step_clock_at_random(&mut self, id: usize) {
+        self.sim.tally.note(Happening::ClockStepped);
+        let largest_ms = self.profile.queue.map_or(CLOCK_OFFSET_MS, |queue| queue.clock_offset_ms);
+        let offset_ms = self.sim.random.between(0, 2 * largest_ms) as i64 - largest_ms as i64;
+        self.step_clock(id, offset_ms);
+    }
+
     // === processes ===
+
+    /// Kills one replica of the first job partition until the next turn, in which it kills another one. Two replicas thus
+    /// never run together, and each unclean election returns to a log with other records.
+    fn alternate_replicas(&mut self, turn: usize) {
+        let Some(topic) = self.newest_image.topic(JOBS) else { return };
+        let replicas = &topic.partitions[0].replicas;
+        let (id, away_ms) = (replicas[turn % replicas.len()].0 as usize, self.sim.random.between(1_500, 5_000));
+        self.note_fault_after_damage();
+        self.kill(id, Outage::ProcessDeath);
+        self.restarting.insert(id);
+        self.sim.schedule(away_ms, Event::Fault(Fault::AlternateReplicas(turn + 1)));
+        self.sim.schedule(away_ms, Event::Fault(Fault::Start(id)));
+    }
 
     fn kill_for_a_while(&mut self, id: usize, outage: Outage) {
         self.kill(id, outage);

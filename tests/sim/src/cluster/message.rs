@@ -9,9 +9,16 @@ use bytes::Bytes;
 use odradek_groups::{GroupError, GroupRequest, GroupResponse, TxnOffsetCommit};
 use odradek_metadata::{ControllerCommand, ControllerReply, Image};
 use odradek_model::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition, TopicName, TransactionVersion};
+use odradek_net::CloseReason;
 use odradek_partition::{Acks, FollowerFetch, Isolation};
 use odradek_peers::controller::{CommittedReply, ControllerError};
 use odradek_transactions::{Answer, TransactionRequest, TransactionResponse};
+use odradek_wire::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
 
 use crate::groups;
 
@@ -65,6 +72,38 @@ pub(super) struct TransactionalOffsets {
     pub(super) commit: TxnOffsetCommit,
 }
 
+/// Identifies a worker of a queue. Each start of a worker gets a new number.
+pub(super) type WorkerId = u64;
+
+/// The connection on which a worker keeps a share session.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct WorkerConnection {
+    pub(super) worker: WorkerId,
+    pub(super) number: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum QueueRequest {
+    Heartbeat(ShareGroupHeartbeatRequest),
+    Fetch(WorkerConnection, ShareFetchRequest),
+    Acknowledge(WorkerConnection, ShareAcknowledgeRequest),
+    /// Stands for the end of the connection, which the broker may notice late or never.
+    Close(WorkerConnection, CloseReason),
+    Reset(AlterShareGroupOffsetsRequest),
+    Delete(DeleteShareGroupOffsetsRequest),
+    Describe(DescribeShareGroupOffsetsRequest),
+}
+
+#[derive(Debug)]
+pub(super) enum QueueResponse {
+    Heartbeat(ShareGroupHeartbeatResponse),
+    Fetch(ShareFetchResponse),
+    Acknowledge(ShareAcknowledgeResponse),
+    Reset(AlterShareGroupOffsetsResponse),
+    Delete(DeleteShareGroupOffsetsResponse),
+    Describe(DescribeShareGroupOffsetsResponse),
+}
+
 #[derive(Debug)]
 pub(super) enum Request {
     /// From one broker to another.
@@ -88,6 +127,7 @@ pub(super) enum Request {
     TransactionalOffsets(TransactionalOffsets),
     /// From a client to the coordinator of the transactional id.
     Transaction(TransactionRequest),
+    Queue(QueueRequest),
     LatestOffset {
         key: TopicIdPartition,
         leader_epoch: LeaderEpoch,
@@ -188,4 +228,5 @@ pub(super) enum Response {
     DeleteRecords(Result<(), ClientError>),
     Group(Result<GroupResponse, GroupError>),
     Transaction(TransactionResponse),
+    Queue(QueueResponse),
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use odradek_metadata::Image;
 use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp, TopicIdPartition};
 use odradek_partition::{FollowerFetch, IsrChange};
+use odradek_server::queues::events::StateEvent;
 
 /// A fetch whose offset the leader has taken for the follower's log end.
 #[derive(Debug)]
@@ -78,6 +79,7 @@ pub(super) enum ProcessObservation {
     Unreadable(TopicIdPartition, String),
     /// The damaged log is intact again.
     Repaired(TopicIdPartition),
+    ShareState(StateEvent),
 }
 
 impl ProcessObservation {
@@ -85,7 +87,9 @@ impl ProcessObservation {
     pub(super) fn line(&self) -> String {
         match self {
             Self::FetchAccepted(accepted) => format!("{accepted:?}"),
-            Self::CaughtUp { .. } | Self::IsrShrinks { .. } | Self::UnrequestedRead(_) => format!("{self:?}"),
+            Self::CaughtUp { .. } | Self::IsrShrinks { .. } | Self::UnrequestedRead(_) | Self::ShareState(_) => {
+                format!("{self:?}")
+            }
             Self::Image(image) => format!("publishes metadata up to {}", image.end_offset()),
             Self::Proposed(key, change) => {
                 let in_sync: Vec<_> = change.in_sync.iter().map(|member| member.broker.0).collect();

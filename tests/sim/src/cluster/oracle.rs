@@ -12,6 +12,7 @@
 //! - `metadata`: there is one controller per controller epoch and one leader per leader epoch. Replicas in the ISR are
 //!   unfenced. All brokers publish the same metadata, and it never moves backwards.
 //! - `groups`: committed offsets never decrease.
+//! - `queue`: each job has one owner at a time, and ends up accepted or dead.
 //! - `security`: acknowledged changes to ACLs, credentials and quotas are never lost.
 //! - `transactions`: clients with `read_committed` see committed transactions in full, and see no other transactions.
 //! - `progress`: transactions neither fail nor stall without a cause.
@@ -25,6 +26,7 @@ mod groups;
 mod metadata;
 mod progress;
 mod proposals;
+pub(super) mod queue;
 mod records;
 mod removals;
 mod security;
@@ -102,6 +104,7 @@ impl Oracle {
             | ProcessObservation::DamageVerified(_)
             | ProcessObservation::Unreadable(..)
             | ProcessObservation::Repaired(_)
+            | ProcessObservation::ShareState(_)
             | ProcessObservation::DamageReported(_) => Ok(()),
         }
     }

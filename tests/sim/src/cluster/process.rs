@@ -33,7 +33,7 @@ use tokio_util::task::TaskTracker;
 use self::host::Host;
 pub(super) use self::host::Identity;
 pub(super) use self::start::RECOVERY_TIMEOUT_MS;
-use super::message::{CallId, Request, Response};
+use super::message::{CallId, Request, Response, WorkerConnection};
 use super::observation::ProcessObservation;
 use crate::network::Endpoint;
 
@@ -97,7 +97,7 @@ pub(super) struct Process {
     stop_request: CancellationToken,
     stopping: CancellationToken,
     client_requests: TaskTracker,
-    connections: BTreeMap<Endpoint, Arc<ConnectionContext>>,
+    connections: BTreeMap<(Endpoint, Option<WorkerConnection>), Arc<ConnectionContext>>,
     /// A number for each open replica, which is unique in a run.
     replica_numbers: BTreeMap<TopicIdPartition, u64>,
     was_controller: bool,

@@ -1,19 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The settings of a run: the number of brokers, the faults to inject, and the bug to plant, if any.
 
+mod queue;
+
 use odradek_coordinator::PlantedBug as CoordinatorBug;
 use odradek_groups::PlantedBug as GroupBug;
 use odradek_log::PlantedBug as LogBug;
 use odradek_metadata::PlantedBug as ControllerBug;
-use odradek_model::ProducerEpoch;
+use odradek_model::{ProducerEpoch, Timestamp};
 use odradek_partition::PlantedBug as PartitionBug;
 use odradek_quorum::quorum::PlantedBug as QuorumBug;
 use odradek_replication::PlantedBug as ReplicationBug;
+use odradek_share::PlantedBug as ShareBug;
+use odradek_share_state::PlantedBug as ShareStateBug;
 use odradek_transactions::PlantedBug as TransactionBug;
 
+pub use self::queue::QueueProfile;
 use crate::Random;
 use crate::groups::{Application, Profile as GroupProfile};
 
+/// The time of day when a run begins.
+pub(super) const WALL_MS: Timestamp = 1_700_000_000_000;
 /// The retention setting and its value: a few segments, which are written in seconds.
 pub(super) const RETENTION: &str = "retention.bytes";
 pub(super) const RETENTION_BYTES: u64 = 12_288;
@@ -39,6 +46,10 @@ pub enum Planted {
     Log(LogBug),
     /// In fetchers, fetch sessions, background jobs and the start of a broker.
     Replication(ReplicationBug),
+    /// In the leaders of share partitions.
+    Share(ShareBug),
+    /// In the share coordinators.
+    ShareState(ShareStateBug),
 }
 
 /// The faults that are most frequent. Each profile but [`Self::Faultless`] has all the others too.
@@ -205,6 +216,8 @@ pub struct Profile {
     pub members: usize,
     /// Whether some of them use the classic protocol.
     pub migrates: bool,
+    /// The queue, if the run has one.
+    pub queue: Option<QueueProfile>,
     /// The planted bug.
     pub planted: Option<Planted>,
 }
@@ -277,6 +290,7 @@ impl Profile {
             application: None,
             members: 0,
             migrates: false,
+            queue: None,
             planted: None,
         };
         // To move all replicas away takes a dozen commands.

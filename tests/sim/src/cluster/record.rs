@@ -4,8 +4,10 @@
 //! Each record carries a number that is unique within the run, and that encodes its producer, its key, and whether it
 //! is a tombstone. This lets the checkers compare a record's contents with what was sent.
 
-use odradek_model::{ProducerIdAndEpoch, Timestamp};
-use odradek_records::{BatchBuilder, Record, RecordHeader};
+use odradek_model::{LeaderEpoch, Offset, ProducerIdAndEpoch, Timestamp};
+use odradek_records::{BatchBuilder, Batches, Record, RecordHeader};
+use odradek_wire::Records;
+use odradek_wire::messages::ShareFetchPartitionData;
 
 /// The bit of transaction markers, which no producer sends.
 const MARKER: u64 = 1 << 63;
@@ -64,4 +66,74 @@ pub(super) fn parse(record: &Record<'_>) -> u64 {
     assert_eq!(record.key, Some(&[key_of(number) as u8][..]), "the key of {number:x}");
     assert_eq!(value.copied(), (!is_tombstone(number)).then(|| number.to_be_bytes()), "the value of {number:x}");
     number
+}
+
+/// An offset within a batch of jobs. Logs that diverge have different leader epochs at the same offset.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Job {
+    pub(super) offset: Offset,
+    pub(super) leader_epoch: LeaderEpoch,
+    /// The record's number and timestamp. `None` if compaction has removed it from the batch.
+    pub(super) content: Option<(u64, Timestamp)>,
+}
+
+/// All offsets of these batches, except for transaction markers.
+pub(super) fn jobs(batches: &[u8]) -> Vec<Job> {
+    let mut jobs: Vec<Job> = Vec::new();
+    for batch in Batches::new(batches).map_while(Result::ok).filter(|batch| !batch.header.is_control()) {
+        let (header, first) = (batch.header, jobs.len());
+        let leader_epoch = header.partition_leader_epoch;
+        jobs.extend((header.base_offset..header.next_offset()).map(|offset| Job {
+            offset,
+            leader_epoch,
+            content: None,
+        }));
+        if batch.verify().is_ok() {
+            for record in batch.records().expect("uncompressed records").iter().map_while(Result::ok) {
+                let timestamp = header.base_timestamp + record.timestamp_delta;
+                jobs[first + record.offset_delta as usize].content = Some((parse(&record), timestamp));
+            }
+        }
+    }
+    jobs
+}
+
+/// The jobs that a response has locked for its worker, with their delivery counts.
+pub(super) fn acquired_jobs(data: &ShareFetchPartitionData) -> Vec<(Job, i16)> {
+    let with_count = |job: Job| {
+        let mut ranges = data.acquired_records.iter();
+        Some((job, ranges.find(|range| (range.first_offset..=range.last_offset).contains(&job.offset))?.delivery_count))
+    };
+    let batches = data.records.clone().and_then(Records::into_bytes).unwrap_or_default();
+    jobs(&batches).into_iter().filter_map(with_count).collect()
+}
+
+/// What a dead letter says about its job.
+#[derive(Debug)]
+pub(super) struct Letter {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) offset: Offset,
+    /// `None` if the letter has no content.
+    pub(super) number: Option<u64>,
+}
+
+/// The dead letters up to the first invalid batch.
+pub(super) fn letters(batches: &[u8]) -> Vec<Letter> {
+    let mut letters = Vec::new();
+    for batch in Batches::new(batches).map_while(Result::ok).take_while(|batch| batch.verify().is_ok()) {
+        for record in batch.records().expect("uncompressed records").iter().map_while(Result::ok) {
+            let text = |name: &str| {
+                let value = record.headers.iter().find(|header| header.key == name.as_bytes())?.value?;
+                std::str::from_utf8(value).ok()
+            };
+            letters.push(Letter {
+                topic: text("__dlq.errors.topic").expect("a topic").to_owned(),
+                partition: text("__dlq.errors.partition").and_then(|text| text.parse().ok()).expect("a partition"),
+                offset: text("__dlq.errors.offset").and_then(|text| text.parse().ok()).expect("an offset"),
+                number: text("__dlq.errors.content.omitted").is_none().then(|| parse(&record)),
+            });
+        }
+    }
+    letters
 }

@@ -11,11 +11,11 @@ use odradek_partition::Isolation;
 use super::folder::log_folder;
 use super::oracle::{Entry, entries, entries_on_disk};
 use super::process::Process;
-use super::profile::{DELETE_RETENTION, Emphasis, Planted, Profile, RETENTION, RETENTION_BYTES};
+use super::profile::{DELETE_RETENTION, Emphasis, Planted, Profile, QueueProfile, RETENTION, RETENTION_BYTES};
 use super::scheduler::Timers;
 use super::workload::{
     Administrator, Client, Committer, Consumer, Deleter, GroupMember, Habits, OffsetReader, Plan, Producer,
-    ProducerKind, SOLE, TRANSACTIONAL, TransactionalProducer,
+    ProducerKind, SOLE, TRANSACTIONAL, TransactionalProducer, queue,
 };
 use super::world::World;
 use crate::groups::Checker;
@@ -45,6 +45,8 @@ pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
         Some(Planted::Coordinator(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Groups(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Transactions(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Share(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::ShareState(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Log(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Replication(bug)) => Switch::everywhere(bug, history),
     }
@@ -62,6 +64,9 @@ fn run_history(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
     world.administrator().stop();
     world.end_faults();
     world.recover();
+    if profile.queue.is_some() {
+        world.drain_queue(world.may_have_open_transactions());
+    }
     world.count_exemptions();
     let records = &world.oracle.records;
     world.sim.tally.add(Happening::RecordAcknowledged, records.acknowledged);
@@ -93,6 +98,9 @@ impl World {
         if self.profile.emphasis == Emphasis::Links {
             self.check_slow_links();
             self.check_one_way_links();
+        }
+        if let Some(queue) = self.profile.queue {
+            return self.add_queue_clients(queue);
         }
         let kinds = [
             ProducerKind::Idempotent,
@@ -157,6 +165,22 @@ impl World {
         self.update_member_topics();
     }
 
+    fn add_queue_clients(&mut self, queue: QueueProfile) {
+        self.create_queue(queue);
+        if self.profile.deletes_records {
+            self.add_client(|id, seed| Client::Deleter(Box::new(Deleter::new(id, vec![queue::JOBS.to_owned()], seed))));
+        }
+        if self.profile.transactions {
+            let restarts = self.profile.producer_restarts;
+            self.add_client(|id, seed| {
+                Client::Transactional(Box::new(TransactionalProducer::new(id, "single", restarts, seed)))
+            });
+            self.add_client(|id, seed| {
+                Client::Consumer(Box::new(Consumer::new(id, None, Isolation::ReadCommitted, seed)))
+            });
+        }
+    }
+
     fn plan(&self) -> Plan {
         let profile = &self.profile;
         let setting = |name: &str, value: String| (name.to_owned(), Some(value));
@@ -185,7 +209,7 @@ impl World {
         });
         let sole = profile.sole.then(|| (SOLE.to_owned(), 1, Vec::new()));
         let journal = |topic: &str| {
-            let mut settings = durability(profile.transactions);
+            let mut settings = durability(profile.transactions || profile.queue.is_some());
             if profile.compacts_transactions {
                 settings.extend(compaction("compact"));
             } else {
@@ -197,8 +221,9 @@ impl World {
         transactional.2.extend(compaction("compact").into_iter().filter(|_| profile.compacts_transactions));
         let transactions = [transactional, journal(TRANSACTIONS_TOPIC)];
         let transactions = transactions.into_iter().filter(|_| profile.transactions);
+        let of_queue = profile.queue.into_iter().flat_map(|queue| queue::topics(profile, queue));
         Plan {
-            topics: topics.chain(sole).chain([journal(OFFSETS_TOPIC)]).chain(transactions).collect(),
+            topics: topics.chain(sole).chain([journal(OFFSETS_TOPIC)]).chain(transactions).chain(of_queue).collect(),
             // A stalled partition needs a healthy one with the same leader.
             partitions: if profile.stalls { 4 } else { 2 },
             replicas: profile.replicas as i16,
@@ -231,7 +256,7 @@ impl World {
                     Client::OffsetReader(reader) => reader.is_active = false,
                     Client::Deleter(deleter) => deleter.is_active = false,
                     Client::GroupMember(client) => client.member.end_faults(),
-                    Client::Administrator(_) => {}
+                    Client::Administrator(_) | Client::Queue(_) => {}
                 }
             }
             if waited <= SCRUBBING_MS && self.has_unrepaired_log() {
@@ -377,7 +402,7 @@ impl World {
                 Client::Transactional(_) | Client::OffsetReader(_) if may_be_open => None,
                 Client::Transactional(producer) => producer.unfinished().filter(|key| ends.contains_key(key)),
                 Client::OffsetReader(reader) => reader.unread().filter(|key| ends.contains_key(key)),
-                Client::GroupMember(_) | Client::Deleter(_) | Client::Administrator(_) => None,
+                Client::GroupMember(_) | Client::Deleter(_) | Client::Administrator(_) | Client::Queue(_) => None,
             };
             if let Some(key) = waits_for {
                 let what = match client {

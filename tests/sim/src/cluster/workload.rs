@@ -12,6 +12,7 @@ mod membership;
 mod offset_reader;
 mod pipeline;
 mod producer;
+pub(super) mod queue;
 mod read_committed;
 pub(super) mod security;
 mod transactions;
@@ -31,6 +32,7 @@ pub(super) use self::group_member::GroupMember;
 pub(super) use self::habits::Habits;
 pub(super) use self::offset_reader::OffsetReader;
 pub(super) use self::producer::{Producer, ProducerKind};
+use self::queue::QueueClient;
 pub(super) use self::read_committed::visible_records;
 pub(super) use self::transactions::{TIMEOUT_MS as TRANSACTION_TIMEOUT_MS, TRANSACTIONAL, TransactionalProducer};
 use super::message::{CallId, PartitionMetadata, Request, Response};
@@ -347,6 +349,7 @@ pub(super) enum Client {
     Transactional(Box<TransactionalProducer>),
     OffsetReader(Box<OffsetReader>),
     Administrator(Box<Administrator>),
+    Queue(Box<QueueClient>),
 }
 
 impl Client {
@@ -360,6 +363,7 @@ impl Client {
             Self::Transactional(producer) => producer.wake(now, brokers),
             Self::OffsetReader(reader) => reader.wake(now, brokers),
             Self::Administrator(administrator) => administrator.wake(now, brokers),
+            Self::Queue(client) => client.wake(now, brokers),
         }
     }
 
@@ -379,6 +383,7 @@ impl Client {
             Self::Transactional(producer) => producer.handle_response(now, call, response),
             Self::OffsetReader(reader) => reader.handle_response(call, response),
             Self::Administrator(administrator) => administrator.handle_response(call, response),
+            Self::Queue(client) => client.complete(now, call, Some(response)),
         }
     }
 
@@ -388,6 +393,7 @@ impl Client {
             Self::Consumer(consumer) => consumer.handle_failure(now, call),
             Self::Committer(committer) => committer.handle_failure(now, call),
             Self::Deleter(deleter) => deleter.handle_failure(call),
+            Self::Queue(client) => client.complete(now, call, None),
             Self::GroupMember(member) => member.handle_failure(now, call),
             Self::Transactional(producer) => producer.handle_failure(now, call),
             Self::OffsetReader(reader) => {

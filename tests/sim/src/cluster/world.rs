@@ -11,6 +11,7 @@ mod deleted_records;
 mod eligible;
 mod group_members;
 mod last_known_isr;
+mod queue;
 mod removals;
 mod stalls;
 
@@ -74,6 +75,7 @@ pub(super) enum Event {
     CallFails(CallId),
     WakeClient(usize),
     WatchMetadata,
+    WatchQueue,
     Fault(Fault),
 }
 
@@ -104,6 +106,7 @@ pub(super) struct World {
     stall: Option<(TopicIdPartition, u64)>,
     last_requests: coordinators::LastRequests,
     damage: Damage,
+    queue: queue::QueueRun,
     ended_processes: EndedProcesses,
     deleted_records: DeletedRecords,
     calls: BTreeMap<CallId, Calling>,
@@ -134,6 +137,7 @@ impl World {
             stall: None,
             last_requests: BTreeMap::new(),
             damage: Damage::default(),
+            queue: queue::QueueRun::default(),
             ended_processes: EndedProcesses::default(),
             deleted_records: DeletedRecords::default(),
             calls: BTreeMap::new(),
@@ -262,6 +266,7 @@ impl World {
                     self.apply_client_outputs(client, outputs);
                 }
                 SimulationEvent::Own(Event::WatchMetadata) => self.watch_metadata(),
+                SimulationEvent::Own(Event::WatchQueue) => self.watch_queue(),
                 SimulationEvent::Own(Event::Fault(fault)) => self.apply_fault(fault),
             }
         }
@@ -296,6 +301,7 @@ impl World {
         self.note_late_commit(&input);
         self.trace_batch(id, &input);
         self.note_coordinator_request(id, &input);
+        self.note_queue_request(id, &input);
         self.sim.add_to_hash(id as u64);
         let Some(process) = &mut self.machines[id].process else { return };
         let outputs = process.handle(self.sim.now, input);
@@ -335,6 +341,9 @@ impl World {
             Output::SendToMember(to, message) => self.sim.send(id, to, message),
             Output::Respond(to, call, response) => {
                 self.check_coordinator_response(call, &response);
+                if let Response::Queue(response) = &response {
+                    self.check_queue_response(id, call, response);
+                }
                 if let Response::Produce(outcome) = &response {
                     self.sim.trace(|| format!("{id} responds to batch {call:x}: {outcome:?}"));
                 }
@@ -371,6 +380,7 @@ impl World {
             ProcessObservation::Image(image) if image.end_offset() > self.newest_image.end_offset() => {
                 let before = std::mem::replace(&mut self.newest_image, Arc::clone(image));
                 self.note_doubtful(&before);
+                self.note_queue_changes(&before);
                 self.check_last_known_isr(&before);
                 self.check_recoveries(&before);
                 self.check_changed_partitions(&before);
@@ -398,6 +408,7 @@ impl World {
             ProcessObservation::Unreadable(key, reason) => self.check_unreadable_log(id, *key, reason),
             ProcessObservation::Repaired(_) => self.sim.tally.note(Happening::LogRepaired),
             ProcessObservation::DamageReported(keys) => self.damage_reported(id, keys),
+            ProcessObservation::ShareState(event) => self.check_state_event(*event),
             _ => {}
         }
     }

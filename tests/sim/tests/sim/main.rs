@@ -9,5 +9,6 @@ mod group_speed;
 mod groups;
 mod histories;
 mod model;
+mod queues;
 mod quorum;
 mod registry;

@@ -148,6 +148,11 @@ impl Records {
         Ok(())
     }
 
+    /// Any leader of this partition may lack committed records.
+    pub(in crate::cluster) fn allow_unclean_elections(&mut self, key: TopicIdPartition) {
+        self.recovered.insert(key, LeaderEpoch::MAX);
+    }
+
     /// Whether the partition had a leader that may have lacked committed records.
     pub(in crate::cluster) fn may_have_lost(&self, key: TopicIdPartition) -> bool {
         self.recovered.contains_key(&key)

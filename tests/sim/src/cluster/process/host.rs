@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use odradek_assembly::metadata_node::{LeaseCallback, LeaseClient};
 use odradek_disk::SimulatedDisk;
-use odradek_groups::GroupSettings;
+use odradek_groups::{GroupDefault, GroupSettings};
 use odradek_log::CleanerOptions;
 use odradek_model::{BrokerId, MonotonicTime, ProbeOutcome, Timestamp, TopicSettings, Voter};
 use odradek_peers::controller::QuorumNetwork;
@@ -27,12 +27,11 @@ use uuid::Uuid;
 use super::Output;
 use crate::Random;
 use crate::cluster::message::{CallId, Request, Response};
+use crate::cluster::observation::ProcessObservation;
 use crate::cluster::peer_frames::SentFetches;
-use crate::cluster::profile::Profile;
+use crate::cluster::profile::{Profile, WALL_MS};
 use crate::cluster::scheduler::Scheduler;
 
-/// The time of day when a run begins.
-const WALL_MS: Timestamp = 1_700_000_000_000;
 /// Segments are closed after a few batches, so that there are several.
 const SEGMENT_BYTES: u32 = 4_096;
 /// The timeout of a follower's request. A real broker waits for 30 s; with less, more happens in a run.
@@ -219,13 +218,22 @@ impl Simulator for Host {
             options.offset_map_bytes = if self.has_fast_cleaner { OFFSET_MAP_BYTES.1 } else { OFFSET_MAP_BYTES.0 };
         } else if let Some(groups) = settings.downcast_mut::<GroupSettings>() {
             *groups = crate::groups::settings();
+            groups.share.session_timeout_ms = GroupDefault { value: 3_000, min: 0, max: 3_000 };
+            groups.share.initialize_retry_interval_ms = 8_000;
         } else if let Some(transactions) = settings.downcast_mut::<TransactionSettings>() {
             transactions.first_epoch = self.profile.first_producer_epoch;
+        } else if let Some(limits) = settings.downcast_mut::<odradek_share::Limits>()
+            && self.profile.queue.is_some_and(|queue| queue.has_few_ranges)
+        {
+            limits.max_waiting_ranges = 4;
         }
     }
 
     fn observe(&self, event: Box<dyn Any + Send>) {
-        self.lock().events.push(*event.downcast().expect("only replicas report events"));
+        match event.downcast() {
+            Ok(event) => self.push(Output::Observed(ProcessObservation::ShareState(*event))),
+            Err(event) => self.lock().events.push(*event.downcast().expect("an event of a replica")),
+        }
     }
 }
 

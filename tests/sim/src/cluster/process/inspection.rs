@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Shows the state and the steps of a simulated broker to the checkers and to the faults.
 use odradek_coordinator::journal_partition;
-use odradek_model::{LeaderEpoch, Offset, TRANSACTIONS_TOPIC, TopicIdPartition, TopicSettings};
+use odradek_model::{LeaderEpoch, Offset, TRANSACTIONS_TOPIC, Timestamp, TopicIdPartition, TopicSettings};
 use odradek_partition::{FollowerFetchOutcome, Isolation, Partition, PartitionEffect};
 use odradek_platform::clock::Clock as _;
 use odradek_platform::health::Phase;
@@ -10,12 +10,14 @@ use odradek_quorum::quorum::{MemberStatus, VoterSets};
 use odradek_records::Batches;
 use odradek_replication::jobs::CompactionProgress;
 use odradek_replication_tasks::events::ReplicaEvent;
+use odradek_share_state::{ShareKey, Writer};
 
 use super::{Node, Output, Process};
 use crate::cluster::message::FetchedPartitions;
 use crate::cluster::observation::{AcceptedFetch, ProcessObservation as Observed};
 use crate::cluster::peer_frames::is_session_rejected;
-use crate::cluster::workload::visible_records;
+use crate::cluster::profile::WALL_MS;
+use crate::cluster::workload::{queue, visible_records};
 
 /// Bytes of one read of a log.
 const READ_BYTES: usize = 64 << 10;
@@ -153,6 +155,20 @@ impl Process {
 
     pub(in crate::cluster) fn log_start(&self, key: TopicIdPartition) -> Option<Offset> {
         self.inspect(key, Partition::log_start_offset)
+    }
+
+    pub(in crate::cluster) fn leader_epoch(&self, key: TopicIdPartition) -> Option<LeaderEpoch> {
+        self.inspect(key, Partition::leader_epoch)
+    }
+
+    /// The epochs with which it has loaded a partition of the queue.
+    pub(in crate::cluster) fn share_writer(&self, partition: TopicIdPartition) -> Option<Writer> {
+        self.broker.queues.writer(&ShareKey { group: queue::GROUP.into(), partition })
+    }
+
+    /// What its clock shows at this time of the run.
+    pub(in crate::cluster) fn wall_ms(&self, now: u64) -> Timestamp {
+        WALL_MS + now as i64 + self.host.lock().clock_offset_ms
     }
 
     /// The coordinator's log and the leader epoch in which this broker believes that it coordinates the transactional id.

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Passes requests to a simulated broker.
 //!
-//! The frames of other brokers, and the clients' requests for records, go through the broker's dispatcher and handlers. Requests
-//! for coordinators and for the controller skip their handlers, because the simulated clients use the types of those parts.
+//! The frames of other brokers, and the clients' requests for records and queues, go through the broker's dispatcher and handlers.
+//! Other requests for coordinators and for the controller skip their handlers, because the simulated clients use the types of those parts.
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -25,14 +25,14 @@ use odradek_wire::messages::{
     LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionProduceData, ProduceRequest,
     TopicProduceData,
 };
-use odradek_wire::{ErrorCode, Message as _, Records, Text, frame};
+use odradek_wire::{ApiKey, ErrorCode, Message, Records, RequestHeader, Text, frame};
 use uuid::Uuid;
 
 use super::host::Host;
 use super::{Output, Process};
 use crate::cluster::message::{
-    CallId, ClientError, ConsumerFetch, FetchedRecords, PartitionMetadata, PeerContent, ProducedBatch, Request,
-    Response, TransactionalOffsets, rack_name,
+    CallId, ClientError, ConsumerFetch, FetchedRecords, PartitionMetadata, PeerContent, ProducedBatch, QueueRequest,
+    QueueResponse, Request, Response, TransactionalOffsets, rack_name,
 };
 use crate::cluster::peer_frames::read_response;
 use crate::cluster::workload::TRANSACTIONAL;
@@ -97,7 +97,7 @@ impl Process {
             });
         }
         let connection = Connection {
-            context: self.context_of(from),
+            context: self.context_of(from, &request),
             host: Arc::clone(&self.host),
             broker: Arc::clone(&self.broker),
         };
@@ -118,10 +118,18 @@ impl Process {
         }
     }
 
-    fn context_of(&mut self, from: Endpoint) -> Arc<ConnectionContext> {
+    fn context_of(&mut self, from: Endpoint, request: &Request) -> Arc<ConnectionContext> {
+        let of_worker = match request {
+            Request::Queue(
+                QueueRequest::Fetch(connection, _)
+                | QueueRequest::Acknowledge(connection, _)
+                | QueueRequest::Close(connection, _),
+            ) => Some(*connection),
+            _ => None,
+        };
         let new =
             |listener: &str| ConnectionContext::new(listener.into(), ([127, 0, 0, 1], 1).into(), self.stopping.clone());
-        Arc::clone(self.connections.entry(from).or_insert_with(|| {
+        Arc::clone(self.connections.entry((from, of_worker)).or_insert_with(|| {
             let Endpoint::Broker(id) = from else { return Arc::new(new(CLIENT_LISTENER)) };
             let mut context = new(PRIVATE_LISTENER);
             // The private listener stays open until the process ends.
@@ -169,7 +177,40 @@ impl Connection {
                 Response::Group(Box::pin(self.commit_in_transaction(offsets)).await)
             }
             Request::Transaction(request) => Response::Transaction(Box::pin(self.coordinate(request)).await),
+            Request::Queue(request) => Response::Queue(Box::pin(self.serve_queue(request)).await?),
         })
+    }
+
+    async fn serve_queue(&self, request: QueueRequest) -> Option<QueueResponse> {
+        use {QueueRequest as In, QueueResponse as Out};
+        match request {
+            In::Heartbeat(body) => self.call_until_closed(ApiKey::ShareGroupHeartbeat, body).await.map(Out::Heartbeat),
+            In::Fetch(_, body) => self.call_until_closed(ApiKey::ShareFetch, body).await.map(Out::Fetch),
+            In::Acknowledge(_, body) => {
+                self.call_until_closed(ApiKey::ShareAcknowledge, body).await.map(Out::Acknowledge)
+            }
+            In::Reset(body) => self.call_until_closed(ApiKey::AlterShareGroupOffsets, body).await.map(Out::Reset),
+            In::Delete(body) => self.call_until_closed(ApiKey::DeleteShareGroupOffsets, body).await.map(Out::Delete),
+            In::Describe(body) => {
+                self.call_until_closed(ApiKey::DescribeShareGroupOffsets, body).await.map(Out::Describe)
+            }
+            In::Close(_, reason) => {
+                self.context.end.close(reason);
+                None
+            }
+        }
+    }
+
+    /// Drops the request when its connection ends, as the loop of a real connection does.
+    async fn call_until_closed<Q: Message, R: Message>(&self, key: ApiKey, body: Q) -> Option<R> {
+        let header = RequestHeader { key, version: Q::MAX_VERSION, correlation_id: 0, client_id: None };
+        let request = frame::join(frame::encode_request(&header, &body).expect("a valid request"));
+        let response = tokio::select! {
+            biased;
+            _ = self.context.end.closed() => None,
+            response = self.dispatch(request) => response,
+        };
+        Some(frame::decode_response(response?, key, header.version).expect("a valid response").1)
     }
 
     async fn dispatch(&self, frame: Bytes) -> Option<Bytes> {

@@ -21,7 +21,7 @@ pub(in crate::cluster) const SOLE: &str = "sole";
 const MAX_TEMPORARY: usize = 3;
 
 /// Names and values.
-type Settings = Vec<(String, Option<String>)>;
+pub(super) type Settings = Vec<(String, Option<String>)>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cluster) struct Plan {
@@ -395,7 +395,7 @@ impl Administrator {
     }
 }
 
-fn reassign(topic: &str, partition: i32, replicas: Option<Vec<i32>>) -> ControllerCommand {
+pub(super) fn reassign(topic: &str, partition: i32, replicas: Option<Vec<i32>>) -> ControllerCommand {
     let reassignments = vec![Reassignment { topic: topic.to_owned(), partition, replicas }];
     ControllerCommand::AlterReassignments(AlterReassignments { reassignments, allow_replication_factor_change: true })
 }

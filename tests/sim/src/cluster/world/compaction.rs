@@ -42,6 +42,7 @@ impl World {
         self.check_removals(id, observation);
         match observation {
             ProcessObservation::CompactionStarted { key, high_watermark, wall_ms } => {
+                self.note_job_compaction(id, *key);
                 if let Some(log) = self.log_on_disk(id, *key) {
                     let state = (*high_watermark, *wall_ms);
                     self.sim.check(self.oracle.records.compaction_started(*key, id, log, state));

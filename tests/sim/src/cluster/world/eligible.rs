@@ -74,6 +74,9 @@ impl World {
     pub(super) fn check_recoveries(&mut self, before: &Image) {
         let image = Arc::clone(&self.newest_image);
         for (key, earlier, partition) in changed_partitions(before, &image) {
+            if self.may_diverge(key) {
+                continue;
+            }
             let since = match partition.leader {
                 Some(_) => self.leaderless_since.remove(&key),
                 None => Some(*self.leaderless_since.entry(key).or_insert(self.sim.now)),
