@@ -34,7 +34,7 @@ mod waiting;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use accounts::Accounts;
+use accounts::{Accounts, is_rejection};
 pub use describing::{GroupDescription, GroupSummary, MemberDescription};
 use expiry::Cleanups;
 use journalling::InFlightAppend;
@@ -334,8 +334,13 @@ impl GroupCoordinator {
     fn serve(&mut self, token: RequestToken, request: GroupRequest) {
         let assigned = self.accounts.assign(token, &request, &self.groups);
         self.dispatch(token, request);
+        let Some((id, previous)) = assigned else { return };
+        let is_rejected = self.effects.iter().any(|effect| match effect {
+            GroupEffect::Reply { token: to, response } => *to == token && is_rejection(response),
+            _ => false,
+        });
         // A rejected request must leave nothing behind.
-        if let Some((id, previous)) = assigned.filter(|(id, _)| !self.groups.contains_key(id)) {
+        if is_rejected || !self.groups.contains_key(&id) {
             self.accounts.set(&id, previous);
         }
     }

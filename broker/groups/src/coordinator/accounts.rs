@@ -11,8 +11,9 @@ use std::sync::Arc;
 use odradek_coordinator::RequestToken;
 use odradek_model::Account;
 
+use crate::GroupError;
 use crate::group::Group;
-use crate::messages::{ConsumerHeartbeat, GroupRequest};
+use crate::messages::{ConsumerHeartbeat, GroupRequest, GroupResponse};
 
 /// Neither map lists the common account, so both are empty without authentication.
 #[derive(Debug, Default)]
@@ -77,5 +78,18 @@ impl Accounts {
     pub(super) fn retain(&mut self, stored_id: impl Fn(&str) -> Option<Arc<str>>) {
         let groups = std::mem::take(&mut self.of_groups).into_iter();
         self.of_groups = groups.filter_map(|(id, account)| Some((stored_id(&id)?, account))).collect();
+    }
+}
+
+/// Whether a request that could have taken over its group has added nothing to it.
+pub(super) fn is_rejection(response: &GroupResponse) -> bool {
+    match response {
+        // With this error, the group keeps a pending member.
+        GroupResponse::Join(join) => join.error.is_some_and(|error| error != GroupError::MemberIdRequired),
+        GroupResponse::Commit(commit) | GroupResponse::CommitInTransaction(commit) => {
+            commit.topics.iter().flat_map(|topic| &topic.partitions).all(|(_, error)| error.is_some())
+        }
+        GroupResponse::ShareOffsets(outcome) => outcome.is_err(),
+        _ => matches!(response.heartbeat_outcome(), Some(Err(_))),
     }
 }

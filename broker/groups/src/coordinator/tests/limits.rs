@@ -299,6 +299,18 @@ fn groups_of_each_type_are_limited_to_the_share_of_their_account_and_are_loaded_
 }
 
 #[test]
+fn a_rejected_request_does_not_take_over_a_group() {
+    let mut rig = Rig::with_assignment(0);
+    rig.commit_appends();
+    rig.responses.clear();
+    rig.account = Account::user("stranger");
+    rig.commit(0..1);
+    rig.join("large", 17 * MIB);
+    assert_eq!(rig.errors(), [Some(GroupError::UnknownMemberId), Some(GroupError::GroupMaxSizeReached)]);
+    assert!(rig.coordinator.accounts.of_group("g").is_common());
+}
+
+#[test]
 fn a_member_keeps_no_space_for_repeated_protocols() {
     let mut rig = Rig::new("g");
     rig.send(JoinGroup {
