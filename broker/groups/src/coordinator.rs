@@ -342,6 +342,8 @@ impl GroupCoordinator {
         // A rejected request must leave nothing behind.
         if is_rejected || !self.groups.contains_key(&id) {
             self.accounts.set(&id, previous);
+        } else if previous.is_common() {
+            self.store_modern_account(&id);
         }
     }
 

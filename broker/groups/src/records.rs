@@ -14,6 +14,7 @@ use std::sync::Arc;
 pub(crate) use account::{decode_modern_account, with_account};
 pub(crate) use group_metadata::{
     GroupValue, MemberValue, decode_group_value, decode_group_with_account, encode_group_value, group_key,
+    lacks_account,
 };
 use odradek_coordinator::{MalformedRecord, RecordReader};
 pub(crate) use offset_commit::{CommittedOffset, decode_offset_value, encode_offset_value, offset_key};

@@ -19,7 +19,7 @@ use crate::GroupError;
 use crate::classic::ClassicGroup;
 use crate::messages::{GroupResponse, join_error, sync_error};
 use crate::planted::PlantedBug;
-use crate::records::{GroupValue, encode_group_value};
+use crate::records::{GroupValue, decode_group_value, encode_group_value, lacks_account};
 use crate::status::ClassicState;
 use crate::unstored::{Proposal, StaticMemberReplacement};
 
@@ -114,16 +114,23 @@ impl GroupCoordinator {
         self.timers.schedule(Timer::Record(Arc::clone(&group.id)), self.journal_deadline());
     }
 
-    /// Appends a record for a group that has only offsets, because the records of offsets do not store the account. If
-    /// the append fails, the next commit repeats it.
+    /// Appends the record of a classic group if it is missing or lacks an account, because the records of offsets do not
+    /// store the account. If that is not possible now, or the append fails, the next commit repeats it.
     pub(super) fn store_account(&mut self, id: &Arc<str>) {
         let account = self.accounts.of_group(id);
-        if !account.is_common()
-            && self.classic_group(id).is_some()
-            && self.values.get(id).and_then(JournalValue::latest).is_none()
-        {
-            let empty = ClassicGroup::new(Arc::clone(id), self.wall_ms).to_value(|member| member.assignment.clone());
-            let value = Some(encode_group_value(&empty, account));
+        if account.is_common() || self.classic_group(id).is_none() {
+            return;
+        }
+        let stored = self.values.get(id);
+        // A copy of a record in flight would take effect even if that record's append fails.
+        let may_copy = !stored.is_some_and(JournalValue::is_changing) && self.bytes_in_flight.admits_any();
+        let value = match stored.and_then(JournalValue::latest) {
+            None => Some(ClassicGroup::new(Arc::clone(id), self.wall_ms).to_value(|member| member.assignment.clone())),
+            Some(bytes) if may_copy && lacks_account(bytes) => decode_group_value(bytes).ok(),
+            Some(_) => None,
+        };
+        if let Some(value) = value {
+            let value = Some(encode_group_value(&value, account));
             self.append(vec![JournalChange::Group { group: Arc::clone(id), value }], Completion::Nothing);
         }
     }

@@ -88,6 +88,23 @@ impl GroupCoordinator {
         with_modern_group!(self, id, |_, group| group.is_expired = true);
     }
 
+    /// Stores the new account of a modern group. If the group is busy or the append fails, its next epoch stores it.
+    pub(super) fn store_modern_account(&mut self, id: &str) {
+        with_modern_group!(self, id, |this, group| this.rewrite_epoch_record(group));
+    }
+
+    /// The record with the group epoch is the first one of a snapshot. A rewrite must not undo a batch in flight.
+    fn rewrite_epoch_record<K: Variant>(&mut self, group: &ModernGroup<K>) {
+        let is_idle = group.is_stored && group.in_flight.is_none() && group.queue.is_empty();
+        if is_idle
+            && self.bytes_in_flight.admits_any()
+            && let Some(record) = group.committed.records().next()
+        {
+            let record = with_account(K::encode(&record, &group.id), self.accounts.of_group(&group.id));
+            self.append(vec![JournalChange::ModernGroup(record)], Completion::Nothing);
+        }
+    }
+
     /// Calls `f` if there is such a group of this type, and then appends its next batch if that is due.
     pub(super) fn with_group<K: Variant>(&mut self, id: &str, f: impl FnOnce(&mut Self, &mut ModernGroup<K>)) {
         if let Some(mut group) = self.take_modern_group(id) {

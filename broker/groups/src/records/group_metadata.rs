@@ -94,6 +94,11 @@ pub(crate) fn encode_group_value(value: &GroupValue, account: &Account) -> Bytes
     encoded
 }
 
+/// Whether an encoded value has a version without tagged fields. Cheap enough for each commit.
+pub(crate) fn lacks_account(bytes: &[u8]) -> bool {
+    !bytes.starts_with(&NEWEST.to_be_bytes())
+}
+
 fn encode_flexible(value: &GroupValue, account: &Account) -> Bytes {
     let mut writer = RecordWriter::default();
     writer.i16(NEWEST);

@@ -311,6 +311,24 @@ fn a_rejected_request_does_not_take_over_a_group() {
 }
 
 #[test]
+fn a_takeover_by_a_commit_survives_a_restart() {
+    let mut modern = Rig::new("g");
+    modern.send(consumer_script::heartbeat(&[("group", "g"), ("member", "a")].into()));
+    for mut rig in [Rig::with_assignment(0), modern] {
+        rig.commit_appends();
+        // The session of the only member expires.
+        rig.pass(61_000);
+        rig.commit_appends();
+        rig.account = Account::user("app");
+        rig.commit(0..1);
+        rig.commit(0..1);
+        assert_eq!(rig.in_flight.len(), 3, "two commits, and one record for the account");
+        let next = journal::replay(&rig.journal, GroupSettings::default());
+        assert_eq!(next.accounts.of_group("g"), &rig.account);
+    }
+}
+
+#[test]
 fn a_member_keeps_no_space_for_repeated_protocols() {
     let mut rig = Rig::new("g");
     rig.send(JoinGroup {
