@@ -99,9 +99,16 @@ fn a_letter_is_kept_if_the_outcome_of_its_transaction_is_lost() {
     assert_has(&dev.error(&["group", "redrive", "q", "--yes"]), "kept 1 dead letter of transactions");
     assert_eq!(dev.ok(&["consume", "t", "-e"]), "");
 
-    // A committed record gets the offset of the aborted job.
+    // The recreated topic ends before the offset of the aborted job. Then a committed record gets that offset.
     dev.ok(&["topic", "delete", "t", "--yes"]);
     dev.ok(&["topic", "create", "t", "--partitions=1"]);
+    eventually(TIMEOUT, || {
+        // Gives the queue its state for the new topic.
+        work(&dev, &[]);
+        ensure!(redrive(&dev, &["--dry-run"])["inUnknownTransactions"] == 1, "the outcome does not count as unknown");
+        Ok(())
+    })
+    .unwrap();
     dev.ok(&["produce", "t", "--value=other"]);
     work(&dev, &["-n1"]);
     assert_eq!(redrive(&dev, &["--skip-unknown"])["inUnknownTransactions"], 1);

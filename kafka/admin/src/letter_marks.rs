@@ -83,14 +83,19 @@ impl TransactionLookup {
     ) -> Result<JobTransaction, Error> {
         let JobTransaction::Open(offset, batch) = earlier else { return Ok(earlier) };
         let (reader, consumer) = self.0.get_or_insert_with(|| {
-            let (mut reader, mut consumer) = (Client::unconnected(config.clone()), Consumer::new(BTreeMap::new()));
-            reader.set_isolation(Isolation::ReadCommitted);
+            let (reader, mut consumer) = (Client::unconnected(config.clone()), Consumer::new(BTreeMap::new()));
             consumer.limit_responses(1);
             (reader, consumer)
         });
-        let stable = reader.offsets(&BTreeSet::from([partition.clone()]), Position::End).await?;
+        let only = BTreeSet::from([partition.clone()]);
+        reader.set_isolation(Isolation::ReadCommitted);
+        let stable = reader.offsets(&only, Position::End).await?;
         if stable.get(partition).is_none_or(|end| *end <= offset) {
-            return Ok(earlier);
+            // A delivered job was below the high watermark. A shorter log was therefore truncated or recreated.
+            reader.set_isolation(Isolation::ReadUncommitted);
+            let ends = reader.offsets(&only, Position::End).await?;
+            let is_lost = ends.get(partition).is_some_and(|end| *end <= offset);
+            return Ok(if is_lost { JobTransaction::Unknown } else { earlier });
         }
         consumer.assign(BTreeMap::from([(partition.clone(), offset)]));
         let deadline = Instant::now() + LOOKUP_TIMEOUT;
