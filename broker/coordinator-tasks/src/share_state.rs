@@ -28,7 +28,7 @@ impl ShareCoordinators {
         let mut keys = Vec::new();
         for hosted in self.all() {
             let state = hosted.lock();
-            keys.extend(state.coordinator.machine().states().map(|(key, _)| key.clone()));
+            keys.extend(state.coordinator.machine().keys().cloned());
         }
         keys
     }

@@ -7,6 +7,7 @@
 //! callers that waited for it get [`StateError::Unavailable`], which means that the operation may or may not take
 //! effect.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use odradek_model::{Account, MonotonicTime, ProducerId, SHARE_STATE_TOPIC, Times
 
 use crate::entry::Entry;
 use crate::messages::{Operation, Outcome, ShareKey, StateError, StateResult};
+use crate::packed::PackedState;
 use crate::planted::PlantedBug;
 use crate::records::{RecordType, Value, decode_key, encode_key};
 use crate::settings::ShareStateSettings;
@@ -97,9 +99,9 @@ impl CoordinatorMachine for ShareCoordinator {
         let (record_type, key) = decode_key(key)?;
         match (record_type, value.map(|value| Value::decode(record_type, value)).transpose()?) {
             (RecordType::Snapshot, Some(Value { snapshot_epoch, writer, sequence, change, history, account })) => {
-                let state = change.map(|change| ShareState::default().changed(&change));
+                let state = change.map(|change| PackedState::new(ShareState::default().changed(&change)));
                 self.entries
-                    .insert(key, Entry { writer, sequence, state, snapshot_epoch, history, account, ..Entry::ABSENT });
+                    .insert(key, Entry { writer, sequence, state, history, snapshot_epoch, account, ..Entry::ABSENT });
             }
             (RecordType::Snapshot, None) => _ = self.entries.remove(&key),
             // Only the last update counts. If compaction has removed its snapshot, a later one follows.
@@ -119,7 +121,7 @@ impl CoordinatorMachine for ShareCoordinator {
         (self.is_serving, self.wall_ms) = (true, wall_ms);
         for (key, mut entry) in std::mem::take(&mut self.entries) {
             if let Some(update) = entry.update.take() {
-                entry.state = entry.state.map(|state| state.changed(&update));
+                entry.state = entry.state.map(|state| PackedState::new(state.unpack().changed(&update)));
             }
             self.memory.charge(&entry.account, entry.bytes(&key));
             self.insert(key, entry, now);
@@ -234,8 +236,13 @@ impl ShareCoordinator {
     }
 
     /// All share partitions with their newest state, committed or not.
-    pub fn states(&self) -> impl Iterator<Item = (&ShareKey, &ShareState)> {
-        self.entries.iter().filter_map(|(key, entry)| Some((key, entry.state.as_ref()?)))
+    pub fn states(&self) -> impl Iterator<Item = (&ShareKey, Cow<'_, ShareState>)> {
+        self.entries.iter().filter_map(|(key, entry)| Some((key, entry.state.as_ref()?.unpack())))
+    }
+
+    /// The keys of [`Self::states`], without the cost of unpacking the states.
+    pub fn keys(&self) -> impl Iterator<Item = &ShareKey> {
+        self.entries.iter().filter(|(_, entry)| entry.state.is_some()).map(|(key, _)| key)
     }
 
     fn execute(
@@ -293,7 +300,7 @@ impl ShareCoordinator {
     fn insert(&mut self, key: ShareKey, entry: Entry, now: MonotonicTime) {
         self.release(&key);
         match &entry.state {
-            Some(state) if state.pending_dead_letters() > 0 => _ = self.with_dead_letters.insert(key.clone()),
+            Some(state) if state.has_pending_dead_letters() => _ = self.with_dead_letters.insert(key.clone()),
             Some(_) => {}
             None => {
                 let at = MonotonicTime(now.0.saturating_add(MARKER_LIFETIME_MS));

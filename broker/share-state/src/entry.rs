@@ -10,6 +10,7 @@ use crate::messages::{
     EpochOffset, Loaded, LogEpochs, NO_LEADER_EPOCH, Operation, Outcome, ShareKey, StateEpoch, StateError, Summary,
     Writer,
 };
+use crate::packed::PackedState;
 use crate::planted::PlantedBug;
 use crate::records::{RecordType, Value, encode_key};
 use crate::settings::ShareStateSettings;
@@ -28,7 +29,7 @@ pub(crate) struct Entry {
     /// Of the writer's last write.
     pub(crate) sequence: i64,
     /// `None` after a deletion.
-    pub(crate) state: Option<ShareState>,
+    pub(crate) state: Option<PackedState>,
     /// The epochs of the log that `state` describes. Empty if they are unknown.
     pub(crate) history: Vec<EpochOffset>,
     pub(crate) snapshot_epoch: i32,
@@ -85,15 +86,15 @@ impl Entry {
     }
 
     fn replaced(&self, writer: Writer, state: Option<ShareState>) -> Self {
-        Self { writer, state, snapshot_epoch: self.snapshot_epoch, ..Self::ABSENT }
+        Self { writer, state: state.map(PackedState::new), snapshot_epoch: self.snapshot_epoch, ..Self::ABSENT }
     }
 
     /// A copy of the state. A start at offset 0 that no leader has looked up stands for the start of `log`: the records
     /// before it may have been deleted long before the group existed, and must not count as removed jobs.
     fn state_in(&self, log: &LogEpochs) -> Option<ShareState> {
-        let state = self.state.as_ref()?;
+        let state = self.state.as_ref()?.unpack();
         let starts_with_log = self.history.is_empty() && state.end_offset == 0 && log.start > 0;
-        Some(if starts_with_log { state.reset(log.start) } else { state.clone() })
+        Some(if starts_with_log { state.reset(log.start) } else { state.into_owned() })
     }
 
     fn initialize(
@@ -183,8 +184,8 @@ impl Entry {
         if settings.planted.has(PlantedBug::LargestTimestampNotStored) {
             change.largest_timestamp = 0;
         }
-        let changed = state.changed(&change);
-        if changed.ranges.len() > MAX_STORED_RANGES.max(state.ranges.len()) {
+        let changed = state.unpack().changed(&change);
+        if changed.ranges.len() > MAX_STORED_RANGES.max(state.range_count()) {
             return Err(StateError::Full);
         }
         let update = self.update.as_ref().map(|update| {
@@ -199,11 +200,14 @@ impl Entry {
         let update = update.filter(|update| self.update_cost < 2 * ranges && update.ranges.len() <= ranges / 4);
         let history = self.history.clone();
         let account = Account::COMMON;
-        Ok((Outcome::Done, Some(Self { sequence, state: Some(changed), update, history, account, ..*self })))
+        Ok((
+            Outcome::Done,
+            Some(Self { sequence, state: Some(PackedState::new(changed)), update, history, account, ..*self }),
+        ))
     }
 
     fn summary(&self) -> Result<Summary, StateError> {
-        let state = self.state.as_ref().ok_or(StateError::NotInitialized)?;
+        let state = self.state.as_ref().ok_or(StateError::NotInitialized)?.unpack();
         Ok(Summary {
             state_epoch: self.writer.state_epoch,
             leader_epoch: self.writer.leader_epoch,
@@ -214,13 +218,12 @@ impl Entry {
         })
     }
 
-    /// Its memory, with room for the largest update.
+    /// Its memory if the state is not packed, with room for the largest update.
     pub(crate) fn bytes(&self, key: &ShareKey) -> usize {
         let range_bytes = |ranges: usize| (ranges + ranges / 4) * size_of::<StoredRange>();
         let state = self.state.as_ref().map_or(0, |state| {
             // Even the longest payer fits into the prepaid bytes, so a full budget does not stop dead letters.
-            let payer = state.payer.user().len() + state.payer.client_id.len();
-            (range_bytes(state.ranges.len()) + payer).max(range_bytes(PREPAID_RANGES))
+            (range_bytes(state.range_count()) + state.payer_bytes()).max(range_bytes(PREPAID_RANGES))
         });
         let names = key.group.len() + self.account.name().map_or(0, str::len);
         ENTRY_BYTES + names + state
@@ -234,7 +237,7 @@ impl Entry {
         } else {
             self.snapshot_epoch = self.snapshot_epoch.wrapping_add(1);
             (self.update, self.update_cost) = (Some(StateChange::default()), 0);
-            (RecordType::Snapshot, self.state.as_ref().map(ShareState::as_change))
+            (RecordType::Snapshot, self.state.as_ref().map(|state| state.unpack().as_change()))
         };
         let account = if record_type == RecordType::Snapshot { self.account.clone() } else { Account::COMMON };
         let history = if record_type == RecordType::Snapshot { self.history.clone() } else { Vec::new() };
@@ -246,7 +249,7 @@ impl Entry {
             account,
             history,
         };
-        let finished = self.state.as_ref().map_or(0, ShareState::finished);
+        let finished = self.state.as_ref().map_or(0, PackedState::finished);
         JournalRecord { key: encode_key(record_type, key), value: Some(value.encode(record_type, finished, wall_ms)) }
     }
 }

@@ -13,6 +13,7 @@ mod coordinator;
 mod entry;
 mod history;
 mod messages;
+mod packed;
 mod payer;
 mod planted;
 mod records;

@@ -83,7 +83,7 @@ impl Journal {
     }
 
     pub(super) fn state(&self) -> ShareState {
-        self.machine.states().next().unwrap().1.clone()
+        self.machine.states().next().unwrap().1.into_owned()
     }
 
     pub(super) fn pass(&mut self, ms: i64) {
