@@ -111,7 +111,10 @@ impl GroupKind for Share {
     fn awaits_job(group: &Snapshot, request: &GroupRequest) -> bool {
         match request {
             GroupRequest::ShareOffsets(ChangeShareOffsets { change: OffsetsChange::Reset(starts), .. }) => {
-                starts.keys().any(|partition| matches!(group.table().step(*partition), Some(Step::Initializing(_))))
+                // If a deletion has replaced the reset, the old state remains until that deletion is stored.
+                starts
+                    .keys()
+                    .any(|partition| group.table().step(*partition).is_some_and(|step| step != Step::Initialized))
             }
             _ => group.table().has_deleting,
         }
