@@ -329,7 +329,10 @@ pub(crate) fn share_code(error: ShareError) -> ErrorCode {
         ShareError::InvalidRequest(_) => ErrorCode::InvalidRequest,
         ShareError::NotLeader
         | ShareError::State(
-            StateError::FencedStateEpoch { .. } | StateError::FencedLeaderEpoch | StateError::FencedWriter,
+            StateError::FencedStateEpoch { .. }
+            | StateError::FencedLeaderEpoch
+            | StateError::FencedWriter
+            | StateError::UnusedLoad { .. },
         ) => ErrorCode::NotLeaderOrFollower,
         ShareError::State(StateError::NotInitialized | StateError::UnknownPartition) => {
             ErrorCode::UnknownTopicOrPartition

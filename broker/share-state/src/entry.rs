@@ -168,6 +168,11 @@ impl Entry {
         }
         let sequence = if writer == self.writer && sequence >= self.sequence {
             sequence
+        } else if writer.leader_epoch == self.writer.leader_epoch
+            && writer.load_id < self.writer.load_id
+            && self.sequence == 0
+        {
+            return Err(StateError::UnusedLoad { load_id: self.writer.load_id });
         } else if writer.leader_epoch >= self.writer.leader_epoch {
             return Err(StateError::FencedWriter);
         } else if settings.planted.has(PlantedBug::OldLeaderWriteAccepted) {

@@ -141,6 +141,10 @@ pub enum StateError {
     /// Load again.
     #[error("a later load or write came first")]
     FencedWriter,
+    /// A later load in the writer's own epochs has come first, and nothing was written since. The leader had given up that load
+    /// before it arrived, so a writer that is still in use continues with this load id.
+    #[error("a later load of the same leader came first")]
+    UnusedLoad { load_id: i64 },
     /// Repeat the load with the end of this epoch, which is not negative and below the caller's.
     #[error("the load needs the end of leader epoch {leader_epoch}")]
     EpochEndNeeded { leader_epoch: LeaderEpoch },

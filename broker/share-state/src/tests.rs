@@ -55,6 +55,7 @@ fn check(bugs: &[PlantedBug], scenario: fn(&mut Journal, Writer)) {
 fn only_the_newest_write_of_the_newest_load_is_accepted() {
     check(&[PlantedBug::OldLeaderWriteAccepted], |journal, old| {
         let (first, second) = (journal.load(1, 100).writer, journal.load(1, 100).writer);
+        assert_eq!(journal.ask(write(first, 3, 9, &[])), Err(StateError::UnusedLoad { load_id: second.load_id }));
         assert_eq!(journal.ask(write(second, 2, 5, &[])), DONE);
         journal.fail_over();
         assert_eq!(journal.ask(write(old, 3, 9, &[])), Err(StateError::FencedLeaderEpoch));

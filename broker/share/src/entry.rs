@@ -229,6 +229,11 @@ impl<W> Entry<W> {
             if result.is_err() {
                 self.expected_state = None;
             }
+            if let Err(StateError::UnusedLoad { load_id }) = result {
+                partition.writer.load_id = load_id;
+                self.waiters.extend(waiters);
+                return Ok(());
+            }
             if result == Err(StateError::Full) {
                 // Only their letters remove archiving ranges. Otherwise each would wait for the other.
                 partition.allow_letters();

@@ -61,12 +61,15 @@ pub(crate) fn decode_operation(call: &ShareCall) -> Option<Operation> {
 
 /// Each error with its code and these epochs. The codes only tell the errors apart; no client sees them.
 fn errors(epochs: &ShareWriter) -> [(StateError, ErrorCode); 9] {
+    // The two share their code, so that a leader of an earlier version loads again.
+    let fenced_writer =
+        if epochs.load_id > 0 { StateError::UnusedLoad { load_id: epochs.load_id } } else { StateError::FencedWriter };
     [
         (StateError::Unavailable, ErrorCode::CoordinatorNotAvailable),
         (StateError::NotInitialized, ErrorCode::GroupIdNotFound),
         (StateError::FencedStateEpoch { current: epochs.state_epoch }, ErrorCode::FencedStateEpoch),
         (StateError::FencedLeaderEpoch, ErrorCode::FencedLeaderEpoch),
-        (StateError::FencedWriter, ErrorCode::ProducerFenced),
+        (fenced_writer, ErrorCode::ProducerFenced),
         (StateError::EpochEndNeeded { leader_epoch: epochs.leader_epoch }, ErrorCode::UnknownLeaderEpoch),
         (StateError::UnknownPartition, ErrorCode::UnknownTopicOrPartition),
         (StateError::Full, ErrorCode::PolicyViolation),
@@ -88,6 +91,7 @@ pub(crate) fn encode_result(result: &StateResult) -> ShareAnswer {
         }
         Err(StateError::FencedStateEpoch { current }) => answer.writer.state_epoch = *current,
         Err(StateError::EpochEndNeeded { leader_epoch }) => answer.writer.leader_epoch = *leader_epoch,
+        Err(StateError::UnusedLoad { load_id }) => answer.writer.load_id = *load_id,
         Ok(Outcome::Done) | Err(_) => {}
     }
     if let Err(error) = result {
