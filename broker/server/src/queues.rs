@@ -10,6 +10,7 @@
 //! - [`client`] calls a share coordinator or the leader of a share partition, on this broker or another one.
 //! - `calls` carries these calls between brokers and answers them.
 //! - `batch_cache`, `letter_limits` and `letter_target` limit the work that clients leave behind.
+mod appended_letters;
 mod batch_cache;
 pub(crate) mod calls;
 pub mod client;
@@ -39,6 +40,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::appended_letters::AppendedLetters;
 use self::batch_cache::BatchCache;
 use self::letter_limits::LetterLimits;
 use self::shards::Shards;
@@ -74,6 +76,7 @@ pub struct Queues {
     /// When the last attempt to create the coordinators' topic began. Held during an attempt.
     topic_creation: tokio::sync::Mutex<Option<Instant>>,
     letter_limits: LetterLimits,
+    appended_letters: AppendedLetters,
     pub(crate) batches: BatchCache,
     settings: Arc<BrokerSettings>,
     replicas: Arc<Replicas>,
@@ -131,6 +134,7 @@ impl Queues {
             group_jobs,
             outgoing,
             receivers: Mutex::new(Some((queued_calls, queued_jobs))),
+            appended_letters: AppendedLetters::default(),
             incoming: SharedRequests::new(SharedResponses::new(SHARE_CALL_TIMEOUT_MS), Arc::clone(clock)),
             topic_creation: None.into(),
             // The largest batch, and as much for all other accounts.

@@ -269,14 +269,22 @@ pub(crate) async fn measure(queues: &Queues, key: &ShareKey) -> Result<QueueRepo
     if answer.number == ShareAnswer::NOT_LOADED { counts(queues, key.clone()).await } else { Ok(answer.report) }
 }
 
-/// Appends a batch with acks=all. One attempt; after an error the batch may still be appended.
+/// Appends a batch with acks=all. While the partition is slow, the same bytes are sent again up to four times, and its leader
+/// recognises them once they are committed. After an error the batch may still be appended.
 pub(crate) async fn append_dead_letters(
     queues: &Queues,
     partition: TopicIdPartition,
     batch: Bytes,
 ) -> Result<(), ErrorCode> {
     let call = call_about(&ShareKey { group: "".into(), partition }, ShareCall::APPEND_DEAD_LETTERS);
-    ask_leader(queues, partition, ShareCall { batch, ..call }).await.map(drop)
+    let (call, deadline, mut pause) = (ShareCall { batch, ..call }, Instant::now() + TIMEOUT, MAX_PAUSE);
+    loop {
+        match ask_leader(queues, partition, call.clone()).await {
+            Err(ErrorCode::RequestTimedOut) if Instant::now() + pause < deadline => sleep(pause).await,
+            result => return result.map(drop),
+        }
+        pause *= 2;
+    }
 }
 
 async fn ask_leader(queues: &Queues, partition: TopicIdPartition, call: ShareCall) -> Result<ShareAnswer, ErrorCode> {

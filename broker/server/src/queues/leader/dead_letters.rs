@@ -111,14 +111,18 @@ pub(crate) async fn append_dead_letters(
     };
     let now_ms = queues.replicas.clock.now_ms();
     let turn = queues.letter_limits.validations.acquire(&partition.topic).await;
+    let this = Arc::clone(queues);
     let validate = move || {
         let _turn = turn;
-        validate_produced(&batch, &rules, now_ms, &mut 0)
+        (validate_produced(&batch, &rules, now_ms, &mut 0), this.appended_letters.fingerprint(partition, &batch))
     };
-    let batch = on_blocking_thread(validate).await;
+    let (batch, fingerprint) = on_blocking_thread(validate).await;
+    if queues.appended_letters.contains(fingerprint) {
+        return Ok(());
+    }
     let pending = replica.append(batch.map_err(|error| produce_code(&error))?, Acks::All, now_ms);
     let mut pending = pending.map_err(|error| append_code(&error))?;
-    pending.result().await.map(drop).map_err(|failure| match failure {
+    pending.result().await.map(|_| queues.appended_letters.insert(fingerprint)).map_err(|failure| match failure {
         AppendFailure::Refused(error) => produce_code(&error),
         AppendFailure::Partition(error) => append_code(&error),
         AppendFailure::NotCommitted(outcome) => produce_outcome_code(outcome),
