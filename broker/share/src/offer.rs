@@ -153,6 +153,7 @@ fn has_jobs(header: &BatchHeader) -> bool {
 fn whole_batch(header: &BatchHeader) -> Span {
     let timestamp =
         if header.timestamp_type() == TimestampType::LogAppendTime { 0 } else { header.max_timestamp.max(0) };
-    let is_exact = header.record_count == 1 || timestamp == 0;
+    // After compaction, a batch with one record can cover further offsets, whose jobs may be finished.
+    let is_exact = header.last_offset_delta == 0 || timestamp == 0;
     Span { first: header.base_offset, last: header.last_offset(), timestamp, is_exact, begins_batch: true }
 }
