@@ -80,8 +80,10 @@ impl Range {
         Self { holes: (self.offsets() - jobs).clamp(0, u32::MAX.into()) as u32, ..self }
     }
 
+    /// The positions of the holes are unknown, so the part counts as many of the jobs as it can contain.
     pub(crate) fn within(self, first: Offset, last: Offset) -> Self {
-        Self { first: self.first.max(first), last: self.last.min(last), ..self }
+        let part = Self { first: self.first.max(first), last: self.last.min(last), ..self };
+        if self.holes == 0 { part } else { part.with_jobs(self.jobs()) }
     }
 
     pub(crate) fn is_waiting(&self) -> bool {
