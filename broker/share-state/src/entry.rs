@@ -153,7 +153,9 @@ impl Entry {
             let divergence = if settings.planted.has(PlantedBug::StateCutAtOneEpoch) { None } else { divergence };
             state.cut(divergence.unwrap_or(end.offset));
         }
-        let history = history::continued(&self.history, state.start_offset, log);
+        // The new leader will count the unfinished jobs below its log start as removed, which finishes them too.
+        let finished_below = state.start_offset.max(log.start.min(state.end_offset));
+        let history = history::continued(&self.history, finished_below, log);
         // The time keeps ids apart if the entry was lost in between.
         let load_id = self.writer.load_id.saturating_add(1).max(wall_ms);
         let writer = Writer { leader_epoch, load_id, ..self.writer };
