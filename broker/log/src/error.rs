@@ -154,8 +154,8 @@ pub enum ReadError {
         /// Log end offset.
         end: Offset,
     },
-    /// The log was truncated or closed during the read, or since the snapshot was taken (NOT_LEADER_OR_FOLLOWER, 6).
-    #[error("the log was truncated or closed during the read")]
+    /// The log was truncated, repaired or closed during the read, or since the snapshot was taken (NOT_LEADER_OR_FOLLOWER, 6).
+    #[error("the log was truncated, repaired or closed during the read")]
     Outdated,
     /// The index of aborted transactions is not valid. Without it aborted records would look committed.
     #[error("corrupt index of aborted transactions: {}", path.display())]

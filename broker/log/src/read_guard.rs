@@ -35,6 +35,8 @@ pub(crate) enum RegionReceiver {
 pub(crate) struct ReadGuard {
     /// Rises before and after each truncation.
     generation: AtomicU64,
+    /// The number of segments that repairs have replaced.
+    repairs: AtomicU64,
     /// No consumer has a region with records at or above this offset.
     consumed_end: AtomicI64,
     /// Each rises to revoke all regions of these receivers.
@@ -63,6 +65,16 @@ impl ReadGuard {
             self.consumed_end.fetch_min(log_end, SeqCst);
             self.generation.fetch_add(1, SeqCst);
         }
+    }
+
+    pub(crate) fn repairs(&self) -> u64 {
+        self.repairs.load(SeqCst)
+    }
+
+    /// Must be called after a repaired segment is listed, and before its damage is forgotten. A read with the old list would
+    /// otherwise take the lost records for a gap, and skip them.
+    pub(crate) fn count_repair(&self) {
+        self.repairs.fetch_add(1, SeqCst);
     }
 
     pub(crate) fn close(&self) {

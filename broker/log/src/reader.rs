@@ -153,6 +153,8 @@ pub struct LogReader {
 /// The segments of a log at one moment. Those that compaction replaces keep their files for as long as this exists.
 #[derive(Debug, Clone)]
 pub(crate) struct SegmentList {
+    /// The number of repairs before the list was taken.
+    repairs: u64,
     pub(crate) segments: Arc<[Arc<Segment>]>,
     /// The log start then. Files below it may be missing.
     start: Offset,
@@ -189,7 +191,7 @@ impl LogReader {
         self.shared.directory.close();
     }
 
-    /// Runs a read on one list of segments. Its result, also an error, counts only if no truncation has overlapped.
+    /// Runs a read on one list of segments. Its result, also an error, counts only if no truncation or repair has overlapped.
     pub(crate) fn with_segments<T>(
         &self,
         read: impl FnOnce(&SegmentList) -> Result<T, ReadError>,
@@ -197,7 +199,15 @@ impl LogReader {
         let generation = self.snapshot.as_ref().map_or_else(|| self.generation(), |(generation, _)| *generation);
         self.shared.guard.check(generation)?;
         // The log start rises before segments leave the list.
-        let list = || SegmentList { segments: self.shared.segments(), start: self.log_start_offset() };
+        let list = || SegmentList {
+            repairs: self.shared.guard.repairs(),
+            segments: self.shared.segments(),
+            start: self.log_start_offset(),
+        };
+        let read = |list: &SegmentList| {
+            let result = read(list);
+            if list.repairs == self.shared.guard.repairs() { result } else { Err(ReadError::Outdated) }
+        };
         let result = match &self.snapshot {
             Some((_, kept)) => read(kept.get_or_init(list)),
             None => read(&list()),

@@ -197,6 +197,7 @@ impl Log {
         self.swap_segments(at..at + 1, repaired)?;
         // Ends a pass of the cleaner that has started before the damage was known.
         self.truncations += 1;
+        self.shared.guard.count_repair();
         self.shared.forget_damage(base..end);
         tracing::info!(file = %repair.segment.path.display(), bytes = repaired.size, "replaced a damaged segment");
         Ok(true)

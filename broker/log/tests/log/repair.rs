@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
-use odradek_log::{AbortedTransaction, Log, LogError, LogSettings, RewriteProgress, VerificationStep};
+use odradek_log::{AbortedTransaction, Log, LogError, LogSettings, ReadError, RewriteProgress, VerificationStep};
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker};
 
@@ -125,6 +125,19 @@ fn two_replicas_with_damage_in_neighbouring_batches_repair_each_other() {
     // This one takes the first batch from the other, and the second from its own file.
     assert!(repair(&mut one, &other).expect("repaired") && repair(&mut other, &one).expect("repaired"));
     assert!(content(&one_disk, &one) == before && content(&other_disk, &other) == before);
+}
+
+#[test]
+fn a_read_that_overlaps_with_a_repair_skips_no_record() {
+    let [(_, source), (disk, log)] = [1, 2].map(|seed| new_replica(seed, small_settings()));
+    odradek_disk::remove_if_exists(&disk, &segments(&disk)[1]).expect("removed");
+    let mut log = restart(&disk, log, Outage::ProcessDeath);
+    let lost = log.reader().damage()[0].offsets.start;
+    let snapshot = log.reader().snapshot(log.reader().generation());
+    let read = || snapshot.read(lost, 700, Offset::MAX, true).map(|slice| slice.base_offset);
+    assert!(matches!(read(), Err(ReadError::Damaged(_))));
+    assert!(repair(&mut log, &source).expect("repaired"));
+    assert!(matches!(read(), Err(ReadError::Outdated)), "a read from {lost} gives {:?}", read());
 }
 
 #[test]
