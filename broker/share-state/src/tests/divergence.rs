@@ -79,3 +79,14 @@ fn a_leader_of_an_earlier_version_leaves_no_outdated_history() {
         assert_eq!(elect(journal, &[1, 2, 2], 0, 3).state.start_offset, 3);
     });
 }
+
+#[test]
+fn accepted_jobs_stay_finished_if_the_next_leader_has_missed_a_trim() {
+    check(&[], |journal, _| {
+        let writer = elect(journal, &[], 0, 1).writer;
+        let accepted = StoredRange { state: RangeState::Finished, ..StoredRange::undelivered(1, 2) };
+        assert_eq!(journal.ask(write(writer, 1, 0, &[StoredRange::undelivered(0, 0), accepted])), DONE);
+        elect(journal, &[1; 3], 3, 2);
+        assert_eq!(elect(journal, &[1; 3], 0, 3).state.end_offset, 3);
+    });
+}

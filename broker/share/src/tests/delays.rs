@@ -7,7 +7,8 @@ use odradek_model::{Account, TimestampType};
 use odradek_records::{Batch, BatchOptions, Compression, HEADER_BYTES};
 
 use super::queue::{ACCEPT, Queue, RELEASE, START};
-use crate::{Budget, Demand, Limits, Offer, SessionId};
+use crate::ranges::{Range, State};
+use crate::{Budget, Demand, Limits, Offer, ReadPlan, SessionId};
 
 fn delaying(max_waiting_ranges: usize) -> (Queue, SessionId) {
     let (mut queue, a) =
@@ -136,4 +137,20 @@ fn jobs_with_scattered_times_arrive_once_and_at_most_a_second_late() {
     }
     delivered.sort_unstable();
     assert!(delivered.into_iter().eq(0..queue.log.end));
+}
+
+#[test]
+fn a_delayed_batch_is_opened_even_if_compaction_has_left_only_one_record() {
+    let (queue, _) = Queue::new(3);
+    let mut header = Batch::parse(&queue.log.batches[0].1).unwrap().header;
+    header.record_count = 1;
+    let plan =
+        ReadPlan { leader_epoch: 0, from: 0, end: 3, max_records: 3, due_until: START, delayed_from: Some(START) };
+    assert!(Offer::new(plan, &Demand::new(3, false)).needs_records(&header));
+}
+
+#[test]
+fn each_part_of_a_joined_range_counts_all_jobs_that_it_may_contain() {
+    let joined = Range::new(0, 9, State::available(0), 0).with_jobs(4);
+    assert_eq!([joined.within(0, 2).jobs(), joined.within(3, 9).jobs()], [3, 4]);
 }
