@@ -24,8 +24,8 @@ use crate::metrics::Metrics;
 #[derive(Debug)]
 pub struct ClientQuotas {
     produce: SharedManager<SampledRate>,
-    /// The producer quota once more, for dead letters. They have no connection whose throttle could outlast the window of
-    /// a sampled rate, so a bucket remembers their debt.
+    /// Applies the producer quota to dead letters. They have no connection to throttle, so a token bucket tracks the excess
+    /// bytes, which a sampled rate would forget at the end of its window.
     dead_letters: Mutex<ClientQuotaManager<TokenBucket>>,
     fetch: SharedManager<SampledRate>,
     controller_mutation: SharedManager<TokenBucket>,

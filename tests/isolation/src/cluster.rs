@@ -227,7 +227,7 @@ fn set_up(administrator: &mut Connection) -> Result<()> {
     succeeded(response.results.iter().map(|result| result.error_code))
 }
 
-/// The rights of [`Account::Member`], and those of the victim for its own names.
+/// The ACLs for [`Account::Member`], and the ACLs that give the victim access to its own resources.
 fn rights_for_coordinators() -> [AclCreation; 7] {
     // `ResourceType`, `PatternType` and `AclOperation`.
     let (topic, group, transactional_id) = (2, 3, 5);

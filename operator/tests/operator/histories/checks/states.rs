@@ -68,7 +68,7 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
     states
 }
 
-/// Whether this is a Topic that has or had a rival, and whose retention is shorter than that of its topic.
+/// Whether this Topic is or was in a conflict, and its `retention.ms` is lower than the current value in Kafka.
 fn would_shorten_retention(now: &Snapshot, member: &Value) -> bool {
     let (kind, name) = subject(member);
     let namesakes = now.resources.members.iter().filter(|other| subject(other) == (kind, name)).count();
