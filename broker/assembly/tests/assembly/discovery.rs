@@ -2,7 +2,9 @@
 //! Brokers that have no list of the others, but an address where to ask.
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
+use anyhow::ensure;
 use odradek_assembly::config::Discovery;
+use odradek_harness::{TIMEOUT, eventually_async};
 
 use crate::support::cluster::{Cluster, create, metadata};
 
@@ -24,8 +26,16 @@ async fn brokers_without_a_list_find_each_other_also_after_all_were_killed() {
     cluster.start_all().await;
     cluster.controller().await;
     for id in 0..3 {
-        let seen = metadata(&mut cluster.client(id).await, "t").await;
-        assert_eq!((seen.brokers.len(), seen.topics[0].partitions.len()), (3, 3));
+        // A broker serves as soon as it is unfenced itself. It may learn a moment later that the last broker is too.
+        let mut client = cluster.client(id).await;
+        eventually_async(TIMEOUT, async || {
+            let seen = metadata(&mut client, "t").await;
+            assert_eq!(seen.topics[0].partitions.len(), 3);
+            ensure!(seen.brokers.len() == 3, "broker {id} lists {:?}", seen.brokers);
+            Ok(())
+        })
+        .await
+        .unwrap();
     }
     cluster.kill_all().await;
 }
