@@ -24,6 +24,7 @@ pub(super) async fn resume_dead_letters(queues: Arc<Queues>) {
     loop {
         tokio::time::sleep(RESUME_INTERVAL).await;
         queues.batches.drop_unused();
+        queues.appended_letters.drop_expired(queues.replicas.clock.monotonic());
         queues.letter_limits.drop_expired(queues.replicas.clock.monotonic());
         let mut calls = TaskSet::default();
         for key in queues.coordinators.pending_dead_letters() {

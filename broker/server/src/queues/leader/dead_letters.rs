@@ -114,17 +114,19 @@ pub(crate) async fn append_dead_letters(
     let this = Arc::clone(queues);
     let validate = move || {
         let _turn = turn;
-        (validate_produced(&batch, &rules, now_ms, &mut 0), this.appended_letters.fingerprint(partition, &batch))
+        (validate_produced(&batch, &rules, now_ms, &mut 0), this.appended_letters.fingerprint(&batch))
     };
     let (batch, fingerprint) = on_blocking_thread(validate).await;
-    if queues.appended_letters.contains(fingerprint) {
+    if queues.appended_letters.contains(partition, fingerprint) {
         return Ok(());
     }
     let pending = replica.append(batch.map_err(|error| produce_code(&error))?, Acks::All, now_ms);
     let mut pending = pending.map_err(|error| append_code(&error))?;
-    pending.result().await.map(|_| queues.appended_letters.insert(fingerprint)).map_err(|failure| match failure {
+    pending.result().await.map(drop).map_err(|failure| match failure {
         AppendFailure::Refused(error) => produce_code(&error),
         AppendFailure::Partition(error) => append_code(&error),
         AppendFailure::NotCommitted(outcome) => produce_outcome_code(outcome),
-    })
+    })?;
+    queues.appended_letters.insert(partition, fingerprint, queues.replicas.clock.monotonic());
+    Ok(())
 }
