@@ -34,7 +34,7 @@ const MAX_JOBS_BYTES: usize = 4 << 20;
 const MAX_GROUP_BYTES: usize = 512;
 /// How often a waiting caller gives its credentials to the consumer: about once for each round of fetches.
 const CREDENTIAL_INTERVAL: Duration = Duration::from_millis(250);
-/// No further job is converted after this time. Only values with schemas can take that long.
+/// No further job is converted after this time. Values with schemas can take that long, and so can an overloaded proxy.
 const CONVERSION_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize, JsonSchema)]

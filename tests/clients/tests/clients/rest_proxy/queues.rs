@@ -126,8 +126,14 @@ fn a_job_that_no_caller_got_keeps_its_attempt() -> Result<()> {
     // One fetch has more than one response can hold.
     odradek(&dev.bootstrap(), "topic alter t --set=compression.type=zstd", "")?;
     odradek(&dev.bootstrap(), "produce t", &format!("{}\n", "x".repeat(900_000)).repeat(5))?;
-    assert_eq!(receive(&api, 100, 30_000)?.len(), 4);
-    assert_eq!(take(&api)?["deliveryCount"], 1);
+    let mut counts = Vec::new();
+    while counts.len() < 5 {
+        // Four jobs fit, but a slow proxy stops converting them after a second.
+        let jobs = receive(&api, 100, 30_000)?;
+        assert!((1..=4).contains(&jobs.len()), "{} jobs", jobs.len());
+        counts.extend(fields(&jobs, "deliveryCount"));
+    }
+    assert_eq!(counts, [1; 5]);
     Ok(())
 }
 
