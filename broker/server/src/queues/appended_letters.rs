@@ -50,3 +50,25 @@ impl AppendedLetters {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use odradek_model::TopicId;
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_busy_partition_displaces_only_its_own_fingerprints() {
+        let [quiet, busy] = [1, 2].map(|id| TopicIdPartition { topic: TopicId(Uuid::from_u128(id)), partition: 0 });
+        let letters = AppendedLetters::default();
+        letters.insert(quiet, 0, MonotonicTime(0));
+        for fingerprint in 0..=MAX_BATCHES as u64 {
+            letters.insert(busy, fingerprint, MonotonicTime(0));
+        }
+        letters.drop_expired(MonotonicTime(LIFETIME_MS - 1));
+        assert!(letters.contains(quiet, 0) && !letters.contains(busy, 0));
+        letters.drop_expired(MonotonicTime(LIFETIME_MS));
+        assert!(letters.partitions.lock().is_empty());
+    }
+}

@@ -3,23 +3,27 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::ensure;
 use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
+use odradek_model::BrokerId;
 use odradek_net::Flow;
 use odradek_partition::Isolation;
-use odradek_records::{Batch, Compression};
+use odradek_records::{Batch, BatchBuilder, BatchOptions, Compression};
 use odradek_server::collector::Format;
 use odradek_server::queues::client::{execute, initialize, load, read};
 use odradek_share_state::{Operation, RangeState, StartAt, StateChange, StoredRange};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::AcknowledgeType::Reject;
+use odradek_wire::private::{ShareCall, ShareCallsRequest};
 
 use crate::client_quotas;
 use crate::group_settings::set;
 use crate::settings::{SET, TOPIC, alter_one, changes};
 use crate::share_fetch::Queue;
-use crate::support::collector;
+use crate::support::replicated_cluster::{Cluster, KEY, Network};
+use crate::support::{collector, decode_private, start_private};
 
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
@@ -231,4 +235,33 @@ async fn a_job_that_is_rejected_just_after_the_setting_gets_a_letter() {
     assert_eq!(worker.acknowledge(0, 0, Reject).await, ErrorCode::None);
     wait_for_start(&queue, 1).await;
     assert_eq!(records(&queue, "dead").len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_retry_of_a_slow_append_writes_no_second_letter() {
+    let cluster = Cluster::with(&[0, 1], &[("replica.lag.time.max.ms", "1200000")], &[]);
+    assert_eq!(cluster.produce(0, "first", -1).await, 0);
+    let (broker, network) = (cluster.broker(0), Network { shared: Arc::clone(&cluster.shared), from: BrokerId(2) });
+    let mut letter = BatchBuilder::new(BatchOptions::default());
+    letter.append(broker.platform.clock.now_ms(), None, Some(b"letter"), &[]);
+    let (kind, batch) = (ShareCall::APPEND_DEAD_LETTERS, letter.build());
+    let call = ShareCall { kind, topic_id: KEY.topic.0, partition: KEY.partition, batch, ..ShareCall::default() };
+    let (request, peer) = (ShareCallsRequest { calls: vec![call] }, network.peer());
+    let append = async || {
+        let finished = start_private(&broker, &request, &peer).outcome().await;
+        decode_private::<ShareCallsRequest>(finished).answers[0].error_code
+    };
+    cluster.isolate(1);
+    for _ in 0..2 {
+        assert_eq!(append().await, ErrorCode::RequestTimedOut.code());
+    }
+    cluster.shared.isolated.lock().unwrap().clear();
+    let retry = async || {
+        let code = append().await;
+        ensure!(code == 0, "error {code}");
+        Ok(())
+    };
+    eventually_async(TIMEOUT, retry).await.unwrap();
+    assert_eq!(cluster.log_end(0), Some(2));
+    cluster.stop().await;
 }

@@ -365,6 +365,16 @@ fn a_reset_overtakes_a_running_initialization() {
 }
 
 #[test]
+fn a_reset_that_a_deletion_replaces_is_confirmed_only_when_the_old_state_is_gone() {
+    let mut world = World::new();
+    world.ask(reset(&[1, 1]));
+    let requests = [world.send(reset(&[5, 6])), world.send(delete_offsets())];
+    assert_eq!((world.replies[requests[0]].clone(), world.starts("1")), (None, vec![1, 1]));
+    world.settle();
+    assert_eq!((requests.map(|at| world.error(at)), world.starts("1")), ([None; 2], vec![]));
+}
+
+#[test]
 fn a_reset_that_is_not_committed_makes_no_calls() {
     let mut world = World::new();
     world.fails_appends = true;
