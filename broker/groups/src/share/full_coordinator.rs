@@ -30,7 +30,8 @@ impl ModernGroup<Share> {
     /// When failed calls are repeated. `None` if the last calls have succeeded.
     pub(super) fn retry_time(&self) -> Option<MonotonicTime> {
         let (error, until) = self.memory.failure?;
-        let is_unattended = error == StateError::Full && self.committed.size() == 0 && self.awaiting.is_empty();
+        let has_worker = self.committed.size() > 0 && self.memory.worker_waits_until.is_some_and(|end| until <= end);
+        let is_unattended = error == StateError::Full && !has_worker && self.awaiting.is_empty();
         Some(if is_unattended { MonotonicTime(until.0.saturating_add(UNATTENDED_BACKOFF_MS)) } else { until })
     }
 
@@ -53,6 +54,16 @@ impl ModernGroup<Share> {
 }
 
 impl Draft<'_, '_> {
+    /// Keeps the retries of rejected calls frequent for two heartbeat intervals. Membership alone does not show that a
+    /// worker waits: a member stays for a whole session after its client has left, and again after each restart.
+    pub(super) fn note_waiting_worker(&mut self) {
+        if self.group.table().has_pending {
+            let default = self.context.settings.share.heartbeat_interval_ms;
+            let interval_ms = self.context.config("share.heartbeat.interval.ms", default);
+            self.memory.worker_waits_until = Some(self.context.after(2 * i64::from(interval_ms)));
+        }
+    }
+
     /// Rejects a worker if calls have just been rejected, and no partition of its topics has state. The error ends the
     /// client, so a worker that can get jobs from some partitions continues.
     pub(super) fn check_room_for_state(&self, request: &ShareHeartbeat) -> Result<(), Refusal> {

@@ -28,6 +28,8 @@ pub(crate) struct Memory {
     pub(super) results: StateResults,
     /// The error of the last calls, and the end of the back-off.
     pub(super) failure: Option<(StateError, MonotonicTime)>,
+    /// The time until which a worker counts as waiting for the pending calls.
+    pub(super) worker_waits_until: Option<MonotonicTime>,
     /// When the initialised partitions are checked for lost state; `None` for at once.
     pub(super) next_check: Option<MonotonicTime>,
     /// Whether the next batch compares the table with the topics.

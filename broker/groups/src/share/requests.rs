@@ -40,6 +40,7 @@ impl Draft<'_, '_> {
         }
         self.check_not_deleting()?;
         let has_new_names = self.update_member(request)?;
+        self.note_waiting_worker();
         self.check_room_for_state(request)?;
         self.assign_if_small();
         let has_changed = self.assign_initialized(id, has_new_names);

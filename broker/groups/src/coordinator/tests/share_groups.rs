@@ -446,6 +446,31 @@ fn clients_learn_that_the_share_coordinator_is_full_and_an_abandoned_group_backs
 }
 
 #[test]
+fn rejected_calls_are_repeated_only_while_a_member_sends_heartbeats() {
+    let calls_within = |world: &mut World, seconds: usize| {
+        world.settle();
+        let before = world.calls.len();
+        for _ in 0..seconds {
+            world.wait(1_000);
+            world.settle();
+        }
+        world.calls.len() - before
+    };
+    let mut world = World::new();
+    world.is_full = true;
+    assert_eq!(world.ask(heartbeat("a", 0)), None);
+    assert!(calls_within(&mut world, 12) > 0);
+    assert_eq!(calls_within(&mut world, 5), 0);
+    world.fail_over();
+    calls_within(&mut world, 1);
+    assert_eq!(calls_within(&mut world, 5), 0);
+    world.is_full = false;
+    assert_eq!(world.ask(heartbeat("a", 2)), None);
+    calls_within(&mut world, 1);
+    assert_eq!(world.starts("1"), [10, 10]);
+}
+
+#[test]
 fn a_queue_counts_for_its_creator_until_the_first_worker_joins() {
     let mut world = World::new();
     let steps: [(_, GroupRequest, _); 4] = [
