@@ -29,6 +29,12 @@ pub(crate) struct Outcome {
     pub(crate) failures: Vec<String>,
 }
 
+/// The outcome of a case that could not run. It fails the check, but the remaining cases still run.
+pub(crate) fn aborted(case: &Case, error: &anyhow::Error) -> Outcome {
+    let failures = vec![format!("the case could not run: {error:#}")];
+    Outcome { name: case.name.clone(), victims: Vec::new(), memory_mib: 0, attack: AttackSummary::default(), failures }
+}
+
 /// Runs a case with a cluster of its own.
 ///
 /// # Errors
@@ -77,6 +83,12 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
     failures.extend(cluster.faults());
     if case.attack.as_ref().is_some_and(Attack::leaves_state) {
         failures.extend(aftermath::check(case, &mut cluster, latencies));
+        // The restarted broker appends to the same log.
+        for fault in cluster.faults() {
+            if !failures.contains(&fault) {
+                failures.push(fault);
+            }
+        }
     }
     Ok(Outcome { name: case.name.clone(), victims, memory_mib, attack, failures })
 }

@@ -146,7 +146,7 @@ fn check(arguments: &Arguments) -> Result<()> {
     let begun = Instant::now();
     let mut outcomes = Vec::with_capacity(cases.len());
     for (number, case) in cases.iter().enumerate() {
-        let outcome = check::run(case, start, seconds, latencies).with_context(|| case.name.clone())?;
+        let outcome = check::run(case, start, seconds, latencies).unwrap_or_else(|error| check::aborted(case, &error));
         say(&format!("{}/{} {}", number + 1, cases.len(), report::line(&outcome)));
         outcomes.push(outcome);
     }
@@ -155,7 +155,7 @@ fn check(arguments: &Arguments) -> Result<()> {
         Output::Json => print(&serde_json::to_string_pretty(&outcomes)?),
     }
     let failed = outcomes.iter().filter(|outcome| !outcome.failures.is_empty()).count();
-    ensure!(failed == 0, "{failed} of {} attacks exceeded a limit", outcomes.len());
+    ensure!(failed == 0, "{failed} of {} attacks exceeded a limit or could not run", outcomes.len());
     say(&format!("all limits were kept, in {:.0} s", begun.elapsed().as_secs_f64()));
     Ok(())
 }
