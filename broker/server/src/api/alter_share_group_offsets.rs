@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_groups::{ChangeShareOffsets, GroupType, MAX_SHARE_PARTITIONS, OffsetsChange};
-use odradek_model::{TopicId, TopicIdPartition};
+use odradek_model::{Account, Principal, TopicId, TopicIdPartition};
 use odradek_security::acl::Operation;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
@@ -58,12 +58,22 @@ pub(crate) fn handle(
         });
     }
     let change = ChangeShareOffsets { group_id: (*request.group_id).into(), change: OffsetsChange::Reset(starts) };
-    handle_group_request(broker, &context.connection.account(), &request.group_id, change, |outcome| {
+    handle_group_request(broker, &account_of(broker, context), &request.group_id, change, |outcome| {
         match outcome.unwrap_or_else(|error| Err(error.into())) {
             Ok(()) => AlterShareGroupOffsetsResponse { responses, ..AlterShareGroupOffsetsResponse::default() },
             Err(refusal) => failed(refusal.into()),
         }
     })
+}
+
+/// The operator creates queues for tenants. Where ACLs separate these, such queues have one share together until their workers
+/// join. In the common account they could fill the share coordinator.
+fn account_of(broker: &Broker, context: &RequestContext<'_>) -> Account {
+    if context.connection.principal().kind == Principal::OPERATOR && broker.settings.authorizer().is_some() {
+        Account::user("(queues of the operator)")
+    } else {
+        context.connection.account()
+    }
 }
 
 fn failed(Failure { error_code, error_message }: Failure) -> AlterShareGroupOffsetsResponse {

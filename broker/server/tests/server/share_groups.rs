@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use odradek_harness::TIMEOUT;
 use odradek_metadata::{ACCEPTS_DEAD_LETTERS, Feature};
-use odradek_model::{DEAD_LETTER_TOPIC, TopicIdPartition};
+use odradek_model::{DEAD_LETTER_TOPIC, Principal, TopicIdPartition};
+use odradek_net::ConnectionContext;
+use odradek_partition::Isolation;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_server::queues::client::read;
@@ -28,8 +30,9 @@ use crate::consumer_groups::{self, allow};
 use crate::group_settings::set;
 use crate::settings::{SET, alter_one, changes};
 use crate::support::cluster::Cluster;
-use crate::support::replicated_cluster::{code, produce};
+use crate::support::replicated_cluster::{answered, code, produce};
 use crate::support::share_worker::Worker;
+use crate::support::start_from;
 
 /// `alice` may read the group `g` and the topic `open`, whose three records are 3, 2 and 1 hours old.
 async fn cluster(more: &[(&str, &str)]) -> (Cluster, ShareKey) {
@@ -286,4 +289,20 @@ async fn the_length_of_a_group_id_is_limited() {
         let join = ShareGroupHeartbeatRequest { group_id: id.into(), ..heartbeat("open", 0) };
         assert_eq!(cluster.ask(&join, 1).await.error_code, error_code);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_of_the_operator_is_stored_with_an_account_that_has_a_share() {
+    let (cluster, _) = cluster(&[]).await;
+    let operator = ConnectionContext::new("test".into(), "10.0.0.1:1".parse().unwrap(), CancellationToken::new());
+    assert!(operator.authenticate(Principal { kind: Principal::OPERATOR.to_owned(), name: "operator".to_owned() }));
+    let partitions = vec![AlterShareGroupOffsetsRequestPartition::default()];
+    let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: "open".into(), partitions }];
+    let request = AlterShareGroupOffsetsRequest { group_id: "g".into(), topics };
+    let started = start_from(&cluster.broker, &request, 0, &operator);
+    assert_eq!(answered::<AlterShareGroupOffsetsRequest>(started).await.error_code, 0);
+    let journal =
+        cluster.broker.replicas.topic("__share_group_state").unwrap().partition(0).unwrap().view(None).unwrap();
+    let stored = journal.read(0, 1 << 20, Isolation::ReadUncommitted, true).unwrap().records;
+    assert!(String::from_utf8_lossy(&stored).contains("(queues of the operator)"));
 }
