@@ -2,6 +2,7 @@
 //! The command line and the console with queues: share groups (KIP-932).
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::FileExt as _;
 
 use anyhow::ensure;
 use odradek_admin::position::now_ms;
@@ -228,4 +229,23 @@ fn a_worker_with_a_slow_reader_locks_one_job_at_a_time() {
     await_jobs(&dev, [2, 1, 0, 0]);
     assert_eq!(output.lines().count(), 3);
     assert!(worker.wait().unwrap().success());
+}
+
+#[tokio::test]
+async fn a_dead_letter_has_the_content_of_a_job_that_was_damaged_on_its_leader() {
+    let data = tempfile::tempdir().unwrap();
+    let dev = start(&["--brokers=3", "--data-dir", data.path().to_str().unwrap()]);
+    dev.ok(&["group", "alter", "q", "--set=share.delivery.count.limit=1"]);
+    dev.ok(&["produce", "t", "-p0", "--value=precious"]);
+    let config = ClientConfig::plaintext(dev.bootstrap().split(',').map(str::to_owned).collect());
+    let worker = ShareConsumer::new(config, ShareOptions::new("q".to_owned(), TopicName::new("t").unwrap()));
+    worker.receive(Demand { max_jobs: 1, max_bytes: usize::MAX, wait: TIMEOUT }).await.unwrap().claim(1);
+
+    let leader = dev.json(&["topic", "describe", "t"])["partitions"][0]["leader"].take();
+    let segment = data.path().join(format!("broker-{leader}/t-0/00000000000000000000.log"));
+    let position = std::fs::read(&segment).unwrap().windows(8).position(|window| window == b"precious").unwrap();
+    File::options().write(true).open(segment).unwrap().write_all_at(b"x", position as u64).unwrap();
+    worker.close().await;
+    await_jobs(&dev, [0, 0, 0, 1]);
+    assert_eq!(dev.records("dlq.t", &[])[0]["value"], "precious");
 }

@@ -65,6 +65,7 @@ async fn write_batch(
         replica,
         group: Arc::clone(&key.group),
         copies: config.copy_record,
+        is_replicated: queues.replicas.image().partition(key.partition).is_some_and(|one| one.replicas.len() > 1),
         needs_keys: target.is_compacted,
         now_ms: queues.replicas.clock.now_ms(),
     };

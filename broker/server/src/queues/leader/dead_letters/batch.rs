@@ -35,6 +35,8 @@ pub(super) struct Origin {
     pub(super) group: Arc<str>,
     /// `errors.deadletterqueue.copy.record.enable`.
     pub(super) copies: bool,
+    /// Whether the partition has another replica, from which a corrupt batch can be repaired.
+    pub(super) is_replicated: bool,
     /// Whether the dead letter topic is compacted, and so rejects a letter without a key.
     pub(super) needs_keys: bool,
     /// The timestamp of the letters. With that of an old job, retention could delete its letter at once.
@@ -146,6 +148,16 @@ impl Origin {
         builder.append(self.now_ms, key, value, &own.chain(added).collect::<Vec<_>>());
     }
 
+    /// Asks for a repair of the batch at `offset`. Fails if its letters must wait for that: a job whose letter has no
+    /// content can never be redriven.
+    fn report_corruption(&self, offset: Offset) -> Result<(), String> {
+        self.replica.suspect_batch(offset);
+        if self.copies && self.is_replicated {
+            return Err(format!("the batch at offset {offset} is corrupt, and waits for its repair"));
+        }
+        Ok(())
+    }
+
     fn is_in_circle(&self, job: &Record<'_>) -> bool {
         job.headers.iter().filter(names_group).count() >= MAX_FORWARDS && self.replica.settings().accepts_dead_letters
     }
@@ -206,7 +218,7 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
                         state,
                         batch: format!("{producer_id}:{producer_epoch}:{base_sequence}"),
                     });
-                    return Ok(self.add_batch(&batch));
+                    return self.add_batch(&batch, offset);
                 }
                 Err(_) if fetched.records.is_empty() => DELETED,
                 Err(_) => CORRUPT,
@@ -217,27 +229,34 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
             }
             Err(error) => return Err(format!("cannot read offset {offset}: {error}")),
         };
+        if reason == CORRUPT {
+            self.origin.report_corruption(offset)?;
+        }
         self.omit_below(offset + 1, reason);
         Ok(0)
     }
 
-    fn add_batch(&mut self, batch: &Batch<'_>) -> usize {
+    fn add_batch(&mut self, batch: &Batch<'_>, read_at: Offset) -> Result<usize, String> {
         let header = batch.header;
         if batch.bytes.len() > self.max_bytes {
             self.is_full = true;
-            return 0;
+            return Ok(0);
         }
-        let opened = batch.verify().and_then(|()| self.batches.open(self.origin.replica.key(), batch, self.max_bytes));
+        let verified = batch.verify();
+        if verified.is_err() {
+            self.origin.report_corruption(read_at)?;
+        }
+        let opened = verified.and_then(|()| self.batches.open(self.origin.replica.key(), batch, self.max_bytes));
         if matches!(opened, Err(BatchError::Decompress(DecompressError::TooLarge { .. })))
             && self.max_bytes < MAX_DECOMPRESSED_BYTES
         {
             self.is_full = true;
-            return 0;
+            return Ok(0);
         }
         let (Ok(OpenedBatch { records, cost_bytes }), Ok(compression)) = (opened, header.compression()) else {
             // The header may be wrong too, so it does not decide about further offsets.
             self.add(Err(CORRUPT), Compression::None);
-            return batch.bytes.len();
+            return Ok(batch.bytes.len());
         };
         for job in records.iter().map_while(Result::ok) {
             let offset = header.base_offset.saturating_add(job.offset_delta.into());
@@ -254,7 +273,7 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
             }
         }
         self.omit_below(header.next_offset(), DELETED);
-        cost_bytes.max(batch.bytes.len())
+        Ok(cost_bytes.max(batch.bytes.len()))
     }
 
     fn omit_below(&mut self, end: Offset, reason: &str) {
