@@ -60,6 +60,11 @@ pub enum OwnershipError {
     },
 }
 
+/// Whether a person has confirmed that the resource may take over its topic or connector.
+pub(crate) fn may_adopt(resource: &impl Resource) -> bool {
+    resource.annotations().get(names::ADOPT_ANNOTATION).is_some_and(|value| value == "true")
+}
+
 /// Whether the owner with this uid controls the object.
 pub fn is_controlled_by(object: &impl Resource, owner: Option<&str>) -> bool {
     controller(object).is_some_and(|reference| Some(reference.uid.as_str()) == owner)

@@ -14,6 +14,7 @@ use super::workers::ObservedConnector;
 use crate::cluster::reference::{self, Claim};
 use crate::conditions;
 use crate::failure::{NAME_TAKEN, PhaseFailure};
+use crate::ownership::may_adopt;
 
 /// The setting that marks a connector.
 pub(super) const MARKER: &str = "odradek.owner";
@@ -84,7 +85,7 @@ pub fn check_existing(resource: &Connector, observed: &ObservedConnector) -> Res
         return Err(PhaseFailure { reason: "SettingsUnreadable", message, stalled: false });
     }
     let is_marked = observed.setting(MARKER).and_then(|marker| marker.rsplit('/').next()) == Some(name);
-    let adopts = resource.annotations().get(ADOPT_ANNOTATION).is_some_and(|value| value == "true");
+    let adopts = may_adopt(resource);
     if is_marked || adopts || is_established(resource) {
         return Ok(());
     }

@@ -13,6 +13,7 @@ use odradek_crds::names::{ADOPT_ANNOTATION, CONFLICT_LABEL};
 use super::status::TopicOutcome;
 use super::validate::ValidatedTopic;
 use crate::kafka::TopicView;
+use crate::ownership::may_adopt;
 
 /// The outcome for a Topic whose takeover needs a person's confirmation. `is_managed` says whether its status has the topic's id.
 pub(super) fn refusal(
@@ -22,7 +23,7 @@ pub(super) fn refusal(
     is_managed: bool,
 ) -> Option<TopicOutcome> {
     let is_contested = topic.labels().contains_key(CONFLICT_LABEL) || (valid.has_rival && !is_managed);
-    if !is_contested || topic.annotations().get(ADOPT_ANNOTATION).is_some_and(|value| value == "true") {
+    if !is_contested || may_adopt(topic) {
         return None;
     }
     let setting = deleting_setting(&valid.new.config, &view.config)?;
