@@ -16,7 +16,7 @@ use odradek_crds::names::CONFLICT_LABEL;
 use odradek_plan::cluster::reference::{self, Claim, ClusterState, ReferencedCluster};
 use odradek_plan::failure::ValidationError;
 use odradek_plan::managed::limits;
-use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome};
+use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome, WOULD_DELETE_RECORDS};
 use odradek_plan::managed::resource::{ManagedResource, claim, cluster_key, is_same_object};
 use odradek_plan::managed::settings::is_shortened;
 use odradek_plan::managed::signature::takes_over;
@@ -141,6 +141,8 @@ async fn sync_conflict_label<K: Reconcile>(
 ) -> Result<(), CallError> {
     let has_lost = match outcome {
         Outcome::Invalid(errors) if errors.iter().any(|error| error.reason == K::CONFLICT) => true,
+        // The refusal must still hold after the rival is deleted.
+        Outcome::Rejected { reason: WOULD_DELETE_RECORDS, .. } => true,
         Outcome::Applied(_) => false,
         _ => return Ok(()),
     };

@@ -302,6 +302,10 @@ async fn a_restored_loser_deletes_no_records(test: &TestEnvironment) {
         test.kafka.put_topic(&test.namespace, "c", name, view);
         let retention = || test.kafka.topic_of(&test.namespace, "c", name).unwrap().config.remove("retention.ms");
         let edit = async |patch| topics.patch(name, &params, &Patch::Merge(patch)).await.unwrap();
+        let until_labelled = async |name: &str| {
+            let labelled = ListParams::default().labels(names::CONFLICT_LABEL).fields(&format!("metadata.name={name}"));
+            until_all("Topics are labelled", 1, async || topics.list(&labelled).await.unwrap().items.len()).await;
+        };
         test.create::<Topic>(&topic(name, "  paused: true\n  config: {retention.ms: 1000}\n")).await;
         until_cached(test, &test.context.topics, name).await;
         if has_label {
@@ -309,9 +313,12 @@ async fn a_restored_loser_deletes_no_records(test: &TestEnvironment) {
         } else {
             test.create::<Topic>(&topic("owner", &format!("  topicName: {name}\n"))).await;
             wait(test, "owner", "Stalled", "True/TopicConflict").await;
+            until_labelled("owner").await;
         }
         edit(json!({"spec": {"paused": false}})).await;
         wait(test, name, "Stalled", "True/WouldDeleteRecords").await;
+        // The label keeps the refusal in place without a rival, as the first case shows.
+        until_labelled(name).await;
         assert_eq!(retention(), None);
         edit(json!({"metadata": {"annotations": {names::ADOPT_ANNOTATION: "true"}}})).await;
         wait(test, name, "Ready", "True/Reconciled").await;

@@ -13,6 +13,7 @@ use odradek_crds::names::{ADOPT_ANNOTATION, CONFLICT_LABEL};
 use super::status::TopicOutcome;
 use super::validate::ValidatedTopic;
 use crate::kafka::TopicView;
+use crate::managed::outcome::WOULD_DELETE_RECORDS;
 use crate::ownership::may_adopt;
 
 /// The outcome for a Topic whose takeover needs a person's confirmation. `is_managed` says whether its status has the topic's id.
@@ -34,7 +35,7 @@ pub(super) fn refusal(
          keep the current value in spec.config, or confirm the change with the annotation {ADOPT_ANNOTATION}=true",
         valid.new.name
     );
-    Some(TopicOutcome::Rejected { reason: "WouldDeleteRecords", message })
+    Some(TopicOutcome::Rejected { reason: WOULD_DELETE_RECORDS, message })
 }
 
 /// A setting whose change could delete records. The brokers' defaults are unknown here, so they could have any value.
