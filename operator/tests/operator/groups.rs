@@ -232,4 +232,8 @@ async fn a_team_gets_a_queue_only_for_its_own_topics(test: &TestEnvironment) {
     wait(&team, "q-workers", READY).await;
     assert_eq!(test.kafka.with_group(HOME, "c", "q-workers", |group| group.queue_topics.clone()), ["q-jobs"]);
     assert_eq!(settings(test, "q-workers"), json!({RESET: "earliest"}));
+    // The queue remains, so it keeps the setting by which the limits count it.
+    edit(&team, "q-workers", json!({"queueTopics": null})).await.unwrap();
+    wait(&team, "q-workers", READY).await;
+    assert_eq!(settings(test, "q-workers"), json!({RESET: "earliest"}));
 }

@@ -7,6 +7,18 @@ use super::status::GroupState;
 use crate::kafka::{ClusterKey, Kafka, KafkaError};
 use crate::managed::outcome::{CREATED, KafkaChange};
 
+/// The setting that decides where a queue starts to read a partition.
+pub(super) const OFFSET_RESET: &str = "share.auto.offset.reset";
+
+/// Whether the group is a queue for at least one topic.
+pub(super) async fn exists(name: &str, cluster: &ClusterKey, kafka: &dyn Kafka) -> Result<bool, KafkaError> {
+    match kafka.queue_topics(cluster, name).await {
+        // For example, the group has another type.
+        Err(KafkaError::Refused { retriable: false, .. }) => Ok(false),
+        topics => Ok(!topics?.is_empty()),
+    }
+}
+
 /// Gives the group state for the topics that lack it. Fails only if the brokers are unreachable: after any other error the
 /// status must still record that the settings are applied.
 pub(super) async fn create(

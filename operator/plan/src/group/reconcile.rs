@@ -69,6 +69,10 @@ async fn apply(
     if group.fields().id != Some(name) && !unlisted.is_empty() {
         return Ok(settings::not_listed(group, &unlisted));
     }
+    // Without this setting, a queue could skip jobs in a partition that it has not started, and `limits.groups` would not count it.
+    if update.get(queue::OFFSET_RESET) == Some(&None) && queue::exists(name, &valid.cluster, kafka).await? {
+        update.remove(queue::OFFSET_RESET);
+    }
     // The brokers refuse a whole request for its dead letter topic. `share.auto.offset.reset` must not wait for that topic, since
     // the first worker fixes the start of the group.
     let postponed = valid.dead_letter_topic().and_then(|_| update.remove_entry(DEAD_LETTER_TOPIC));

@@ -8,6 +8,7 @@ use kube_core::ResourceExt;
 use odradek_crds::Group;
 use odradek_model::DEAD_LETTER_TOPIC;
 
+use super::queue::OFFSET_RESET;
 use crate::cluster::reference::{self, ClusterState, NameKind};
 use crate::cluster::settings;
 use crate::failure::ValidationError;
@@ -49,7 +50,7 @@ pub fn validate(
     });
     if !group.spec.queue_topics.is_empty() {
         // Otherwise the queue would lack the jobs that producers write before the operator has created it.
-        config.entry("share.auto.offset.reset".to_owned()).or_insert_with(|| "earliest".to_owned());
+        config.entry(OFFSET_RESET.to_owned()).or_insert_with(|| "earliest".to_owned());
         errors.extend(check_queue_topics(group, cluster).err());
     }
     if !errors.is_empty() {
