@@ -16,8 +16,8 @@ use odradek_crds::names::CONFLICT_LABEL;
 use odradek_plan::cluster::reference::{self, Claim, ClusterState, ReferencedCluster};
 use odradek_plan::failure::ValidationError;
 use odradek_plan::managed::limits;
-use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome, WOULD_DELETE_RECORDS};
-use odradek_plan::managed::resource::{ManagedResource, claim, cluster_key, is_same_object};
+use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome};
+use odradek_plan::managed::resource::{ManagedResource, WOULD_DELETE_RECORDS, claim, cluster_key, is_same_object};
 use odradek_plan::managed::settings::is_shortened;
 use odradek_plan::managed::signature::takes_over;
 use odradek_plan::pause::Observation;
@@ -133,7 +133,7 @@ pub(crate) async fn reconcile<K: Reconcile>(
 }
 
 /// Labels the loser of a conflict until it manages the object. After a restore without statuses, it could otherwise win
-/// against the owner, and apply a retention that deletes the owner's records.
+/// against the owner, and apply a retention that deletes the owner's records. The value is the uid, which a restore changes.
 async fn sync_conflict_label<K: Reconcile>(
     resource: &K,
     outcome: &Outcome<K::State>,
@@ -149,7 +149,8 @@ async fn sync_conflict_label<K: Reconcile>(
     if is_shortened(resource) || has_lost == resource.labels().contains_key(CONFLICT_LABEL) {
         return Ok(());
     }
-    let patch = json!({"metadata": {"uid": resource.uid(), "labels": {CONFLICT_LABEL: has_lost.then_some("true")}}});
+    let patch =
+        json!({"metadata": {"uid": resource.uid(), "labels": {CONFLICT_LABEL: resource.uid().filter(|_| has_lost)}}});
     let (name, params) = (resource.name_any(), PatchParams::default());
     let written =
         with_timeout(format!("label {} {name}", K::KIND), api.patch(&name, &params, &Patch::Merge(patch))).await;

@@ -285,7 +285,7 @@ async fn the_older_of_two_conflicting_topics_wins(test: &TestEnvironment) {
     assert!(test.kafka.topic_of(&test.namespace, "c", "shared").is_some());
 
     // When the older one is deleted, the younger one manages the topic.
-    test.create::<Topic>(&topic("third", "  topicName: shared\n")).await;
+    test.create::<Topic>(&topic("third", "  topicName: shared\n  deletionPolicy: Delete\n")).await;
     wait(test, "third", "Stalled", "True/TopicConflict").await;
     let losers = ListParams::default().labels(names::CONFLICT_LABEL);
     until_all("losers are labelled", 1, async || test.api::<Topic>().list(&losers).await.unwrap().items.len()).await;
@@ -324,6 +324,15 @@ async fn a_restored_loser_deletes_no_records(test: &TestEnvironment) {
         wait(test, name, "Ready", "True/Reconciled").await;
         assert_eq!(retention().as_deref(), Some("1000"));
     }
+    let view = TopicView { id: "kept".into(), partitions: 1, replicas: 1, ..TopicView::default() };
+    test.kafka.put_topic(&test.namespace, "c", "kept", view);
+    test.create::<Topic>(&topic("kept", "  paused: true\n  deletionPolicy: Delete\n")).await;
+    let restored = json!({"metadata": {"labels": {names::CONFLICT_LABEL: "earlier-uid"}}, "spec": {"paused": false}});
+    topics.patch("kept", &params, &Patch::Merge(restored)).await.unwrap();
+    wait(test, "kept", "Stalled", "True/WouldDeleteRecords").await;
+    topics.delete("kept", &DeleteParams::default()).await.unwrap();
+    until_deleted(test, "kept").await;
+    assert!(test.kafka.topic_of(&test.namespace, "c", "kept").is_some());
 }
 
 async fn deletion_follows_the_policy(test: &TestEnvironment) {

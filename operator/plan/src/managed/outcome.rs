@@ -21,9 +21,6 @@ pub struct KafkaChange {
 /// Reason of the change that creates an object.
 pub const CREATED: &str = "Created";
 
-/// Reason if a Topic needs a confirmation to take over its topic after a conflict.
-pub const WOULD_DELETE_RECORDS: &str = "WouldDeleteRecords";
-
 /// Reason while a deletion waits for a successor with a mistake. A condition of this type records when that wait began.
 pub(super) const POSSIBLE_SUCCESSOR: &str = "PossibleSuccessor";
 

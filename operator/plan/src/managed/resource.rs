@@ -17,6 +17,9 @@ use crate::failure::ValidationError;
 use crate::kafka::{ClusterKey, Kafka, KafkaFuture};
 use crate::{conditions, summary};
 
+/// Reason if a Topic needs a confirmation to take over its topic after a conflict.
+pub const WOULD_DELETE_RECORDS: &str = "WouldDeleteRecords";
+
 /// A Topic or a Group.
 pub trait ManagedResource:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + Sync + 'static
@@ -195,7 +198,9 @@ pub fn claim<K: ManagedResource>(resource: &K) -> Claim {
         return if resource.labels().contains_key(names::CONFLICT_LABEL) { Claim::Loser } else { Claim::Candidate };
     };
     match conditions::find(conditions, "Stalled").map(|stalled| stalled.reason.as_str()) {
-        Some(reason) if reason == K::CONFLICT || reference::is_access_error(reason) => Claim::FormerOwner,
+        Some(reason) if [K::CONFLICT, WOULD_DELETE_RECORDS].contains(&reason) || reference::is_access_error(reason) => {
+            Claim::FormerOwner
+        }
         _ => Claim::Owner,
     }
 }

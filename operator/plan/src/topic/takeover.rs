@@ -2,18 +2,18 @@
 //! Keeps a Topic from deleting records when it takes over a topic that another Topic claims, or has claimed. Does no I/O.
 //!
 //! After a restore from a backup or from Git, no status says which of two Topics was the owner, and one of them may not be back
-//! yet. The wrong one can therefore win. That can be corrected later, unless its retention has deleted the owner's records.
+//! yet. The wrong one can therefore win. That can be corrected later, unless it has deleted the owner's records.
 
 use std::collections::BTreeMap;
 
 use kube_core::ResourceExt;
-use odradek_crds::Topic;
 use odradek_crds::names::{ADOPT_ANNOTATION, CONFLICT_LABEL};
+use odradek_crds::{DeletionPolicy, Topic};
 
 use super::status::TopicOutcome;
 use super::validate::ValidatedTopic;
 use crate::kafka::TopicView;
-use crate::managed::outcome::WOULD_DELETE_RECORDS;
+use crate::managed::resource::WOULD_DELETE_RECORDS;
 use crate::ownership::may_adopt;
 
 /// The outcome for a Topic whose takeover needs a person's confirmation. `is_managed` says whether its status has the topic's id.
@@ -26,6 +26,17 @@ pub(super) fn refusal(
     let is_contested = topic.labels().contains_key(CONFLICT_LABEL) || (valid.has_rival && !is_managed);
     if !is_contested || may_adopt(topic) {
         return None;
+    }
+    // The label has the uid of the Topic that lost. If that is this Topic, it has seen the owner go, as in an ordinary move.
+    let is_restored = topic.labels().get(CONFLICT_LABEL).is_some_and(|uid| Some(uid) != topic.metadata.uid.as_ref());
+    if is_restored && topic.deletion_policy() == DeletionPolicy::Delete {
+        let message = format!(
+            "another Topic managed topic {} before this Topic was restored, and with spec.deletionPolicy Delete this one could \
+             delete its records; restore the other Topic, set the policy to Retain, or confirm the takeover with the annotation \
+             {ADOPT_ANNOTATION}=true",
+            valid.new.name
+        );
+        return Some(TopicOutcome::Rejected { reason: WOULD_DELETE_RECORDS, message });
     }
     let setting = deleting_setting(&valid.new.config, &view.config)?;
     let [current, wanted] =

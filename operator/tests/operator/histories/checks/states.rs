@@ -57,7 +57,7 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
     };
     let mut states = vec![applied];
     states.extend(limits::lacks_room(now, member).then_some("LimitExceeded"));
-    states.extend(would_shorten_retention(now, member).then_some("WouldDeleteRecords"));
+    states.extend(could_delete_records(now, member).then_some("WouldDeleteRecords"));
     if WORKING.contains(&applied) {
         // A history is shorter than the five minutes in which a new CA reaches the brokers.
         let step = text(&resources.cluster["metadata"]["annotations"]["odradek.dev/replace-clients-ca"]);
@@ -68,15 +68,19 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
     states
 }
 
-/// Whether this Topic is or was in a conflict, and its `retention.ms` is lower than the current value in Kafka.
-fn would_shorten_retention(now: &Snapshot, member: &Value) -> bool {
+/// Whether this Topic is or was in a conflict, and its `retention.ms` is lower than the current value in Kafka. A restored
+/// loser with the policy `Delete` counts too.
+fn could_delete_records(now: &Snapshot, member: &Value) -> bool {
     let (kind, name) = subject(member);
     let namesakes = now.resources.members.iter().filter(|other| subject(other) == (kind, name)).count();
-    let is_contested = namesakes > 1 || !member["metadata"]["labels"]["odradek.dev/conflict"].is_null();
+    let label = &member["metadata"]["labels"]["odradek.dev/conflict"];
+    let is_contested = namesakes > 1 || !label.is_null();
+    let is_restored = !label.is_null() && *label != member["metadata"]["uid"];
     let wanted = text(&member["spec"]["config"][TOPIC_SETTING]).parse::<u64>().ok();
     kind == Kind::Topic
         && is_contested
-        && wanted < now.kafka.get(kind, name).and_then(|topic| topic.setting.parse().ok())
+        && (wanted < now.kafka.get(kind, name).and_then(|topic| topic.setting.parse().ok())
+            || (is_restored && member["spec"]["deletionPolicy"] == "Delete"))
 }
 
 pub(super) fn check_member(now: &Snapshot, member: &Value) -> Result<()> {
