@@ -208,25 +208,23 @@ async fn manage(
     let (mut awaits_trust, mut pending) = (false, None);
     let (mut secret, mut certificate_expires_at) = (Some(user.name_any()), None);
     if let Some(mechanism) = desired.mechanism {
-        let live = own_secret::read(user, context).await?;
+        let mut live = own_secret::read(user, context).await?;
         let credential = password::determine(user, live.as_ref(), context).await?;
         let proof = Proof::Password(&credential.password, mechanism);
         pending = listener_choice::choose(user, &proof, cluster, live.as_ref()).awaited;
-        let write = write_secret(user, proof, credential.annotations(), cluster, live.as_ref(), context);
         let present = live.as_ref().and_then(|live| text_of(live, client_files::PASSWORD));
         if validate::is_managed_as(user, &desired.name) && present.as_ref() != Some(&credential.password) {
             // During an outage the Secret keeps the password that works.
             alter(user, valid, None, context).await?;
-            written = Ok(write.await?);
-            // Unlike other outages, this one ends `Ready`.
-            view = alter(user, valid, Some(&credential), context).await.map_err(|error| UserOutcome::Retrying {
-                reason: "PasswordPending",
-                message: format!("the Secret contains a new password that is not set on the brokers yet: {error}"),
-            })?;
+            let (proof, mut marked) = (Proof::Password(&credential.password, mechanism), credential.annotations());
+            marked.insert(password::PENDING_ANNOTATION.to_owned(), credential.salt.clone());
+            write_secret(user, proof, marked, cluster, live.as_ref(), context).await?;
+            view = alter(user, valid, Some(&credential), context).await.map_err(|error| password::pending(&error))?;
+            live = own_secret::read(user, context).await?;
         } else {
             view = alter(user, valid, Some(&credential), context).await?;
-            written = write.await;
         }
+        written = write_secret(user, proof, credential.annotations(), cluster, live.as_ref(), context).await;
     } else if user.spec.authentication.type_ == AuthenticationType::Tls {
         let live = own_secret::read(user, context).await?;
         let signed;
@@ -284,7 +282,7 @@ async fn observe(
 }
 
 /// Renews the certificates in the Secret of a paused or invalid User, its own and those that it trusts, and reports a missing Secret.
-/// Returns the Secret as it was before.
+/// Also completes an interrupted change of the password. Returns the Secret as it was before the renewal.
 async fn renew_certificates(
     user: &User,
     cluster: &ClusterState,
@@ -301,6 +299,7 @@ async fn renew_certificates(
         );
         return Err(UserOutcome::Rejected { reason: "SecretMissing", message });
     };
+    let live = Box::pin(password::complete_change(user, live, context)).await?;
     let lacks_authority = |proof: &Proof<'_>| {
         let listener = listener_choice::choose(user, proof, cluster, Some(&live)).listener;
         listener.is_some_and(|listener| client_files::has_other_authority(&live, &listener))

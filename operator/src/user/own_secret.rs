@@ -51,7 +51,7 @@ pub(super) async fn remove_obsolete_files(
 }
 
 /// Applies a merge patch, unless the Secret has changed.
-async fn patch(live: &Secret, mut patch: Value, context: &Context) -> Result<Secret, UserOutcome> {
+pub(super) async fn patch(live: &Secret, mut patch: Value, context: &Context) -> Result<Secret, UserOutcome> {
     patch["metadata"]["resourceVersion"] = json!(live.resource_version());
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &live.namespace().unwrap_or_default());
     let (name, params, patch) = (live.name_any(), PatchParams::default(), Patch::Merge(patch));

@@ -53,6 +53,7 @@ async fn users() {
     scenario!(a_user_without_a_password_needs_no_secret(&test));
     scenario!(a_certificate_is_signed_and_replaced_on_request(&test));
     scenario!(the_brokers_get_no_password_that_the_secret_lacks(&test));
+    scenario!(a_pause_completes_an_interrupted_change_of_the_password(&test));
     scenario!(a_restored_secret_loses_the_files_of_another_type(&test));
     scenario!(a_user_waits_until_the_brokers_serve_its_listener(&test));
     scenario!(a_paused_user_trusts_a_new_cluster_ca(&test));
@@ -212,6 +213,23 @@ async fn the_brokers_get_no_password_that_the_secret_lacks(test: &TestEnvironmen
     wait(test, "refused", ("Stalled", "True/Rejected")).await;
     assert_eq!(in_kafka(test, "refused").unwrap().password(), password(test, "refused").await);
     delete(test, "refused", "refused").await;
+}
+
+async fn a_pause_completes_an_interrupted_change_of_the_password(test: &TestEnvironment) {
+    test.create::<User>(&scram("halfway", "")).await;
+    wait(test, "halfway", DONE).await;
+    let before = password(test, "halfway").await;
+    test.kafka.drop_passwords(true);
+    annotate(test, "halfway", names::ROTATE_ANNOTATION, "1").await;
+    until("the Secret has a new password", async || (password(test, "halfway").await != before).then_some(())).await;
+    edit(test, "halfway", json!({"spec": {"paused": true}})).await;
+    wait(test, "halfway", ("Ready", "False/PasswordPending")).await;
+    test.kafka.drop_passwords(false);
+    wait(test, "halfway", ("Paused", "True/SpecPaused")).await;
+    assert_eq!(in_kafka(test, "halfway").unwrap().password(), password(test, "halfway").await);
+    let secret = test.api::<Secret>().get("halfway").await.unwrap();
+    assert!(!secret.annotations().contains_key("odradek.dev/password-pending"));
+    delete(test, "halfway", "halfway").await;
 }
 
 async fn a_restored_secret_loses_the_files_of_another_type(test: &TestEnvironment) {

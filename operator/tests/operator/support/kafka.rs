@@ -30,6 +30,7 @@ struct FakeState {
     layouts: HashMap<ClusterKey, Layout>,
     findings: HashMap<ClusterKey, LogDirFindings>,
     users: HashMap<(ClusterKey, String), users::FakeUser>,
+    drops_passwords: bool,
     groups: HashMap<(ClusterKey, String), groups::FakeGroup>,
     creations: u32,
     deletions: u32,

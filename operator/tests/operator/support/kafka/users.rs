@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_plan::kafka::users::{KafkaUsers, ScramPassword, UserChanges, UserView};
-use odradek_plan::kafka::{ClusterKey, KafkaFuture};
+use odradek_plan::kafka::{ClusterKey, KafkaError, KafkaFuture};
 use odradek_security::acl::Acl;
 use odradek_security::quota::{QuotaKey, QuotaValue};
 use odradek_security::sasl::ScramMechanism;
@@ -30,6 +30,11 @@ impl FakeUser {
 impl FakeKafka {
     pub(crate) fn user_of(&self, namespace: &str, cluster: &str, name: &str) -> Option<FakeUser> {
         self.state.lock().unwrap().users.get(&(key(namespace, cluster), name.into())).cloned()
+    }
+
+    /// Whether requests that set a password fail.
+    pub(crate) fn drop_passwords(&self, drops: bool) {
+        self.state.lock().unwrap().drops_passwords = drops;
     }
 
     pub(crate) fn put_user(&self, namespace: &str, cluster: &str, name: &str, user: FakeUser) {
@@ -58,6 +63,12 @@ impl KafkaUsers for FakeKafka {
         changes: &'a UserChanges,
     ) -> KafkaFuture<'a, ()> {
         Box::pin(async move {
+            if changes.password.is_some() && self.state.lock().unwrap().drops_passwords {
+                return Err(KafkaError::Unreachable {
+                    address: "played:9090".into(),
+                    reason: "connection reset".into(),
+                });
+            }
             self.reached(cluster, |state| {
                 let key = (cluster.clone(), name.to_owned());
                 let user = state.users.entry(key.clone()).or_default();
