@@ -385,6 +385,8 @@ fn api_server_command(
         let log = workspace.folder("logs")?.join(rights::AUDIT_LOG);
         arguments.push(format!("--audit-policy-file={}", file("audit-policy.yaml", rights::AUDIT_POLICY)?));
         arguments.push(format!("--audit-log-path={}", log.display()));
+        // By default the log is rotated at 100 MB, and the rights that earlier scenarios have used would then look unused.
+        arguments.push("--audit-log-maxsize=10000".to_owned());
     } else {
         // No controller creates the default service accounts, and no pod needs one.
         arguments.push("--disable-admission-plugins=ServiceAccount".to_owned());
