@@ -8,8 +8,8 @@ use std::hash::{BuildHasher, RandomState};
 use odradek_model::{MonotonicTime, TopicIdPartition};
 use parking_lot::Mutex;
 
-/// The limit for each partition, so that the letters of one queue cannot displace those of another. A retry comes within
-/// 2 s, so this covers 2,000 batches a second, in 64 KiB. Beyond that, a letter may be written twice.
+/// Maximum number of fingerprints for each partition, so that a busy queue cannot evict another queue's fingerprints. A retry
+/// comes within 2 s, so this covers 2,000 batches a second, in 64 KiB. Beyond that, a letter may be written twice.
 const MAX_BATCHES: usize = 4096;
 /// A sender starts retries for 5 s, and waits up to 5 s for the last one.
 const LIFETIME_MS: i64 = 10_000;
