@@ -10,6 +10,7 @@
 //! - [`client`] calls a share coordinator or the leader of a share partition, on this broker or another one.
 //! - `calls` carries these calls between brokers and answers them.
 //! - `batch_cache`, `letter_limits` and `letter_target` limit the work that clients leave behind.
+//! - `stalls` holds jobs back while this broker may have been replaced.
 mod appended_letters;
 mod batch_cache;
 pub(crate) mod calls;
@@ -20,6 +21,7 @@ mod letter_limits;
 mod letter_target;
 mod log_epochs;
 mod shards;
+mod stalls;
 
 use std::sync::Arc;
 
@@ -44,6 +46,7 @@ use self::appended_letters::AppendedLetters;
 use self::batch_cache::BatchCache;
 use self::letter_limits::LetterLimits;
 use self::shards::Shards;
+use self::stalls::Stalls;
 use crate::client_quotas::ClientQuotas;
 use crate::consumer_lag::ConsumerLag;
 use crate::metrics::Metrics;
@@ -78,6 +81,7 @@ pub struct Queues {
     letter_limits: LetterLimits,
     appended_letters: AppendedLetters,
     pub(crate) batches: BatchCache,
+    pub(crate) stalls: Arc<Stalls>,
     settings: Arc<BrokerSettings>,
     replicas: Arc<Replicas>,
     groups: Arc<GroupCoordinators>,
@@ -141,6 +145,7 @@ impl Queues {
             letter_limits: LetterLimits::new(2 * MAX_LETTER_BYTES),
             // A sixteenth of the memory limit, like the largest decompressed batch.
             batches: BatchCache::new(parts.memory_bytes / 4),
+            stalls: Arc::new(Stalls::new(Arc::clone(&parts.replicas))),
             settings: parts.settings,
             replicas: parts.replicas,
             groups: parts.groups,
@@ -163,6 +168,8 @@ impl Queues {
     pub fn spawn_tasks(self: &Arc<Self>, runtime: &Handle, tasks: &TaskTracker, stopping: &CancellationToken) {
         let Some((queue, jobs)) = self.receivers.lock().take() else { return };
         leader::spawn_tasks(self, runtime, tasks, stopping);
+        let tick = until(stopping.clone(), Arc::clone(&self.stalls).run());
+        self.failure.spawn(runtime, "detection of stalls", tasks.track_future(tick));
         let carry = until(stopping.clone(), calls::lanes::run(Arc::clone(self), queue));
         self.failure.spawn(runtime, "calls for share groups", tasks.track_future(carry));
         let change = until(stopping.clone(), calls::group_jobs::run(Arc::clone(self), jobs));

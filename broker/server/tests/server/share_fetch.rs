@@ -411,6 +411,27 @@ async fn a_reassignment_that_keeps_the_leader_keeps_the_locks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_has_stalled_delivers_only_if_it_was_not_replaced() {
+    let cluster = replicated_cluster::Cluster::without_fetch_timeouts();
+    assert_eq!(cluster.produce(0, "first", -1).await, 0);
+    let mut a = start_group(&cluster, EpochOffset::EARLIEST).await;
+    assert_eq!(a.take().await, [(0, 0, 1)]);
+    assert_eq!(cluster.produce(0, "second", -1).await, 0);
+    cluster.clocks[0].advance(1_000);
+    assert_eq!(acquired(&a.fetch(4_000).await), [(1, 1, 1)]);
+    assert_eq!(a.acknowledge(0, 1, Accept).await, ErrorCode::None);
+
+    assert_eq!(cluster.produce(0, "third", -1).await, 0);
+    cluster.isolate(0);
+    cluster.set_state(0, BrokerState::Fenced);
+    // The old leader reaches the others again, but lacks the new metadata.
+    cluster.shared.isolated.lock().unwrap().clear();
+    cluster.clocks[0].advance(1_000);
+    assert_eq!(acquired(&a.fetch(300).await), []);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_asks_the_brokers_in_turn_is_soon_sent_on() {
     let cluster = replicated_cluster::Cluster::new(&[0, 1]);
     let mut a = start_group(&cluster, EpochOffset::EARLIEST).await;

@@ -226,6 +226,11 @@ impl Pass<'_> {
             *missing = if found.next_offset < bounds.end { 0 } else { missing.saturating_sub(found.read_bytes) };
             return Ok(());
         }
+        // Checked after the read, since the broker can also stall during it.
+        if !broker.queues.stalls.may_deliver(&read.log.replica, bounds.leader_epoch) {
+            self.next = self.next.max(Next::Pause);
+            return Ok(());
+        }
         let acquired =
             session.driver().call(|leader, now| leader.acquire(session.id, &key, &found.offer, &mut self.demand, now));
         if acquired.is_empty() {
