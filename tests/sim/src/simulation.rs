@@ -55,6 +55,8 @@ struct ProcessState {
     incarnation: u64,
     is_running: bool,
     paused_until: u64,
+    /// The length of the last pause.
+    pause_ms: u64,
     /// When the process gets its next tick.
     wake_at: u64,
 }
@@ -214,10 +216,17 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
         self.is_running(broker) && self.processes[broker].paused_until <= self.now
     }
 
+    /// The length of the pause from which the broker resumes at this moment, or 0.
+    pub(crate) fn ended_pause_ms(&self, broker: usize) -> u64 {
+        let state = &self.processes[broker];
+        if state.paused_until == self.now { state.pause_ms } else { 0 }
+    }
+
     pub(crate) fn start_process(&mut self, broker: usize) -> ProcessId {
         self.trace(|| format!("start {broker}"));
         let incarnation = self.processes[broker].incarnation + 1;
-        self.processes[broker] = ProcessState { incarnation, is_running: true, paused_until: 0, wake_at: u64::MAX };
+        self.processes[broker] =
+            ProcessState { incarnation, is_running: true, paused_until: 0, pause_ms: 0, wake_at: u64::MAX };
         self.process(broker)
     }
 
@@ -240,6 +249,7 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
             self.trace(|| format!("pause {broker} until {until}"));
             self.tally.note(Happening::ProcessPaused);
             self.processes[broker].paused_until = until;
+            self.processes[broker].pause_ms = until.saturating_sub(self.now);
         }
     }
 

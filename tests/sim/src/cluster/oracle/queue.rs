@@ -23,6 +23,9 @@ use crate::cluster::record::Job;
 use crate::simulation::ProcessId;
 use crate::{Happening, Tally, Violation, ViolationKind};
 
+/// A broker must notice a pause of this length.
+const NOTICED_PAUSE_MS: u64 = 1_000;
+
 /// The offset and the leader epoch of a job, and the state epoch, since a reset lets the job start again.
 type JobId = (Offset, LeaderEpoch, StateEpoch);
 
@@ -33,6 +36,8 @@ pub(in crate::cluster) struct Exchange {
     pub(in crate::cluster) worker: WorkerId,
     pub(in crate::cluster) now: u64,
     pub(in crate::cluster) wall_ms: Timestamp,
+    /// The length of the pause from which the broker resumes at this moment, or 0.
+    pub(in crate::cluster) ended_pause_ms: u64,
 }
 
 /// The last delivery of an offset by one broker.
@@ -221,6 +226,11 @@ impl QueueChecker {
             (ViolationKind::ForeignJobDelivered, "lies before the group's start")
         } else if history.finished.as_ref().is_some_and(is_known) {
             (ViolationKind::FinishedJobRedelivered, "comes back after its acknowledgement was confirmed")
+        } else if lock.given.ended_pause_ms >= NOTICED_PAUSE_MS
+            && lock.leader_epoch >= self.unclean_epoch
+            && history.finished.is_some_and(|finished| self.is_kept(&finished))
+        {
+            (ViolationKind::FinishedJobRedelivered, "comes back from a deposed leader that resumes from a pause")
         } else if held.is_some_and(|held| now < held.deadline) {
             (ViolationKind::JobHasTwoOwners, "is delivered while its lock lasts and its leader stays")
         } else if self.profile.has_delays && lock.count == 1 && job.content.is_some_and(|(_, due)| wall_ms < due) {

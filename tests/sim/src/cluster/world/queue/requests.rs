@@ -43,7 +43,13 @@ impl World {
     fn exchange(&self, broker: usize, worker: WorkerId) -> Exchange {
         let now = self.sim.now;
         let wall_ms = self.machines[broker].process.as_ref().map_or(0, |process| process.wall_ms(now));
-        Exchange { process: self.sim.process(broker), worker, now, wall_ms }
+        Exchange {
+            process: self.sim.process(broker),
+            worker,
+            now,
+            wall_ms,
+            ended_pause_ms: self.sim.ended_pause_ms(broker),
+        }
     }
 
     pub(in crate::cluster::world) fn note_queue_request(&mut self, broker: usize, input: &Input) {
