@@ -9,9 +9,10 @@ mod encoder;
 mod parser;
 mod printer;
 mod types;
+mod validation;
 
 use self::printer::Style;
-use self::types::{TypeId, Types};
+use self::types::{Kind, TypeId, Types};
 use crate::budget::{Budget, MAX_SCHEMA_BYTES};
 use crate::error::Error;
 use crate::format::{Dependency, Direction, Notation};
@@ -45,6 +46,15 @@ impl AvroSchema {
             return Err(Error::TooLarge(format!("the canonical text has more than {MAX_SCHEMA_BYTES} bytes")));
         }
         Ok(Self { types, root, first_own, canonical_text })
+    }
+
+    pub(crate) fn validate_new(&self, budget: &mut Budget) -> Result<(), Error> {
+        validation::validate(&self.types, budget)
+    }
+
+    pub(crate) fn top_level_fields(&self) -> Vec<String> {
+        let Kind::Record(record) = &self.types[self.root].kind else { return Vec::new() };
+        record.fields.iter().map(|field| field.name.clone()).collect()
     }
 
     pub(crate) fn canonical_text(&self) -> &str {

@@ -40,6 +40,19 @@ impl JsonSchema {
         Ok(Self { title, nodes: compiler::compile(&root, &documents, budget)?, text: root.to_string() })
     }
 
+    pub(crate) fn validate_fields(&self, budget: &mut Budget) -> Result<(), Error> {
+        match self.top_level_fields(budget)?.iter().find(|name| name.starts_with("$$")) {
+            Some(name) => Err(Error::invalid(format!("the name of the property {name} must not begin with $$"))),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn top_level_fields(&self, budget: &mut Budget) -> Result<Vec<String>, Error> {
+        let root = Json::parse(&self.text, budget)?;
+        let properties = root.get("properties").and_then(Json::as_object).unwrap_or_default();
+        Ok(properties.iter().map(|(name, _)| name.clone()).collect())
+    }
+
     pub(crate) fn canonical_text(&self) -> &str {
         &self.text
     }

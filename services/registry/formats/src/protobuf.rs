@@ -20,6 +20,7 @@ mod normalizer;
 mod options;
 mod parser;
 mod printer;
+mod reserved;
 mod scalar;
 mod tags;
 mod tree;
@@ -33,7 +34,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 
 use self::normalizer::{Order, normalize};
-use self::tree::{File, qualify};
+use self::tree::{File, Import, qualify};
 use self::types::{MessageType, Types};
 use crate::budget::{Budget, MAX_SCHEMA_BYTES};
 use crate::error::Error;
@@ -47,6 +48,8 @@ pub(crate) struct ProtobufSchema {
     types: Types,
     /// The file that message indexes refer to, as an index of [`Types::top_level`].
     indexed_file: usize,
+    /// Why the imports alone do not define all types that the file uses.
+    import_error: Option<Error>,
 }
 
 impl ProtobufSchema {
@@ -55,11 +58,31 @@ impl ProtobufSchema {
             Some(bytes) => parser::parse(&descriptor_text(&bytes, dependencies, budget)?, budget)?,
             None => parser::parse(text, budget)?,
         };
-        let types = link(&file, dependencies, budget)?;
+        let (types, import_error) = link(&file, dependencies, budget)?;
         // A file of nothing but one public import stands for the imported file, as in Confluent's clients.
         let is_alias = types.top_level[0].is_empty() && matches!(&*file.imports, [import] if import.is_public);
         let indexed_file = usize::from(is_alias && types.top_level.len() > 1);
-        Ok(Self { text: storable(printer::print(&file, budget)?)?, package: file.package, types, indexed_file })
+        Ok(Self {
+            text: storable(printer::print(&file, budget)?)?,
+            package: file.package,
+            types,
+            indexed_file,
+            import_error,
+        })
+    }
+
+    pub(crate) fn validate_fields(&self, budget: &mut Budget) -> Result<(), Error> {
+        if let Some(error) = &self.import_error {
+            return Err(explain(error.clone(), "an import is missing"));
+        }
+        let file = parser::parse(&self.text, budget)?;
+        reserved::check(&file.root, budget)
+    }
+
+    pub(crate) fn top_level_fields(&self) -> Vec<String> {
+        let messages = &self.types.top_level[self.indexed_file];
+        let fields = messages.iter().flat_map(|index| &self.types.messages[*index].fields);
+        fields.filter(|field| field.oneof.is_none() && !field.is_extension()).map(|field| field.name.clone()).collect()
     }
 
     pub(crate) fn record_name(&self) -> Option<&str> {
@@ -165,20 +188,42 @@ fn descriptor_text(bytes: &[u8], dependencies: &[Dependency<'_>], budget: &mut B
     // The file or its imports declare the custom options, so only a second reading has them.
     let outline = descriptor_reader::read(bytes, &Types::default(), budget)
         .map_err(|error| explain(error, "the schema is neither a .proto file nor a descriptor in base64"))?;
-    let types = link(&outline, dependencies, budget)?;
+    let (types, _) = link(&outline, dependencies, budget)?;
     drop(outline);
     let mut file = descriptor_reader::read(bytes, &types, budget)?;
     normalize(&mut file, &types, Order::Declared, budget)?;
     storable(printer::print(&file, budget)?)
 }
 
+/// Resolves the types that a file uses. If its imports are not enough, all references and well-known files are searched,
+/// as in Confluent's registry, and the result includes the error of the first attempt.
+fn link(file: &File, dependencies: &[Dependency<'_>], budget: &mut Budget) -> Result<(Types, Option<Error>), Error> {
+    let error = match link_imports(file, file.imports.clone(), dependencies, budget) {
+        Err(error @ Error::Invalid(_)) => error,
+        linked => return Ok((linked?, None)),
+    };
+    let import = |path: &str| Import { is_public: false, path: path.to_owned() };
+    let mut imports: Vec<Import> = well_known::paths().map(import).collect();
+    imports.extend(dependencies.iter().map(|dependency| import(dependency.name)));
+    // The last imports take precedence.
+    imports.extend_from_slice(&file.imports);
+    match link_imports(file, imports, dependencies, budget) {
+        Err(Error::Invalid(_)) => Err(error),
+        linked => Ok((linked?, Some(error))),
+    }
+}
+
 /// The types of a file and of all that it imports. As in Confluent's registry, a reference replaces a well-known file,
 /// and an import needs no reference while none of its types is used.
-fn link(file: &File, dependencies: &[Dependency<'_>], budget: &mut Budget) -> Result<Types, Error> {
+fn link_imports(
+    file: &File,
+    mut pending: Vec<Import>,
+    dependencies: &[Dependency<'_>],
+    budget: &mut Budget,
+) -> Result<Types, Error> {
     let texts: HashMap<_, _> = dependencies.iter().map(|dependency| (dependency.name, dependency.text)).collect();
-    let mut pending = file.imports.clone();
     let (mut imported, mut seen, mut missing) = (Vec::new(), HashSet::new(), None);
-    while let Some(tree::Import { path, .. }) = pending.pop() {
+    while let Some(Import { path, .. }) = pending.pop() {
         if !seen.insert(path.clone()) {
             continue;
         }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A parsed schema of any format.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::avro::AvroSchema;
@@ -57,6 +58,48 @@ impl Schema {
             Format::Protobuf => Parsed::Protobuf(Box::new(ProtobufSchema::parse(text, dependencies, budget)?)),
             Format::Xsd => Parsed::Xsd(Box::new(XsdSchema::parse(text, dependencies, budget)?)),
         }))
+    }
+
+    /// Applies the rules of the setting `validateNewSchemas`, which stored and imported schemas need not follow.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if an Avro schema or one of its dependencies has an invalid name, namespace or
+    /// default. Also fails if a default is nested too deeply or `budget` runs out.
+    pub fn validate_new(&self, budget: &mut Budget) -> Result<(), Error> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.validate_new(budget),
+            Parsed::Json(_) | Parsed::Protobuf(_) | Parsed::Xsd(_) => Ok(()),
+        }
+    }
+
+    /// Applies the rules of the setting `validateFields` that do not depend on metadata. For the remaining rule, see
+    /// [`Schema::top_level_fields`].
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if a Protobuf file lacks an import or uses a reserved number or name, or if a
+    /// top-level property of a JSON Schema begins with `$$`. Also fails if `budget` runs out.
+    pub fn validate_fields(&self, budget: &mut Budget) -> Result<(), Error> {
+        match &self.0 {
+            Parsed::Json(schema) => schema.validate_fields(budget),
+            Parsed::Protobuf(schema) => schema.validate_fields(budget),
+            Parsed::Avro(_) | Parsed::Xsd(_) => Ok(()),
+        }
+    }
+
+    /// The names that `validateFields` compares with the metadata property `confluent:reserved`: the fields of an Avro
+    /// record, the `properties` of a JSON Schema, or the fields of all top-level messages, except those in a oneof.
+    ///
+    /// # Errors
+    /// Fails if `budget` runs out.
+    pub fn top_level_fields(&self, budget: &mut Budget) -> Result<BTreeSet<String>, Error> {
+        let names = match &self.0 {
+            Parsed::Avro(schema) => schema.top_level_fields(),
+            Parsed::Json(schema) => schema.top_level_fields(budget)?,
+            Parsed::Protobuf(schema) => schema.top_level_fields(),
+            Parsed::Xsd(_) => Vec::new(),
+        };
+        budget.spend_bytes(names.iter().map(|name| 2 * size_of::<String>() + name.len()).sum())?;
+        Ok(names.into_iter().collect())
     }
 
     /// The language of the schema.

@@ -8,6 +8,10 @@ static FILES: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
     include_str!("well_known.txt").split("\n// file: ").skip(1).filter_map(|file| file.split_once('\n')).collect()
 });
 
+pub(super) fn paths() -> impl Iterator<Item = &'static str> {
+    FILES.iter().map(|(path, _)| *path)
+}
+
 /// The text of a well-known file. Its package is its folder.
 pub(super) fn text(path: &str) -> Option<String> {
     let (_, body) = FILES.iter().find(|(known, _)| *known == path)?;

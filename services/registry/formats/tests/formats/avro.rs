@@ -71,6 +71,43 @@ fn values_may_omit_defaults_and_name_branches() -> Result<(), Error> {
 }
 
 #[test]
+fn invalid_defaults_are_parsed_but_rejected_in_new_schemas() -> Result<(), Error> {
+    let inner = record("Inner", &[r#""int""#, r#""int","default":1"#]);
+    for (field_type, valid, invalid) in [
+        (r#""string""#, r#""""#, "null"),
+        (r#""boolean""#, "false", r#""false""#),
+        (r#""int""#, "2147483647", "2147483648"),
+        (r#""long""#, "2147483648", "1.0"),
+        (r#""double""#, r#""NaN""#, "true"),
+        (r#"["null","int"]"#, "1", r#"{"int":1}"#),
+        (r#"{"type":"array","items":"int"}"#, "[1]", "[1,null]"),
+        (r#"{"type":"map","values":"int"}"#, r#"{"a":1}"#, r#"{"a":"1"}"#),
+        (r#"{"type":"enum","name":"E","symbols":["X"]}"#, r#""X""#, r#""Y""#),
+        (r#"{"type":"bytes","logicalType":"decimal","precision":4}"#, r#""2""#, "2"),
+        (inner.as_str(), r#"{"f0":1,"unknown":1}"#, r#"{"f1":1}"#),
+    ] {
+        let with = |default: &str| parse(&record("R", &[&format!(r#"{field_type},"default":{default}"#)]), &[]);
+        assert_eq!(with(valid)?.validate_new(&mut Budget::default()), Ok(()));
+        let result = with(invalid)?.validate_new(&mut Budget::default());
+        assert!(result.is_err_and(|error| error.to_string().contains("the field R.f0")), "{invalid}");
+    }
+    let endless = parse(&record("R", &[r#"["R"],"default":{}"#]), &[])?;
+    assert_eq!(endless.validate_new(&mut Budget::default()), Err(Error::TooDeep));
+    Ok(())
+}
+
+#[test]
+fn invalid_namespaces_are_parsed_but_rejected_in_new_schemas() -> Result<(), Error> {
+    for (name, is_valid) in [("_a.v1.R", true), ("my-shop.R", false), ("a..R", false), ("a.1.R", false), ("É", false)]
+    {
+        let schema = parse(&record("Outer", &[&record(name, &[r#""int""#, r#""int""#])]), &[])?;
+        assert_eq!(schema.validate_new(&mut Budget::default()).is_ok(), is_valid, "{name}");
+        assert_eq!(Vec::from_iter(schema.top_level_fields(&mut Budget::default())?), ["f0"]);
+    }
+    Ok(())
+}
+
+#[test]
 fn decimals_are_numbers_and_are_never_rounded() -> Result<(), Error> {
     let schema = r#"{"type":"fixed","name":"Price","size":3,"logicalType":"decimal","precision":5,"scale":2}"#;
     for (number, bytes) in [("-0.01", [255, 255, 255]), ("1.28", [0, 0, 128]), ("0.00", [0, 0, 0])] {

@@ -81,6 +81,13 @@ fn invalid_schemas_are_refused_with_the_reason() {
 }
 
 #[test]
+fn only_top_level_properties_have_restricted_names() {
+    let budget = &mut Budget::default();
+    assert_eq!(parse(r#"{"properties":{"$a":{"properties":{"$$b":{}}}}}"#).validate_fields(budget), Ok(()));
+    assert!(matches!(parse(r#"{"properties":{"$$b":{}}}"#).validate_fields(budget), Err(Error::Invalid(_))));
+}
+
+#[test]
 fn references_find_their_targets() {
     let one = r##"{"$id":"urn:one","const":1,"definitions":{"a/b c":{"$id":"#x","allOf":[{"$ref":"#"}]}}}"##;
     let dependencies = [("lib/one.json", one), ("lib/two.json", r#"{"$ref":"one.json"}"#)];

@@ -128,6 +128,24 @@ fn invalid_schemas_are_refused_with_the_reason() {
 }
 
 #[test]
+fn missing_imports_and_reserved_fields_are_rejected_only_on_request() {
+    let budget = &mut Budget::default();
+    for (declarations, reason) in [
+        ("message M { map<string, N> a = 1; } IMPORTS message N {}", "an import is missing"),
+        ("message M { google.protobuf.Timestamp a = 1; }", "an import is missing"),
+        ("message M { message N { reserved 1 to 3; bool a = 3; } }", "'N.a' uses the reserved number 3"),
+        ("enum E { reserved 'X'; X = 0; }", "'E.X' uses a reserved name"),
+    ] {
+        let error = proto3(declarations).validate_fields(budget).unwrap_err().to_string();
+        assert!(error.contains(reason), "{declarations}: {error}");
+    }
+    assert_eq!(parse(include_str!("all_features.proto")).unwrap().validate_fields(budget), Ok(()));
+    let schema = proto3("message M { N a = 1; } message O { N b = 1; } IMPORTS message N { optional bool n = 1; }");
+    assert_eq!(decode(&schema, &[0, 10, 2, 8, 1]).unwrap(), r#"{"a":{"n":true}}"#);
+    assert_eq!(Vec::from_iter(schema.top_level_fields(budget).unwrap()), ["a", "b"]);
+}
+
+#[test]
 fn message_indexes_select_the_message() {
     let schema = proto3("package p; message A { int32 a = 1; } message B { message C {} message D { sint32 d = 1; } }");
     assert_eq!(encode(&schema, "A", r#"{"a":1}"#).unwrap(), [0, 8, 1]);
