@@ -6,6 +6,7 @@ mod compatibility;
 mod decimal;
 mod decoder;
 mod encoder;
+mod entities;
 mod parser;
 mod printer;
 mod types;
@@ -17,6 +18,7 @@ use crate::budget::{Budget, MAX_SCHEMA_BYTES};
 use crate::error::Error;
 use crate::format::{Dependency, Direction, Notation};
 use crate::json::Json;
+use crate::tagging::TagEditor;
 
 pub(crate) struct AvroSchema {
     types: Types,
@@ -72,6 +74,10 @@ impl AvroSchema {
     /// Normalised, because Java's `Schema.equals` ignores the order of properties too.
     pub(crate) fn identity(&self, budget: &mut Budget) -> Result<String, Error> {
         printer::print(&self.types, self.root, &[], Style::Normalized, budget)
+    }
+
+    pub(crate) fn visit_tags(&self, editor: &mut TagEditor, budget: &mut Budget) -> Result<String, Error> {
+        entities::visit(&self.canonical_text, &self.types[self.first_own..], editor, budget)
     }
 
     pub(crate) fn check_reads(

@@ -9,6 +9,7 @@ mod compatibility;
 mod compiler;
 mod decimal;
 mod difference;
+mod entities;
 mod graph;
 mod matching;
 mod pattern;
@@ -20,6 +21,7 @@ use crate::budget::Budget;
 use crate::error::Error;
 use crate::format::{Dependency, Direction};
 use crate::json::Json;
+use crate::tagging::TagEditor;
 
 pub(crate) struct JsonSchema {
     text: String,
@@ -60,6 +62,12 @@ impl JsonSchema {
     pub(crate) fn normalized_text(&self, budget: &mut Budget) -> Result<String, Error> {
         let mut root = Json::parse(&self.text, budget)?;
         root.sort_keys();
+        Ok(root.to_string())
+    }
+
+    pub(crate) fn visit_tags(&self, editor: &mut TagEditor, budget: &mut Budget) -> Result<String, Error> {
+        let mut root = Json::parse(&self.text, budget)?;
+        entities::visit(&mut root, editor, budget)?;
         Ok(root.to_string())
     }
 

@@ -15,6 +15,7 @@ mod json;
 mod json_schema;
 mod protobuf;
 mod schema;
+mod tagging;
 mod varint;
 mod xsd;
 
@@ -23,3 +24,4 @@ pub use error::Error;
 pub use format::{Dependency, Direction, Format, Notation};
 pub use json::Json;
 pub use schema::Schema;
+pub use tagging::{Entity, EntityTags};

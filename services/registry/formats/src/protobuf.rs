@@ -13,6 +13,7 @@ mod decoder;
 mod descriptor_reader;
 mod descriptor_writer;
 mod encoder;
+mod entities;
 mod json_forms;
 mod lexer;
 mod linker;
@@ -40,6 +41,7 @@ use crate::budget::{Budget, MAX_SCHEMA_BYTES};
 use crate::error::Error;
 use crate::format::{Dependency, Direction, Notation};
 use crate::json::Json;
+use crate::tagging::TagEditor;
 
 pub(crate) struct ProtobufSchema {
     /// The syntax tree is not kept: it is ten times as large, and only registration needs it.
@@ -113,6 +115,12 @@ impl ProtobufSchema {
         normalize(&mut file, &self.types, order, budget)?;
         file.syntax = file.syntax.filter(|_| file.is_proto3());
         Ok(file)
+    }
+
+    pub(crate) fn visit_tags(&self, editor: &mut TagEditor, budget: &mut Budget) -> Result<String, Error> {
+        let mut file = parser::parse(&self.text, budget)?;
+        entities::visit(&mut file.root, "", editor, budget)?;
+        printer::print(&file, budget)
     }
 
     pub(crate) fn check_reads(

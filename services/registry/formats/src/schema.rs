@@ -11,6 +11,7 @@ use crate::format::{Dependency, Direction, Format, Notation};
 use crate::json::Json;
 use crate::json_schema::JsonSchema;
 use crate::protobuf::ProtobufSchema;
+use crate::tagging::{EntityTags, TagEditor};
 use crate::xsd::XsdSchema;
 
 /// A valid schema with its dependencies. Threads can share it.
@@ -170,6 +171,40 @@ impl Schema {
             Parsed::Avro(schema) if format.eq_ignore_ascii_case("resolved") => schema.resolved_text(budget),
             Parsed::Protobuf(schema) if format.eq_ignore_ascii_case("serialized") => schema.serialized_text(budget),
             _ => Ok(self.canonical_text().to_owned()),
+        }
+    }
+
+    /// Lists the tagged records and fields of the schema's own text.
+    ///
+    /// # Errors
+    /// Fails if `budget` runs out.
+    pub fn tags(&self, budget: &mut Budget) -> Result<Vec<EntityTags>, Error> {
+        let mut editor = TagEditor::default();
+        self.visit_tags(&mut editor, budget)?;
+        Ok(editor.found)
+    }
+
+    /// Returns the text after first adding and then removing tags. The text may not be canonical, so the caller parses
+    /// it like the text of a request, with the same dependencies.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if a path names no record or field of the schema's own text, which is always the case
+    /// for XSD. Also fails if `budget` runs out.
+    pub fn tagged_text(&self, add: &[EntityTags], remove: &[EntityTags], budget: &mut Budget) -> Result<String, Error> {
+        let mut editor = TagEditor::new(add, remove, budget)?;
+        let text = self.visit_tags(&mut editor, budget)?;
+        editor.check_applied()?;
+        Ok(text)
+    }
+
+    /// Passes each record and field to `editor`, and returns the edited text.
+    fn visit_tags(&self, editor: &mut TagEditor, budget: &mut Budget) -> Result<String, Error> {
+        budget.spend_bytes(self.canonical_text().len())?;
+        match &self.0 {
+            Parsed::Avro(schema) => schema.visit_tags(editor, budget),
+            Parsed::Json(schema) => schema.visit_tags(editor, budget),
+            Parsed::Protobuf(schema) => schema.visit_tags(editor, budget),
+            Parsed::Xsd(schema) => Ok(schema.canonical_text().to_owned()),
         }
     }
 

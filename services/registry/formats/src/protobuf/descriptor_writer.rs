@@ -59,7 +59,9 @@ struct DescriptorWriter<'a> {
 impl DescriptorWriter<'_> {
     fn options(&mut self, out: &mut Writer, number: u32, settings: &[Setting], target: &str) -> Result<(), Error> {
         if !settings.is_empty() {
-            let (bytes, _) = Options::new(self.types, target, "").encode(settings, self.budget)?;
+            let (mut bytes, unknown) = Options::new(self.types, target, "").encode(settings, self.budget)?;
+            // Clients need the tags even if the file imports `descriptor.proto`, but not `confluent/meta.proto`.
+            bytes.extend(Options::new(&Types::default(), target, "").encode(&unknown, self.budget)?.0);
             if !bytes.is_empty() {
                 out.bytes(number, &bytes);
             }

@@ -14,11 +14,14 @@ use crate::error::Error;
 /// The levels of messages in an option. Printed, each of them may also be in a list.
 const MAX_OPTION_DEPTH: usize = MAX_DEPTH / 2 - 1;
 
-/// The standard options, for files that do not import `descriptor.proto`.
+/// The standard options and Confluent's options, for files that do not import them.
 static STANDARD: LazyLock<Types> = LazyLock::new(|| {
-    let text = well_known::text("google/protobuf/descriptor.proto").expect("the file is built in");
     let budget = &mut Budget::default();
-    parser::parse(&text, budget).and_then(|file| linker::link(&[&file], budget)).expect("the built-in file is valid")
+    let files = ["google/protobuf/descriptor.proto", "confluent/meta.proto"].map(|path| {
+        let text = well_known::text(path).expect("the file is built in");
+        parser::parse(&text, budget).expect("the built-in file is valid")
+    });
+    linker::link(&files.each_ref(), budget).expect("the built-in files define all of their types")
 });
 
 /// The options of one declaration.
@@ -41,8 +44,7 @@ impl<'a> Options<'a> {
     pub(super) fn encode(&self, settings: &[Setting], budget: &mut Budget) -> Result<(Vec<u8>, Vec<Setting>), Error> {
         let (mut bytes, mut unknown) = (Vec::new(), Vec::new());
         for setting in settings {
-            let wrap = |value, name: &String| Constant::Message(vec![(name.clone(), value)]);
-            let value = setting.path[1..].iter().rev().fold(setting.value.clone(), wrap);
+            let value = setting.whole_value();
             let mut out = Writer::default();
             if self.write_member(&mut out, self.message, (&setting.path[0], &value), 0, budget)? {
                 bytes.extend(out.0);

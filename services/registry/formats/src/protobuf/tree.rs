@@ -191,6 +191,12 @@ impl Setting {
     pub(super) fn new(name: &str, value: Constant) -> Self {
         Self { path: vec![name.to_owned()], value }
     }
+
+    /// The value for the first part of the path: `a.b = 1` gives `{ b: 1 }`.
+    pub(super) fn whole_value(&self) -> Constant {
+        let wrap = |value, name: &String| Constant::Message(vec![(name.replace('(', "[").replace(')', "]"), value)]);
+        self.path[1..].iter().rev().fold(self.value.clone(), wrap)
+    }
 }
 
 pub(super) fn setting<'a>(options: &'a [Setting], name: &str) -> Option<&'a Constant> {

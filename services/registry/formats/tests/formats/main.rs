@@ -6,4 +6,5 @@ mod changes;
 mod json;
 mod json_schema;
 mod protobuf;
+mod tags;
 mod xsd;
