@@ -20,7 +20,7 @@ pub(super) fn encode(
     if matches!(types[root].kind, Kind::Bytes) {
         return parse_bytes(&types[root], notation, value, 0).ok_or_else(|| mismatch(&types[root], value));
     }
-    let mut encoder = Encoder { types, notation, bytes: Vec::new() };
+    let mut encoder = Encoder { types, notation, is_default: false, bytes: Vec::new() };
     encoder.write_value(root, value, budget)?;
     Ok(encoder.bytes)
 }
@@ -28,6 +28,8 @@ pub(super) fn encode(
 struct Encoder<'a> {
     types: &'a [Type],
     notation: Notation,
+    /// Whether the current value comes from the schema, so that [`Notation`] does not apply to it.
+    is_default: bool,
     bytes: Vec<u8>,
 }
 
@@ -73,10 +75,10 @@ impl Encoder<'_> {
             Kind::Float => self.bytes.extend(parse_float::<f32>(value)?.to_le_bytes()),
             Kind::Double => self.bytes.extend(parse_float::<f64>(value)?.to_le_bytes()),
             Kind::String => self.write_bytes(value.as_str()?.as_bytes()),
-            Kind::Bytes => self.write_bytes(&parse_bytes(expected, self.notation, value, 0)?),
+            Kind::Bytes => self.write_bytes(&self.bytes_of(expected, value, 0)?),
             Kind::Fixed(size) => {
-                self.bytes
-                    .extend(parse_bytes(expected, self.notation, value, *size).filter(|bytes| bytes.len() == *size)?);
+                let bytes = self.bytes_of(expected, value, *size).filter(|bytes| bytes.len() == *size)?;
+                self.bytes.extend(bytes);
             }
             Kind::Enum(enumeration) => self.write_long(*enumeration.positions.get(value.as_str()?)? as i64),
             _ => return None,
@@ -86,21 +88,46 @@ impl Encoder<'_> {
 
     fn write_record(&mut self, record: &Record, members: &[(String, Json)], budget: &mut Budget) -> Result<(), Error> {
         budget.spend(record.fields.len())?;
-        let mut values: Vec<Option<&Json>> = record.fields.iter().map(|field| field.default.as_ref()).collect();
+        let mut values: Vec<Option<&Json>> = vec![None; record.fields.len()];
         for (name, value) in members {
             budget.spend_bytes(name.len())?;
-            let position = record.positions.get(name);
-            values[*position.ok_or_else(|| Error::invalid(format!("the schema has no field \"{name}\"")))?] =
-                Some(value);
+            match record.positions.get(name) {
+                Some(position) => values[*position] = Some(value),
+                None if self.is_default => {}
+                None => return Err(Error::invalid(format!("the schema has no field \"{name}\""))),
+            }
         }
         for (field, value) in record.fields.iter().zip(values) {
             let name = &field.name;
             budget.spend_bytes(name.len())?;
-            let value =
-                value.ok_or_else(|| Error::invalid(format!("the field \"{name}\" is missing and has no default")))?;
-            self.write_value(field.type_id, value, budget).map_err(|error| within(name, error))?;
+            let written = match (value, &field.default) {
+                (Some(value), _) => self.write_value(field.type_id, value, budget),
+                (None, Some(default)) => self.write_default(field.type_id, default, budget),
+                (None, None) => {
+                    return Err(Error::invalid(format!("the field \"{name}\" is missing and has no default")));
+                }
+            };
+            written.map_err(|error| within(name, error))?;
         }
         Ok(())
+    }
+
+    /// A default takes the first matching branch of a union, and gives a decimal as bytes (specification, "Records").
+    fn write_default(&mut self, id: TypeId, default: &Json, budget: &mut Budget) -> Result<(), Error> {
+        let (start, was_default) = (self.bytes.len(), self.is_default);
+        self.is_default = true;
+        let written = self.write_value(id, default, budget);
+        self.is_default = was_default;
+        if was_default || !matches!(written, Err(Error::Invalid(_))) {
+            return written;
+        }
+        // A stored schema may contain an invalid default whose meaning is clear, such as a number for a decimal.
+        self.bytes.truncate(start);
+        self.write_value(id, default, budget)
+    }
+
+    fn bytes_of(&self, expected: &Type, value: &Json, min_length: usize) -> Option<Vec<u8>> {
+        if self.is_default { parse_latin1(value) } else { parse_bytes(expected, self.notation, value, min_length) }
     }
 
     /// Tries the branches in turn. Nested unions can take exponential time, which the budget ends.
@@ -108,8 +135,12 @@ impl Encoder<'_> {
         let types = self.types;
         budget.spend(2 * branches.len())?;
         let mut attempts: Vec<(usize, &Json)> = (0..branches.len()).map(|index| (index, value)).collect();
-        attempts.sort_by_key(|(index, _)| rank_branch(&types[branches[*index]], value));
-        if let Some([(name, wrapped)]) = value.as_object() {
+        if !self.is_default {
+            attempts.sort_by_key(|(index, _)| rank_branch(&types[branches[*index]], value));
+        }
+        if !self.is_default
+            && let Some([(name, wrapped)]) = value.as_object()
+        {
             budget.spend_bytes(name.len().saturating_mul(branches.len()))?;
             if let Some(index) = branches.iter().position(|id| types[*id].full_name() == name) {
                 attempts.insert(if self.notation == Notation::Standard { 0 } else { attempts.len() }, (index, wrapped));
@@ -179,8 +210,12 @@ fn parse_bytes(expected: &Type, notation: Notation, value: &Json, min_length: us
             expected.decimal?.decode(text.as_bytes())?;
             (notation == Notation::Standard && !has_fraction).then(|| text.as_bytes().to_vec())
         }
-        _ => value.as_str()?.chars().map(|character| u8::try_from(character).ok()).collect(),
+        _ => parse_latin1(value),
     }
+}
+
+fn parse_latin1(value: &Json) -> Option<Vec<u8>> {
+    value.as_str()?.chars().map(|character| u8::try_from(character).ok()).collect()
 }
 
 fn mismatch(expected: &Type, value: &Json) -> Error {

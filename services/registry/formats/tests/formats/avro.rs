@@ -71,6 +71,26 @@ fn values_may_omit_defaults_and_name_branches() -> Result<(), Error> {
 }
 
 #[test]
+fn a_default_takes_the_first_matching_branch_and_gives_decimals_as_bytes() -> Result<(), Error> {
+    let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":5,"scale":2}"#;
+    let (union, inner) = (format!(r#"[{decimal},"int"]"#), record("Inner", &[decimal]));
+    for (field_type, default, expected) in [
+        (r#"["bytes","string"]"#, r#""a""#, vec![0_u8, 2, b'a']),
+        (r#"["null","float","int"]"#, "0", vec![2, 0, 0, 0, 0]),
+        (r#"{"type":"array","items":["bytes","string"]}"#, r#"[""]"#, vec![2, 0, 0, 0]),
+        (decimal, r#""2""#, vec![2, 50]),
+        (decimal, "0.5", vec![2, 50]),
+        (union.as_str(), "1", vec![2, 2]),
+        (inner.as_str(), r#"{"f0":"2","unknown":1}"#, vec![2, 50]),
+    ] {
+        // The second field is input again, which prefers the string.
+        let schema = record("R", &[&format!(r#"{field_type},"default":{default}"#), r#"["bytes","string"]"#]);
+        assert_eq!(encode(&schema, r#"{"f1":""}"#)?, [expected, vec![2, 0]].concat(), "{schema}");
+    }
+    Ok(())
+}
+
+#[test]
 fn invalid_defaults_are_parsed_but_rejected_in_new_schemas() -> Result<(), Error> {
     let inner = record("Inner", &[r#""int""#, r#""int","default":1"#]);
     for (field_type, valid, invalid) in [
