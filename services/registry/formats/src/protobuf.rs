@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Protobuf schemas in proto2 or proto3, given as text or as a base64-encoded descriptor.
+//! Protobuf schemas in proto2, proto3 or an edition, given as text or as a base64-encoded descriptor.
 //!
 //! Both forms become a syntax [`tree`], which is used for printing and normalisation. The [`linker`] turns the trees of
 //! a schema and its imports into [`types`], which are used to compare schemas and to convert records.
@@ -14,6 +14,7 @@ mod descriptor_reader;
 mod descriptor_writer;
 mod encoder;
 mod entities;
+mod features;
 mod json_forms;
 mod lexer;
 mod linker;

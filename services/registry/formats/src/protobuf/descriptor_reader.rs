@@ -10,7 +10,7 @@ use super::scalar::Scalar;
 use super::tags::{self, TYPE_GROUP, enum_value, enumeration, field, file, message, method, range};
 use super::tree::{
     Constant, Declared, Enum, EnumValue, Extend, Field, File, Import, Label, Message, Method, Oneof, Ranges, Service,
-    Setting,
+    Setting, Syntax,
 };
 use super::types::Types;
 use super::wire::{self, DELIMITED, Raw};
@@ -72,9 +72,13 @@ impl Reader<'_> {
 
     fn file(&mut self, bytes: &[u8]) -> Result<File, Error> {
         let fields = self.split(bytes)?;
-        let syntax = fields.string(file::SYNTAX);
+        let syntax = match fields.string(file::SYNTAX).as_str() {
+            "editions" => None,
+            "" => Some(Syntax::Proto2),
+            name => Some(parse_syntax(name)?),
+        };
         let mut result = File {
-            syntax: Some(parse_syntax(if syntax.is_empty() { "proto2" } else { &syntax })?),
+            syntax,
             package: fields.string(file::PACKAGE),
             imports: fields.all(file::DEPENDENCY).map(|raw| Import { is_public: false, path: text(raw) }).collect(),
             ..File::default()

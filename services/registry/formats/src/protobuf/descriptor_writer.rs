@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use super::features::required_edition;
 use super::lexer::escape;
 use super::options::Options;
 use super::scalar::Scalar;
@@ -22,7 +23,7 @@ const FILE_NAME: &str = "default";
 
 /// `source` must be normalized.
 pub(super) fn write(source: &File, types: &Types, budget: &mut Budget) -> Result<Vec<u8>, Error> {
-    let mut writer = DescriptorWriter { types, is_proto3: source.is_proto3(), budget };
+    let mut writer = DescriptorWriter { types, is_proto3: source.is_proto3(), edition: None, budget };
     let mut out = named(FILE_NAME);
     if !source.package.is_empty() {
         out.string(file::PACKAGE, &source.package);
@@ -40,6 +41,9 @@ pub(super) fn write(source: &File, types: &Types, budget: &mut Budget) -> Result
     writer.options(&mut out, file::OPTIONS, &source.root.options, "File")?;
     if source.is_proto3() {
         out.string(file::SYNTAX, "proto3");
+    } else if let Some(edition) = writer.edition {
+        out.string(file::SYNTAX, "editions");
+        out.integer(file::EDITION, edition);
     }
     Ok(out.0)
 }
@@ -53,12 +57,15 @@ fn named(name: &str) -> Writer {
 struct DescriptorWriter<'a> {
     types: &'a Types,
     is_proto3: bool,
+    /// The edition that the options written so far require. Libraries reject features in a descriptor of proto2.
+    edition: Option<i64>,
     budget: &'a mut Budget,
 }
 
 impl DescriptorWriter<'_> {
     fn options(&mut self, out: &mut Writer, number: u32, settings: &[Setting], target: &str) -> Result<(), Error> {
         if !settings.is_empty() {
+            self.edition = self.edition.max(settings.iter().filter_map(required_edition).max());
             let (mut bytes, unknown) = Options::new(self.types, target, "").encode(settings, self.budget)?;
             // Clients need the tags even if the file imports `descriptor.proto`, but not `confluent/meta.proto`.
             bytes.extend(Options::new(&Types::default(), target, "").encode(&unknown, self.budget)?.0);

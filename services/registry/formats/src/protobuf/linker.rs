@@ -5,6 +5,7 @@
 //! It does not enforce protoc's other rules, because Confluent's registry stores files that break them, and the
 //! subjects with such files must keep working after a migration.
 
+use super::features::Features;
 use super::tree::{Constant, Declared, Enum, Field, File, Label, Message, camel_case, flag, qualify, setting};
 use super::types::{EnumType, FieldType, Kind, MessageType, Types};
 use crate::budget::Budget;
@@ -16,7 +17,8 @@ const NAME_ENTRY_BYTES: usize = 96;
 /// The first file is the schema itself. If two files declare a type, the earlier one counts: references may lead to
 /// one file under two names.
 pub(super) fn link(files: &[&File], budget: &mut Budget) -> Result<Types, Error> {
-    let mut linker = Linker { types: Types::default(), sources: Vec::new(), first_enum: 0, files, budget };
+    let features = files.iter().map(|file| Features::new(file.is_proto3()).with_options(&file.root.options)).collect();
+    let mut linker = Linker { types: Types::default(), sources: Vec::new(), first_enum: 0, files, features, budget };
     for (index, file) in files.iter().enumerate() {
         linker.first_enum = linker.types.enums.len();
         let top_level = linker.declare(index, &file.package, &file.root)?;
@@ -28,10 +30,10 @@ pub(super) fn link(files: &[&File], budget: &mut Budget) -> Result<Types, Error>
     }
     for (index, message) in sources.iter().enumerate() {
         let linked = &linker.types.messages[index];
-        linker.add_extensions(files[linked.file], &linked.full_name.clone(), message)?;
+        linker.add_extensions(linked.file, &linked.full_name.clone(), message)?;
     }
-    for file in files {
-        linker.add_extensions(file, &file.package, &file.root)?;
+    for (index, file) in files.iter().enumerate() {
+        linker.add_extensions(index, &file.package, &file.root)?;
         for (_, name) in file.services.iter().flat_map(|service| &service.methods).flat_map(|method| &method.messages) {
             linker.resolve_message(&file.package, name)?;
         }
@@ -51,6 +53,8 @@ struct Linker<'a, 'b> {
     /// The index of the first enum of the file that is being declared.
     first_enum: usize,
     files: &'a [&'a File],
+    /// The features that the fields of each file inherit.
+    features: Vec<Features>,
     budget: &'b mut Budget,
 }
 
@@ -113,20 +117,28 @@ impl<'a> Linker<'a, '_> {
         }
     }
 
-    fn field(&mut self, file: &File, scope: &str, name: String, field: &Field) -> Result<FieldType, Error> {
+    fn field(&mut self, inherited: Features, scope: &str, name: String, field: &Field) -> Result<FieldType, Error> {
         self.budget.spend_bytes(size_of::<FieldType>() + 2 * NAME_ENTRY_BYTES + 3 * name.len())?;
         let kind = match &field.declared {
             Declared::Scalar(scalar) => Kind::Scalar(*scalar),
             Declared::Group(group) => Kind::Group(self.resolve_message(scope, &group.name)?),
             declared => self.types.resolve(scope, declared.name(), self.budget)?,
         };
-        let prefers_packed = flag(&field.options, "packed").unwrap_or(file.is_proto3());
+        let features = inherited.with_options(&field.options);
+        let kind = match kind {
+            Kind::Message(index) if features.is_delimited && !self.types.messages[index].is_map_entry => {
+                Kind::Group(index)
+            }
+            _ => kind,
+        };
+        let label = if field.label == Some(Label::Optional) { features.presence } else { field.label };
+        let prefers_packed = flag(&field.options, "packed").unwrap_or(features.is_packed);
         Ok(FieldType {
             name,
             json_name: None,
             number: field.number,
             kind,
-            label: if field.is_repeated() { Some(Label::Repeated) } else { field.label },
+            label: if field.is_repeated() { Some(Label::Repeated) } else { label },
             oneof: field.oneof,
             is_packed: field.is_repeated() && kind.can_be_packed() && prefers_packed,
         })
@@ -134,10 +146,12 @@ impl<'a> Linker<'a, '_> {
 
     fn add_fields(&mut self, index: usize, message: &Message) -> Result<(), Error> {
         let scope = self.types.messages[index].full_name.clone();
-        let file = self.files[self.types.messages[index].file];
+        let mut features = self.features[self.types.messages[index].file];
+        // The value of a map is always prefixed with its length.
+        features.is_delimited &= !self.types.messages[index].is_map_entry;
         let mut fields = Vec::with_capacity(message.fields.len());
         for field in &message.fields {
-            fields.push(self.field(file, &scope, field.name.clone(), field)?);
+            fields.push(self.field(features, &scope, field.name.clone(), field)?);
             if self.types.messages[index].numbers.insert(field.name.clone(), field.number).is_some() {
                 return Err(Error::invalid(format!("'{scope}.{}' is defined twice", field.name)));
             }
@@ -162,11 +176,12 @@ impl<'a> Linker<'a, '_> {
         Ok(())
     }
 
-    fn add_extensions(&mut self, file: &File, scope: &str, parent: &Message) -> Result<(), Error> {
+    fn add_extensions(&mut self, file: usize, scope: &str, parent: &Message) -> Result<(), Error> {
         for extend in &parent.extends {
             let index = self.resolve_message(scope, &extend.extendee)?;
             for field in &extend.fields {
-                let linked = self.field(file, scope, format!("[{}]", qualify(scope, &field.name)), field)?;
+                let linked =
+                    self.field(self.features[file], scope, format!("[{}]", qualify(scope, &field.name)), field)?;
                 let extendee = &mut self.types.messages[index];
                 if extendee.is_map_entry || matches!(field.declared, Declared::Map(_)) {
                     return Err(Error::invalid(format!("the extension {} cannot be or extend a map", linked.name)));

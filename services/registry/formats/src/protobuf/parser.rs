@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Parses the text of a `.proto` file (protobuf.dev, the language specifications of proto2 and proto3).
+//! Parses the text of a `.proto` file (protobuf.dev, the language specifications of proto2, proto3 and the editions).
 
+use super::features::FEATURES;
 use super::lexer::Lexer;
 use super::scalar::{Scalar, integer_literal};
 use super::tree::{
@@ -12,20 +13,22 @@ use crate::budget::{Budget, MAX_DEPTH};
 use crate::error::Error;
 
 pub(super) fn parse(text: &str, budget: &mut Budget) -> Result<File, Error> {
-    Parser { lexer: Lexer::new(text, budget)?, is_proto3: false }.file()
+    Parser { lexer: Lexer::new(text, budget)?, is_proto3: false, edition: None }.file()
 }
 
 pub(super) fn parse_syntax(name: &str) -> Result<Syntax, Error> {
     match name {
         "proto2" => Ok(Syntax::Proto2),
         "proto3" => Ok(Syntax::Proto3),
-        _ => Err(Error::invalid(format!("the syntax '{name}' is not supported; use proto2 or proto3"))),
+        _ => Err(Error::invalid(format!("the syntax '{name}' is not supported; use proto2, proto3 or an edition"))),
     }
 }
 
 struct Parser<'a, 'b> {
     lexer: Lexer<'a, 'b>,
     is_proto3: bool,
+    /// The year in the statement `edition`.
+    edition: Option<u16>,
 }
 
 impl Parser<'_, '_> {
@@ -52,8 +55,14 @@ impl Parser<'_, '_> {
             self.lexer.require("=")?;
             file.syntax = Some(parse_syntax(&self.lexer.string()?)?);
             self.lexer.require(";")?;
-        } else if self.lexer.token == "edition" {
-            parse_syntax("editions")?;
+        } else if self.lexer.accept("edition")? {
+            self.lexer.require("=")?;
+            self.edition = match self.lexer.string()?.as_str() {
+                "2023" => Some(2023),
+                "2024" => Some(2024),
+                name => return Err(Error::invalid(format!("the edition '{name}' is not supported; use 2023 or 2024"))),
+            };
+            self.lexer.require(";")?;
         }
         self.is_proto3 = file.is_proto3();
         while !self.lexer.token.is_empty() {
@@ -64,7 +73,8 @@ impl Parser<'_, '_> {
                 file.package = self.lexer.dotted_name()?;
                 self.lexer.require(";")?;
             } else if self.lexer.accept("import")? {
-                let is_public = !self.lexer.accept("weak")? && self.lexer.accept("public")?;
+                let is_for_options = self.edition >= Some(2024) && self.lexer.accept("option")?;
+                let is_public = !is_for_options && !self.lexer.accept("weak")? && self.lexer.accept("public")?;
                 let path = self.lexer.string()?;
                 self.push(&mut file.imports, Import { is_public, path })?;
                 self.lexer.require(";")?;
@@ -80,6 +90,7 @@ impl Parser<'_, '_> {
 
     /// Parses a statement that both files and messages may have, if one follows.
     fn declaration(&mut self, parent: &mut Message, depth: usize) -> Result<bool, Error> {
+        self.skip_visibility()?;
         if self.lexer.accept("message")? {
             let name = self.lexer.identifier()?;
             let message = self.message(name, depth + 1)?;
@@ -98,6 +109,17 @@ impl Parser<'_, '_> {
             return self.option_statement(&mut parent.options);
         }
         Ok(true)
+    }
+
+    /// Skips `export` or `local` before a type. Visibility restricts imports, and has no effect on records.
+    fn skip_visibility(&mut self) -> Result<(), Error> {
+        if self.edition >= Some(2024)
+            && matches!(self.lexer.token, "export" | "local")
+            && (self.lexer.is_followed_by("message") || self.lexer.is_followed_by("enum"))
+        {
+            self.lexer.advance()?;
+        }
+        Ok(())
     }
 
     fn message(&mut self, name: String, depth: usize) -> Result<Box<Message>, Error> {
@@ -161,11 +183,13 @@ impl Parser<'_, '_> {
     }
 
     fn field_without_body(&mut self, oneof: Option<usize>) -> Result<Field, Error> {
-        let label = self.label(oneof)?;
+        let mut label = self.label(oneof)?;
         let mut declared = self.type_name()?;
         if label.is_none() && oneof.is_none() {
             if declared.name() == "map" && self.lexer.accept("<")? {
                 declared = self.map()?;
+            } else if self.edition.is_some() {
+                label = Some(Label::Optional);
             } else if !self.is_proto3 {
                 return Err(self.lexer.error("a field of proto2 must be 'optional', 'required' or 'repeated'"));
             }
@@ -212,6 +236,9 @@ impl Parser<'_, '_> {
         loop {
             if is_reserved && self.lexer.is_at_string() {
                 let name = self.lexer.string()?;
+                self.push(&mut ranges.names, name)?;
+            } else if is_reserved && self.edition.is_some() && self.lexer.is_at_identifier() {
+                let name = self.lexer.identifier()?;
                 self.push(&mut ranges.names, name)?;
             } else {
                 let first = self.integer(min, max)?;
@@ -308,7 +335,12 @@ impl Parser<'_, '_> {
         }
         self.lexer.require("=")?;
         let value = self.constant(path.len())?;
-        self.push(options, Setting { path, value })
+        let mut setting = Setting { path, value };
+        // A descriptor gives this notation too, and Confluent's Java client looks for the option by this name.
+        if self.edition.is_some() && setting.path[0] == FEATURES {
+            setting = Setting::new(FEATURES, setting.whole_value());
+        }
+        self.push(options, setting)
     }
 
     /// An identifier; or the name of an extension or the URL of a type, between the two symbols.

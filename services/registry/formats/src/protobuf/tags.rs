@@ -26,6 +26,7 @@ pub(super) mod file {
     pub(crate) const OPTIONS: u32 = 8;
     pub(crate) const PUBLIC_DEPENDENCY: u32 = 10;
     pub(crate) const SYNTAX: u32 = 12;
+    pub(crate) const EDITION: u32 = 14;
     pub(crate) const DECLARATIONS: super::Declarations =
         super::Declarations { message: 4, enumeration: 5, extension: 7 };
 }

@@ -5,7 +5,7 @@ use super::scalar::Scalar;
 
 #[derive(Clone, Default)]
 pub(super) struct File {
-    /// A file without the statement is proto2.
+    /// A file without the statement is proto2, or was converted from an edition.
     pub(super) syntax: Option<Syntax>,
     pub(super) package: String,
     pub(super) imports: Vec<Import>,

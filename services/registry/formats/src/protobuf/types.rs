@@ -54,7 +54,7 @@ pub(super) struct FieldType {
     pub(super) json_name: Option<Box<str>>,
     pub(super) number: u32,
     pub(super) kind: Kind,
-    /// As written, but a map is repeated.
+    /// As written, but a map is repeated, and the features of an edition apply.
     pub(super) label: Option<Label>,
     /// An index of [`MessageType::oneofs`].
     pub(super) oneof: Option<usize>,

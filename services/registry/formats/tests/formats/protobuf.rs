@@ -2,6 +2,7 @@
 //! Protobuf: texts, descriptors, references, the table of changes, records, and bounds.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use odradek_registry_formats::{Budget, Dependency, Direction, Error, Format, Json, Schema};
 
 use crate::changes::changes;
@@ -26,6 +27,10 @@ fn normalized(schema: &Schema) -> String {
 
 fn through_descriptor(schema: &Schema) -> Schema {
     parse(&schema.formatted_text("serialized", &mut Budget::default()).unwrap()).unwrap()
+}
+
+fn descriptor(schema: &Schema) -> Vec<u8> {
+    BASE64_STANDARD.decode(schema.formatted_text("serialized", &mut Budget::default()).unwrap()).unwrap()
 }
 
 fn decode(schema: &Schema, bytes: &[u8]) -> Result<String, Error> {
@@ -96,6 +101,31 @@ fn a_file_and_its_descriptor_are_the_same_schema() {
 }
 
 #[test]
+fn an_edition_is_stored_in_the_syntax_of_proto2() {
+    let compiled = b"\x22\x0e\x0a\x01M\x12\x09\x0a\x01a\x18\x01\x20\x01\x28\x05\x62\x08editions\x70\xe8\x07";
+    for text in [BASE64_STANDARD.encode(compiled).as_str(), "edition = '2023'; message M { int32 a = 1; }"] {
+        assert_eq!(parse(text).unwrap().canonical_text(), "\nmessage M {\n  optional int32 a = 1;\n}\n");
+    }
+}
+
+#[test]
+fn the_features_of_an_edition_decide_the_encoding() {
+    let written = parse(include_str!("edition.proto")).unwrap();
+    assert!(descriptor(&written).ends_with(b"editions\x70\xe8\x07"));
+    let value = r#"{"id":0,"total":0,"discount":0,"first":{},"last":{},"lines":{"1":{}},"codes":[1,2]}"#;
+    let bytes = [0, 8, 0, 24, 0, 35, 36, 42, 0, 50, 4, 8, 1, 18, 0, 58, 2, 1, 2];
+    for schema in [&written, &parse(written.canonical_text()).unwrap(), &through_descriptor(&written)] {
+        assert_eq!(identity(schema), identity(&written));
+        assert_eq!(decode(schema, &bytes).unwrap(), value);
+        assert_eq!(encode(schema, "Order", value).unwrap(), bytes);
+        assert!(encode(schema, "Order", "{}").is_err());
+    }
+    let prefixed = parse(&written.canonical_text().replace("DELIMITED", "LENGTH_PREFIXED")).unwrap();
+    let messages = prefixed.compare(&written, Direction::Backward, &mut Budget::default()).unwrap();
+    assert!(messages.concat().contains("FIELD_KIND_CHANGED"), "{messages:?}");
+}
+
+#[test]
 fn a_written_out_map_entry_makes_another_schema_only_if_it_shifts_an_index() {
     let entry = "repeated AEntry a = 1; message AEntry { option map_entry = true; bool key = 1; bool value = 2; }";
     let short = proto3("message M { map<bool, bool> a = 1; message N {} }");
@@ -111,7 +141,7 @@ fn invalid_schemas_are_refused_with_the_reason() {
     for (text, reason) in [
         ("// nothing", "is empty"),
         ("AAAA", "neither a .proto file nor a descriptor"),
-        ("edition = '2023';", "use proto2 or proto3"),
+        ("edition = '1999';", "use 2023 or 2024"),
         ("message M {\n optional M a = 0; }", "line 2, column 17: expected a number from 1"),
         ("message M { M a = 1; }", "must be 'optional'"),
         ("message M { optional N a = 1; }", "'N' in 'M' is not defined"),
