@@ -154,7 +154,8 @@ impl DescriptorWriter<'_> {
         }
         match (setting(&source.options, "default"), &source.declared) {
             (Some(Constant::Text(bytes)), Declared::Scalar(Scalar::Bytes)) => {
-                out.string(field::DEFAULT_VALUE, &bytes.chunks(1).map(escape).collect::<String>());
+                let escaped: String = bytes.chunks(1).map(|byte| escape(byte, char::is_ascii_control)).collect();
+                out.string(field::DEFAULT_VALUE, &escaped);
             }
             (Some(Constant::Text(bytes)), Declared::Scalar(Scalar::String)) => out.bytes(field::DEFAULT_VALUE, bytes),
             (Some(Constant::Word(word)), Declared::Scalar(Scalar::Float | Scalar::Double)) => {

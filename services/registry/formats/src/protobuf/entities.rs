@@ -47,7 +47,7 @@ fn visit_options(
     budget: &mut Budget,
 ) -> Result<(), Error> {
     let is_meta = |setting: &Setting| setting.path[0].trim_matches(['(', '.', ')']) == extension;
-    let mut members = Vec::new();
+    let mut members: Vec<(String, Constant)> = Vec::new();
     for setting in options.iter().filter(|setting| is_meta(setting)) {
         if let Constant::Message(more) = setting.whole_value() {
             members.extend(more);
@@ -55,10 +55,9 @@ fn visit_options(
     }
     let mut tags = Vec::new();
     for (_, value) in members.iter().filter(|(name, _)| name == TAGS) {
-        let items = if let Constant::List(items) = value { items.as_slice() } else { std::slice::from_ref(value) };
-        for item in items {
+        for item in value.clone().into_items() {
             if let Constant::Text(tag) = item {
-                tags.push(String::from_utf8_lossy(tag).into_owned());
+                tags.push(String::from_utf8_lossy(&tag).into_owned());
             }
         }
     }

@@ -181,14 +181,14 @@ fn take_digits(input: &mut &[u8], radix: u32, max: usize) -> Option<u32> {
     u32::from_str_radix(str::from_utf8(input.split_off(..count)?).ok()?, radix).ok()
 }
 
-/// The reverse of [`unescape`]. UTF-8 stays readable.
-pub(super) fn escape(bytes: &[u8]) -> String {
+/// The reverse of [`unescape`]. UTF-8 stays readable, except for the ASCII characters that `needs_octal` selects.
+pub(super) fn escape(bytes: &[u8], needs_octal: fn(&char) -> bool) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
             match ESCAPES.iter().find(|escape| char::from(escape.1) == character) {
                 Some((letter, _)) => text.extend(['\\', char::from(*letter)]),
-                None if character.is_ascii_control() => _ = write!(text, "\\{:03o}", character as u8),
+                None if needs_octal(&character) => _ = write!(text, "\\{:03o}", character as u8),
                 None => text.push(character),
             }
         }

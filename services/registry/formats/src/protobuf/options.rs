@@ -110,7 +110,7 @@ impl<'a> Options<'a> {
         let mut settings = Vec::new();
         for (name, value) in self.read_members(self.message, &[Raw { bytes, ..Raw::default() }], 0, budget)? {
             let name = name.replace('[', "(").replace(']', ")");
-            for item in if let Constant::List(items) = value { items } else { vec![value] } {
+            for item in value.into_items() {
                 budget.spend_bytes(2 * size_of::<Setting>() + name.len())?;
                 settings.push(Setting::new(&name, item));
             }

@@ -334,7 +334,11 @@ impl Parser<'_, '_> {
             self.push(&mut path, part)?;
         }
         self.lexer.require("=")?;
-        let value = self.constant(path.len())?;
+        let mut value = self.constant(path.len())?;
+        // The printed text must stay within the depth that can be parsed.
+        if path.len() + 2 * value.depth() <= MAX_DEPTH {
+            value.merge_repeated_keys();
+        }
         let mut setting = Setting { path, value };
         // A descriptor gives this notation too, and Confluent's Java client looks for the option by this name.
         if self.edition.is_some() && setting.path[0] == FEATURES {

@@ -246,6 +246,7 @@ fn line_end(index: usize, count: usize) -> &'static str {
     if index + 1 == count { "\n" } else { ",\n" }
 }
 
+/// Confluent's registry prints control characters as they are. NUL stays escaped here, because protoc rejects it.
 fn quote(bytes: &[u8]) -> String {
-    format!("\"{}\"", escape(bytes))
+    format!("\"{}\"", escape(bytes, |character| *character == '\0'))
 }

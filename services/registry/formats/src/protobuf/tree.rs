@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The syntax tree of one `.proto` file. Names are as they were written; comments are dropped.
 
+use std::collections::HashMap;
+
 use super::scalar::Scalar;
 
 #[derive(Clone, Default)]
@@ -196,6 +198,42 @@ impl Setting {
     pub(super) fn whole_value(&self) -> Constant {
         let wrap = |value, name: &String| Constant::Message(vec![(name.replace('(', "[").replace(')', "]"), value)]);
         self.path[1..].iter().rev().fold(self.value.clone(), wrap)
+    }
+}
+
+impl Constant {
+    /// The levels of lists and messages.
+    pub(super) fn depth(&self) -> usize {
+        match self {
+            Self::Word(_) | Self::Text(_) => 0,
+            Self::List(items) => 1 + items.iter().map(Self::depth).max().unwrap_or(0),
+            Self::Message(members) => 1 + members.iter().map(|(_, value)| value.depth()).max().unwrap_or(0),
+        }
+    }
+
+    /// Turns `{ a: 1, b: 2, a: 3 }` into `{ a: [1, 3], b: 2 }`, as Confluent's registry does. This can double the depth.
+    pub(super) fn merge_repeated_keys(&mut self) {
+        if let Self::List(items) = self {
+            items.iter_mut().for_each(Self::merge_repeated_keys);
+        }
+        let Self::Message(members) = self else { return };
+        let mut positions: HashMap<String, usize> = HashMap::new();
+        for (name, mut value) in std::mem::take(members) {
+            value.merge_repeated_keys();
+            let position = *positions.entry(name.clone()).or_insert(members.len());
+            if let Some((_, earlier)) = members.get_mut(position) {
+                let mut items = std::mem::replace(earlier, Self::List(Vec::new())).into_items();
+                items.extend(value.into_items());
+                *earlier = Self::List(items);
+            } else {
+                members.push((name, value));
+            }
+        }
+    }
+
+    /// The items of a list. Any other value is a single item.
+    pub(super) fn into_items(self) -> Vec<Self> {
+        if let Self::List(items) = self { items } else { vec![self] }
     }
 }
 

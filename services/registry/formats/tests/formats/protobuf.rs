@@ -87,6 +87,24 @@ fn the_text_is_formatted_and_sorted_only_on_request() {
 }
 
 #[test]
+fn repeated_keys_become_a_list_and_earlier_texts_keep_their_identity() {
+    let earlier = parse("\noption (o) = {\n  a: 1,\n  b: \"\\001\",\n  a: [\n    2\n  ]\n};\n").unwrap();
+    let expected = "\noption (o) = {\n  a: [\n    1,\n    2\n  ],\n  b: \"\x01\"\n};\n";
+    assert_eq!(earlier.canonical_text(), expected);
+    assert_eq!(identity(&earlier), identity(&parse(expected).unwrap()));
+    for levels in [49, 60] {
+        let deep = parse(&format!("option (o) = {}1{};", "{a:1 a:".repeat(levels), "}".repeat(levels))).unwrap();
+        assert_eq!(parse(deep.canonical_text()).unwrap().canonical_text(), deep.canonical_text());
+    }
+}
+
+#[test]
+fn escaped_bytes_keep_their_values() {
+    let schema = parse(r"option (o) = '\0\xff\303\251';").unwrap();
+    assert_eq!(schema.canonical_text().trim(), r#"option (o) = "\000\377é";"#);
+}
+
+#[test]
 fn a_file_and_its_descriptor_are_the_same_schema() {
     let tagged = proto3(
         "import 'confluent/meta.proto'; import 'confluent/type/decimal.proto'; message M { optional bool a = 1;
