@@ -10,6 +10,7 @@ import json
 import math
 import pathlib
 import random
+import re
 import sys
 import tempfile
 
@@ -164,7 +165,7 @@ def generate(text, may_merge):
 
 
 def comparable(file, pool):
-    """The descriptor with its custom options parsed, and without the order of fields and nested messages."""
+    """The descriptor with its custom options parsed and all JSON names, and without the order of fields and nested messages."""
     if "google/protobuf/descriptor.proto" in file.dependency:
         message_factory.GetMessageClassesForFiles(["default"], pool)
         file = message_class(pool, "google.protobuf.FileDescriptorProto").FromString(file.SerializeToString())
@@ -173,6 +174,8 @@ def comparable(file, pool):
         message.field.sort(key=lambda field: field.number)
         message.nested_type.sort(key=lambda nested: nested.name)
         pending.extend(message.nested_type)
+    for field in [*file.extension, *(field for message in pending for field in [*message.field, *message.extension])]:
+        field.json_name = field.json_name or re.sub("_+(.?)", lambda match: match[1].upper(), field.name)
     return str(file)
 
 

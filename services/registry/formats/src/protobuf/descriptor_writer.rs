@@ -10,9 +10,7 @@ use super::scalar::Scalar;
 use super::tags::{
     self, TYPE_ENUM, TYPE_GROUP, TYPE_MESSAGE, enum_value, enumeration, field, file, message, method, range,
 };
-use super::tree::{
-    Constant, Declared, Enum, Field, File, Label, Message, Ranges, Service, Setting, camel_case, qualify, setting,
-};
+use super::tree::{Constant, Declared, Enum, Field, File, Label, Message, Ranges, Service, Setting, qualify, setting};
 use super::types::{Kind, Types};
 use super::wire::Writer;
 use crate::budget::Budget;
@@ -165,9 +163,9 @@ impl DescriptorWriter<'_> {
             _ => {}
         }
         self.options(&mut out, field::OPTIONS, &source.options, "Field")?;
-        match setting(&source.options, "json_name") {
-            Some(Constant::Text(name)) => out.bytes(field::JSON_NAME, name),
-            _ => out.string(field::JSON_NAME, &camel_case(&source.name)),
+        // Unlike protoc, this omits the default name: Confluent's Java client would take it for an explicit option.
+        if let Some(Constant::Text(name)) = setting(&source.options, "json_name") {
+            out.bytes(field::JSON_NAME, name);
         }
         if self.is_proto3 && source.label == Some(Label::Optional) {
             out.integer(field::PROTO3_OPTIONAL, 1);

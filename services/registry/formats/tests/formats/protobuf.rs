@@ -119,6 +119,13 @@ fn a_file_and_its_descriptor_are_the_same_schema() {
 }
 
 #[test]
+fn a_descriptor_contains_only_explicit_json_names() {
+    let bytes = descriptor(&proto3("message M { bool is_new = 1; bool is_old = 2 [json_name = 'aged']; }"));
+    let text = String::from_utf8_lossy(&bytes);
+    assert!(text.contains("aged") && !text.contains("isNew"), "{text:?}");
+}
+
+#[test]
 fn an_edition_is_stored_in_the_syntax_of_proto2() {
     let compiled = b"\x22\x0e\x0a\x01M\x12\x09\x0a\x01a\x18\x01\x20\x01\x28\x05\x62\x08editions\x70\xe8\x07";
     for text in [BASE64_STANDARD.encode(compiled).as_str(), "edition = '2023'; message M { int32 a = 1; }"] {
