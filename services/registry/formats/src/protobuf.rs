@@ -14,6 +14,7 @@ mod descriptor_reader;
 mod descriptor_writer;
 mod encoder;
 mod entities;
+mod extensions;
 mod features;
 mod json_forms;
 mod lexer;
@@ -109,6 +110,12 @@ impl ProtobufSchema {
         let bytes = descriptor_writer::write(&self.normalized(Order::Declared, budget)?, &self.types, budget)?;
         budget.spend_bytes(2 * bytes.len())?;
         Ok(STANDARD.encode(bytes))
+    }
+
+    pub(crate) fn text_without_extensions(&self, budget: &mut Budget) -> Result<String, Error> {
+        let mut file = parser::parse(&self.text, budget)?;
+        extensions::remove(&mut file);
+        printer::print(&file, budget)
     }
 
     fn normalized(&self, order: Order, budget: &mut Budget) -> Result<File, Error> {

@@ -161,8 +161,9 @@ impl Schema {
         }
     }
 
-    /// The text for the API's parameter `format`: Protobuf knows `serialized` (the descriptor in base64), and Avro
-    /// `resolved` (with the types of the dependencies). Any other value gives the canonical text.
+    /// The text for the API's parameter `format`: Protobuf knows `serialized` (the descriptor in base64) and
+    /// `ignore_extensions`, and Avro knows `resolved` (with the types of the dependencies). Any other value gives the
+    /// canonical text.
     ///
     /// # Errors
     /// Fails if `budget` runs out, or if the schema is nested too deeply.
@@ -170,6 +171,9 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(schema) if format.eq_ignore_ascii_case("resolved") => schema.resolved_text(budget),
             Parsed::Protobuf(schema) if format.eq_ignore_ascii_case("serialized") => schema.serialized_text(budget),
+            Parsed::Protobuf(schema) if format.eq_ignore_ascii_case("ignore_extensions") => {
+                schema.text_without_extensions(budget)
+            }
             _ => Ok(self.canonical_text().to_owned()),
         }
     }

@@ -126,6 +126,16 @@ fn a_descriptor_contains_only_explicit_json_names() {
 }
 
 #[test]
+fn extensions_and_custom_options_are_left_out_on_request() {
+    let schema = parse(include_str!("all_features.proto")).unwrap();
+    let text = schema.formatted_text("ignore_extensions", &mut Budget::default()).unwrap();
+    for left_out in ["extend", "extensions", "option (", "(note)"] {
+        assert!(!text.contains(left_out), "{text}");
+    }
+    assert!(parse(&text).unwrap().canonical_text().contains("option deprecated"));
+}
+
+#[test]
 fn an_edition_is_stored_in_the_syntax_of_proto2() {
     let compiled = b"\x22\x0e\x0a\x01M\x12\x09\x0a\x01a\x18\x01\x20\x01\x28\x05\x62\x08editions\x70\xe8\x07";
     for text in [BASE64_STANDARD.encode(compiled).as_str(), "edition = '2023'; message M { int32 a = 1; }"] {
