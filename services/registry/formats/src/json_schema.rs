@@ -11,6 +11,7 @@ mod decimal;
 mod difference;
 mod entities;
 mod graph;
+mod look_around;
 mod matching;
 mod pattern;
 mod resources;

@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Matches the regular expressions of ECMA-262 in linear time.
+//! Matches the regular expressions of ECMA-262 within a budget.
 //!
-//! No linear-time algorithm exists for look-around or back-references. A pattern is compiled only when a text must be
-//! matched against it, so a schema that uses these features can still be registered, and only that match fails.
+//! Back-references are not supported. A pattern is compiled only when a text must be matched against it, so a schema
+//! that uses them can still be registered, and only that match fails.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use regex_automata::nfa::thompson::pikevm::{Cache, PikeVM};
-use regex_automata::nfa::thompson::{Config, WhichCaptures};
+use regex_automata::nfa::thompson::{Config, NFA, WhichCaptures};
 
+use super::look_around::{self, LookAround};
 use crate::budget::Budget;
 use crate::error::Error;
 
@@ -24,37 +25,59 @@ const STEPS_PER_FOLDED_CLASS: usize = 50_000;
 
 /// The patterns that one call has compiled.
 #[derive(Default)]
-pub(super) struct Patterns<'a>(HashMap<&'a str, (PikeVM, Cache)>);
+pub(super) struct Patterns<'a>(HashMap<&'a str, Matcher>);
+
+enum Matcher {
+    Plain(PikeVM, Box<Cache>),
+    LookAround(LookAround),
+}
 
 impl<'a> Patterns<'a> {
     pub(super) fn is_match(&mut self, pattern: &'a str, text: &str, budget: &mut Budget) -> Result<bool, Error> {
         budget.spend_bytes(pattern.len())?;
-        let (matcher, cache) = match self.0.entry(pattern) {
+        let matcher = match self.0.entry(pattern) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(compile(pattern, budget)?),
         };
-        budget.spend_bytes(matcher.get_nfa().states().len().saturating_mul(text.len() + 1))?;
-        Ok(matcher.is_match(cache, text))
+        match matcher {
+            Matcher::Plain(plain, cache) => {
+                budget.spend_bytes(plain.get_nfa().states().len().saturating_mul(text.len() + 1))?;
+                Ok(plain.is_match(cache, text))
+            }
+            Matcher::LookAround(automata) => automata.is_match(text, budget),
+        }
     }
 }
 
-fn compile(pattern: &str, budget: &mut Budget) -> Result<(PikeVM, Cache), Error> {
+fn compile(pattern: &str, budget: &mut Budget) -> Result<Matcher, Error> {
     let source = translate(pattern)?;
+    if look_around::is_needed(&source) {
+        let build = |part: &str, budget: &mut Budget| build_automaton(pattern, part, WhichCaptures::All, budget);
+        return LookAround::new(&source, build, budget).map(Matcher::LookAround);
+    }
+    let nfa = build_automaton(pattern, &source, WhichCaptures::Implicit, budget)?;
+    let plain = PikeVM::new_from_nfa(nfa).map_err(|_| unsupported(pattern))?;
+    let cache = plain.create_cache();
+    budget.spend_bytes(cache.memory_usage())?;
+    Ok(Matcher::Plain(plain, Box::new(cache)))
+}
+
+/// Compiles `source`, which is the translation of `pattern` or of a part of it.
+fn build_automaton(pattern: &str, source: &str, captures: WhichCaptures, budget: &mut Budget) -> Result<NFA, Error> {
     let tables = source.matches("\\p").count() + source.matches("\\P").count();
     let has_flags = source.split("(?").skip(1).any(|rest| !rest.starts_with([':', '<']) && !rest.starts_with("-u:"));
     let folded = if has_flags { tables + source.matches('[').count() } else { 0 };
     budget.spend(source.len() * STEPS_PER_BYTE + (1 + tables) * STEPS_PER_TABLE + folded * STEPS_PER_FOLDED_CLASS)?;
-    let limits = Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES)).which_captures(WhichCaptures::Implicit);
+    let limits = Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES)).which_captures(captures);
     // The compiler is recursive, and may be called at the deepest level of a validation.
     let syntax = regex_automata::util::syntax::Config::new().nest_limit(40);
-    let matcher = PikeVM::builder().syntax(syntax).thompson(limits).build(&source).map_err(|_| {
-        Error::invalid(format!(
-            "cannot match the pattern {pattern}: it is invalid or too large, or has look-around or back-references"
-        ))
-    })?;
-    let cache = matcher.create_cache();
-    budget.spend_bytes(matcher.get_nfa().memory_usage() + cache.memory_usage())?;
-    Ok((matcher, cache))
+    let nfa = NFA::compiler().syntax(syntax).configure(limits).build(source).map_err(|_| unsupported(pattern))?;
+    budget.spend_bytes(nfa.memory_usage())?;
+    Ok(nfa)
+}
+
+fn unsupported(pattern: &str) -> Error {
+    Error::invalid(format!("cannot match the pattern {pattern}: it is invalid or too large, or uses back-references"))
 }
 
 /// The pattern in the syntax of the library. Fails if its brackets are not balanced.

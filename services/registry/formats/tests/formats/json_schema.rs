@@ -123,8 +123,39 @@ fn numbers_are_exact_and_patterns_are_those_of_javascript() {
         assert_eq!(validate(&parse(schema), valid), Ok(()), "{schema}");
         assert!(matches!(validate(&parse(schema), invalid), Err(Error::Invalid(_))), "{schema}");
     }
-    let error = validate(&parse(r#"{"not":{"pattern":"(?=a)"}}"#), r#""a""#).unwrap_err();
-    assert!(error.to_string().contains("look-around"), "{error}");
+    let error = validate(&parse(r#"{"not":{"pattern":"(a)\\1"}}"#), r#""a""#).unwrap_err();
+    assert!(error.to_string().contains("back-references"), "{error}");
+}
+
+#[test]
+fn patterns_may_look_ahead_and_behind() {
+    for (pattern, valid, invalid) in [
+        (r"^(?!^[-+.]*$)[+-]?0*\d*\.?\d*$", "12.50", "-."),
+        (r"^(?=.*\d)(?=.*[A-Z]).{4,}$", "abC1", "abcD"),
+        ("^((?!ab).)*$", "éba", "éab"),
+        (r"(?<=€\s*)\d", "a€  1", "a€ x1"),
+        ("(?<!a|bc)d$", "acd", "bcd"),
+        ("a(?=b(?!c)(?<=ab))", "abcab", "abc"),
+        ("^(?:(?=a).|b){2}$", "ba", "bc"),
+        ("(?!^)(?!$)", "ab", "é"),
+        (r"^[\d(?=]\(?!$", "=!", "a!"),
+        ("(?i)^(?!no)", "yes", "NO"),
+        ("^(?i:a)(?!b)", "AB", "Ab"),
+    ] {
+        // One call matches both texts, and must keep nothing from the first.
+        let schema = parse(&json!({"items": {"pattern": pattern}}).to_string());
+        let error = validate(&schema, &json!([valid, invalid]).to_string()).expect_err(pattern);
+        assert_eq!(error.to_string(), format!("#/1: does not match {pattern}"));
+    }
+}
+
+#[test]
+fn hostile_look_around_ends_at_the_budget() {
+    let text = json!("a".repeat(2_000)).to_string();
+    assert!(matches!(validate(&parse(r#"{"pattern":"^((?=a)a+)+b"}"#), &text), Err(Error::Invalid(_))));
+    assert_eq!(validate(&parse(r#"{"not":{"pattern":"(?=.*(?=.*b))"}}"#), &text), Err(Error::TooComplex));
+    let deep = parse(&json!({"pattern": format!("{}{}", "(?=".repeat(300), ")".repeat(300))}).to_string());
+    assert_eq!(deep.encode(&Json::from("a"), None, &mut Budget::default()), Err(Error::TooDeep));
 }
 
 /// Each definition is `link` around a reference to the next one.
