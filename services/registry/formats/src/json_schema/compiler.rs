@@ -12,7 +12,7 @@ use super::graph::{
     value_key,
 };
 use super::pattern;
-use super::resources::{Draft, Place, Resources};
+use super::resources::{Draft, Place, Resources, Scope};
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::json::Json;
@@ -55,11 +55,13 @@ pub(super) fn compile(root: &Json, dependencies: &[(&str, Json)], budget: &mut B
         resources.add(name, document, budget)?;
     }
     let nodes = [Kind::Anything, Kind::Nothing, Kind::Anything].map(plain).into();
-    let mut compiler = Compiler { resources, budget, nodes, ids: HashMap::new(), pending: Vec::new(), place };
+    let mut compiler =
+        Compiler { resources, budget, nodes, ids: HashMap::new(), pending: Vec::new(), place, scope: None };
     let root = compiler.schedule(place)?;
     compiler.nodes[ROOT].kind = Kind::Reference(root);
-    while let Some((id, place)) = compiler.pending.pop() {
+    while let Some((id, place, scope)) = compiler.pending.pop() {
         compiler.place = place;
+        compiler.scope = scope;
         compiler.nodes[id] = compiler.build()?;
     }
     shorten_references(&mut compiler.nodes)?;
@@ -96,10 +98,12 @@ struct Compiler<'a, 'b> {
     resources: Resources<'a>,
     budget: &'b mut Budget,
     nodes: Vec<Node>,
-    ids: HashMap<*const Json, NodeId>,
-    pending: Vec<(NodeId, Place<'a>)>,
+    /// A schema gets a node for each scope, because the targets of its dynamic references depend on the scope.
+    ids: HashMap<(*const Json, Scope), NodeId>,
+    pending: Vec<(NodeId, Place<'a>, Scope)>,
     /// The schema that is being built.
     place: Place<'a>,
+    scope: Scope,
 }
 
 impl<'a> Compiler<'a, '_> {
@@ -140,14 +144,20 @@ impl<'a> Compiler<'a, '_> {
 
     /// The id of a schema, whose node may be built later.
     fn schedule(&mut self, place: Place<'a>) -> Result<NodeId, Error> {
-        match (place.json, self.ids.get(&std::ptr::from_ref(place.json))) {
+        let scope = self.resources.enter(self.scope, place, self.budget)?;
+        let key = (std::ptr::from_ref(place.json), scope);
+        match (place.json, self.ids.get(&key)) {
             (Json::Bool(accepts), _) => Ok(if *accepts { TRUE } else { FALSE }),
             (_, Some(id)) => Ok(*id),
             (Json::Object(members), None) => {
                 self.budget.spend(members.len())?;
+                if scope.is_some() {
+                    // Parsing has paid for reading the schema once, but each scope reads it again.
+                    self.budget.spend_bytes(place.json.to_string().len())?;
+                }
                 let id = self.push(Node::default())?;
-                self.ids.insert(place.json, id);
-                self.pending.push((id, place));
+                self.ids.insert(key, id);
+                self.pending.push((id, place, scope));
                 Ok(id)
             }
             (other, None) => Err(expected("a schema", "an object or a boolean", other)),
@@ -166,8 +176,11 @@ impl<'a> Compiler<'a, '_> {
         let mut parts = Vec::new();
         for keyword in ["$ref", "$recursiveRef", "$dynamicRef"] {
             if let Some(reference) = self.read(keyword, "a string", Json::as_str)? {
-                let resolve = if keyword == "$ref" { Resources::resolve } else { Resources::resolve_dynamic };
-                let target = resolve(&mut self.resources, self.place, reference, self.budget)?;
+                let target = if keyword == "$ref" {
+                    self.resources.resolve(self.place, reference, self.budget)?
+                } else {
+                    self.resources.resolve_dynamic(self.place, self.scope, reference, self.budget)?
+                };
                 parts.push(plain(Kind::Reference(self.schedule(target)?)));
             }
         }

@@ -44,6 +44,12 @@ pub(super) struct Place<'a> {
     document: usize,
 }
 
+/// The dynamic anchors of the resources on the way from the root to a schema: an index of [`Resources::scopes`], or
+/// `None` if there are no such anchors.
+pub(super) type Scope = Option<usize>;
+
+type Anchors<'a> = HashMap<&'a str, Place<'a>>;
+
 /// The documents, and the schemas in them that have an `$id`.
 #[derive(Default)]
 pub(super) struct Resources<'a> {
@@ -53,8 +59,12 @@ pub(super) struct Resources<'a> {
     by_name: HashMap<&'a str, usize>,
     by_address: HashMap<*const Json, usize>,
     anchors: HashMap<(usize, String), Place<'a>>,
-    /// Of the first resource. `$recursiveAnchor` has an empty name.
-    dynamic_anchors: HashMap<&'a str, Place<'a>>,
+    /// By resource. `$recursiveAnchor` has an empty name.
+    dynamic_anchors: HashMap<usize, Anchors<'a>>,
+    /// For each [`Scope`], the outermost dynamic anchor of each name.
+    scopes: Vec<Anchors<'a>>,
+    /// The scope that results when a resource is entered from another scope.
+    entered: HashMap<(Scope, usize), Scope>,
     /// The members of the objects that pointers have passed.
     members: HashMap<*const Json, HashMap<&'a str, &'a Json>>,
 }
@@ -96,8 +106,9 @@ impl<'a> Resources<'a> {
             budget.spend_bytes(ENTRY_BYTES + anchor.len())?;
             self.anchors.insert((place.resource, anchor.to_owned()), place);
         }
-        if let Some(anchor) = dynamic_anchor(schema).filter(|_| place.resource == 0) {
-            self.dynamic_anchors.entry(anchor).or_insert(place);
+        if let Some(anchor) = dynamic_anchor(schema) {
+            budget.spend_bytes(3 * ENTRY_BYTES)?;
+            self.dynamic_anchors.entry(place.resource).or_default().entry(anchor).or_insert(place);
         }
         let mut visit = |json| self.find_ids(Place { json, ..place }, budget);
         for (keyword, value) in schema.as_object().unwrap_or_default() {
@@ -158,18 +169,38 @@ impl<'a> Resources<'a> {
         Err(missing())
     }
 
-    /// The target of a `$dynamicRef` or `$recursiveRef`. Only the registered schema can override an anchor, not a resource
-    /// between it and the reference: so the target does not depend on the value.
+    /// The scope of the schema at `place`, when it is reached from a schema with the scope `outer`.
+    pub(super) fn enter(&mut self, outer: Scope, place: Place<'a>, budget: &mut Budget) -> Result<Scope, Error> {
+        let Some(own) = self.dynamic_anchors.get(&place.resource) else { return Ok(outer) };
+        if let Some(known) = self.entered.get(&(outer, place.resource)) {
+            return Ok(*known);
+        }
+        let inherited = outer.map(|index| self.scopes[index].clone()).unwrap_or_default();
+        budget.spend_bytes(own.keys().chain(inherited.keys()).map(|name| 2 * ENTRY_BYTES + name.len()).sum())?;
+        let mut inner = outer;
+        if own.keys().any(|name| !inherited.contains_key(name)) {
+            let mut anchors = own.clone();
+            anchors.extend(inherited);
+            inner = Some(self.scopes.len());
+            self.scopes.push(anchors);
+        }
+        self.entered.insert((outer, place.resource), inner);
+        Ok(inner)
+    }
+
+    /// The target of a `$dynamicRef` or `$recursiveRef`. If the reference names a dynamic anchor, the outermost anchor
+    /// of that name in `scope` replaces it.
     pub(super) fn resolve_dynamic(
         &mut self,
         from: Place<'a>,
+        scope: Scope,
         reference: &str,
         budget: &mut Budget,
     ) -> Result<Place<'a>, Error> {
         let target = self.resolve(from, reference, budget)?;
         budget.spend(target.json.as_object().unwrap_or_default().len())?;
         let anchor = dynamic_anchor(target.json).filter(|anchor| *anchor == split_fragment(reference).1);
-        Ok(anchor.and_then(|anchor| self.dynamic_anchors.get(anchor).copied()).unwrap_or(target))
+        Ok(anchor.and_then(|anchor| self.scopes[scope?].get(anchor).copied()).unwrap_or(target))
     }
 
     /// Follows a JSON pointer (RFC 6901), or finds an anchor.

@@ -109,6 +109,19 @@ fn references_find_their_targets() {
     assert!(validate(&thin, "[[1]]").is_ok() && validate(&thin, "[[1,2]]").is_err());
 }
 
+#[test]
+fn the_target_of_a_dynamic_reference_depends_on_the_way_to_it() {
+    let dependencies = [
+        ("list", r##"{"items":{"$dynamicRef":"#t"},"$defs":{"t":{"$dynamicAnchor":"t"}}}"##),
+        ("prices", r#"{"$ref":"list","$defs":{"t":{"$dynamicAnchor":"t","type":"number"}}}"#),
+        ("names", r#"{"$ref":"list","$defs":{"t":{"$dynamicAnchor":"t","type":"string"}}}"#),
+    ];
+    let text = r#"{V2020,"prefixItems":[{"$ref":"prices"},{"$ref":"names"},{"$ref":"list"}]}"#;
+    let schema = parse_with(text, &dependencies).unwrap();
+    assert_eq!(validate(&schema, r#"[[1],["a"],[null]]"#), Ok(()));
+    assert!(validate(&schema, r#"[["a"]]"#).is_err() && validate(&schema, "[[],[1]]").is_err());
+}
+
 /// Python's library, the reference for other values, has floating-point numbers and its own dialect of patterns.
 #[test]
 fn numbers_are_exact_and_patterns_are_those_of_javascript() {
