@@ -9,6 +9,7 @@ mod compatibility;
 mod compiler;
 mod decimal;
 mod difference;
+mod draft;
 mod entities;
 mod graph;
 mod look_around;

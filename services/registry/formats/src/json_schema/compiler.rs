@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use super::decimal::Decimal;
+use super::draft::Draft;
 use super::graph::{
     ArrayRules, Branch, Combinator, FALSE, Kind, Limit, Node, NodeId, ObjectRules, ROOT, Remainder, TRUE, lookup_bytes,
     value_key,
 };
 use super::pattern;
-use super::resources::{Draft, Place, Resources, Scope};
+use super::resources::{Place, Resources, Scope};
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::json::Json;

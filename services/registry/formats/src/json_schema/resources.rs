@@ -4,35 +4,13 @@
 use std::collections::HashMap;
 use std::ptr;
 
+use super::draft::Draft;
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::json::Json;
 
 /// An entry of a hash table that has just grown.
 const ENTRY_BYTES: usize = 96;
-
-#[derive(Clone, Copy, PartialEq, PartialOrd)]
-pub(super) enum Draft {
-    V4,
-    V6,
-    V7,
-    V2019,
-    V2020,
-}
-
-impl Draft {
-    fn from_uri(uri: &str) -> Option<Self> {
-        let location = uri.strip_prefix("http://").or(uri.strip_prefix("https://"))?;
-        match location.strip_suffix('#').unwrap_or(location).strip_prefix("json-schema.org/")? {
-            "draft-04/schema" => Some(Self::V4),
-            "draft-06/schema" => Some(Self::V6),
-            "draft-07/schema" => Some(Self::V7),
-            "draft/2019-09/schema" => Some(Self::V2019),
-            "draft/2020-12/schema" => Some(Self::V2020),
-            _ => None,
-        }
-    }
-}
 
 /// A value in a document.
 #[derive(Clone, Copy)]
@@ -65,6 +43,8 @@ pub(super) struct Resources<'a> {
     scopes: Vec<Anchors<'a>>,
     /// The scope that results when a resource is entered from another scope.
     entered: HashMap<(Scope, usize), Scope>,
+    /// The resource of each draft's meta-schema, once a reference has needed it.
+    meta_schemas: HashMap<Draft, usize>,
     /// The members of the objects that pointers have passed.
     members: HashMap<*const Json, HashMap<&'a str, &'a Json>>,
 }
@@ -81,6 +61,16 @@ impl<'a> Resources<'a> {
         self.all.push((uri, place));
         self.find_ids(place, budget)?;
         Ok(place)
+    }
+
+    /// Returns the index of the resource.
+    fn add_meta_schema(&mut self, draft: Draft) -> usize {
+        *self.meta_schemas.entry(draft).or_insert_with(|| {
+            let index = self.all.len();
+            let place = Place { json: draft.meta_schema(), draft: Draft::V7, resource: index, document: index };
+            self.all.push((String::new(), place));
+            index
+        })
     }
 
     /// Recurses as deeply as the text is nested.
@@ -135,7 +125,7 @@ impl<'a> Resources<'a> {
         }
     }
 
-    /// The target of a `$ref`. A meta-schema stands for any value.
+    /// The target of a `$ref`. A part of a meta-schema stands for any value.
     pub(super) fn resolve(
         &mut self,
         from: Place<'a>,
@@ -150,10 +140,14 @@ impl<'a> Resources<'a> {
             [from.resource, from.document]
         } else {
             let uri = join(&self.all[from.resource].0, location, budget)?;
-            match self.by_name.get(location).or(self.by_uri.get(&uri)) {
-                Some(resource) => [*resource; 2],
-                None if Draft::from_uri(&uri).is_some() => return Ok(Place { json: &Json::Bool(true), ..from }),
-                None => return Err(missing()),
+            if let Some(resource) = self.by_name.get(location).or(self.by_uri.get(&uri)) {
+                [*resource; 2]
+            } else {
+                let draft = Draft::from_uri(&uri).ok_or_else(missing)?;
+                if !fragment.is_empty() {
+                    return Ok(Place { json: &Json::Bool(true), ..from });
+                }
+                [self.add_meta_schema(draft); 2]
             }
         };
         let fragment = decode_percents(fragment);

@@ -122,6 +122,22 @@ fn the_target_of_a_dynamic_reference_depends_on_the_way_to_it() {
     assert!(validate(&schema, r#"[["a"]]"#).is_err() && validate(&schema, "[[],[1]]").is_err());
 }
 
+#[test]
+fn a_reference_to_a_meta_schema_accepts_only_schemas() {
+    for (draft, valid, invalid) in [
+        ("draft-04", r#"{"minimum":1,"exclusiveMinimum":true}"#, "true"),
+        ("draft-06", r#"{"exclusiveMinimum":1,"if":1}"#, r#"{"minLength":-1}"#),
+        ("draft-07", r#"{"not":false,"type":["null"]}"#, r#"{"definitions":{"a":{"type":1}}}"#),
+        ("draft/2019-09", r#"{"items":[{}]}"#, r#"{"$defs":{"a":{"type":"text"}}}"#),
+        ("draft/2020-12", r#"{"prefixItems":[{}]}"#, r#"{"items":[{}]}"#),
+    ] {
+        let schema = parse(&format!(r#"{{"$ref":"https://json-schema.org/{draft}/schema"}}"#));
+        assert_eq!(validate(&schema, valid), Ok(()), "{draft}");
+        assert!(matches!(validate(&schema, invalid), Err(Error::Invalid(_))), "{draft}");
+        assert_eq!(differences(&schema, &schema, Direction::Backward), "ok");
+    }
+}
+
 /// Python's library, the reference for other values, has floating-point numbers and its own dialect of patterns.
 #[test]
 fn numbers_are_exact_and_patterns_are_those_of_javascript() {
