@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The parsers, printers and comparisons of the four formats. What the registry would store parses again, as the same
-//! schema. A schema is compatible with itself, and forward is the reverse of backward.
+//! schema. A schema is compatible with itself, and forward is the reverse of backward. Each listed tag can be removed.
 
 pub(crate) mod samples;
 
 use arbitrary::{Result, Unstructured};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use odradek_registry_formats::{Budget, Dependency, Direction, Error, Format, Schema};
+use odradek_registry_formats::{Budget, Dependency, Direction, Entity, EntityTags, Error, Format, Schema};
 
 use self::samples::{SAMPLES, Sample};
 use crate::edits::{edit, edit_text};
@@ -73,5 +73,26 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
         let backward = compare(reader, writer, Direction::Backward)?;
         assert_eq!(backward.len(), compare(writer, reader, Direction::Forward)?.len(), "{reader:?} {writer:?}");
     }
+    // Either verdict is possible, but the checks must end without a panic.
+    _ = new.validate_new(&mut budget());
+    _ = new.validate_fields(&mut budget());
+    check_tags(&new, &other)
+}
+
+fn check_tags(schema: &Schema, other: &str) -> Result<()> {
+    let parse_again = |text: &str| within_bounds(parse(schema.format(), text, other), &text);
+    let path = match schema.format() {
+        Format::Avro => "R.a",
+        Format::Json => "object.a",
+        Format::Protobuf | Format::Xsd => "M.a",
+    };
+    let added = [EntityTags { entity: Entity::Field, path: path.to_owned(), tags: vec!["PII".to_owned()] }];
+    // Not every sample contains the field, and an edit may have removed it.
+    let Ok(text) = schema.tagged_text(&added, &[], &mut budget()) else { return Ok(()) };
+    let tagged = parse_again(&text)?;
+    let listed = within_bounds(tagged.tags(&mut budget()), &tagged)?;
+    assert!(listed.iter().any(|found| found.tags.contains(&added[0].tags[0])), "{tagged:?}");
+    let cleared = parse_again(&within_bounds(tagged.tagged_text(&[], &listed, &mut budget()), &tagged)?)?;
+    assert!(within_bounds(cleared.tags(&mut budget()), &cleared)?.is_empty(), "{cleared:?}");
     Ok(())
 }

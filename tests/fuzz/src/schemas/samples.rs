@@ -11,7 +11,7 @@ pub(crate) struct Sample {
     pub(crate) value: &'static str,
 }
 
-pub(crate) const SAMPLES: [Sample; 6] = [
+pub(crate) const SAMPLES: [Sample; 9] = [
     Sample {
         format: Format::Avro,
         text: r#"{"type":"record","name":"R","namespace":"n","aliases":["Q"],"doc":"d","fields":[
@@ -77,5 +77,28 @@ pub(crate) const SAMPLES: [Sample; 6] = [
             <minInclusive value="-1.5"/><enumeration value="1"/><enumeration value="2"/></restriction></simpleType>
             </schema>"#,
         value: r#""<r xmlns='t'/>""#,
+    },
+    Sample {
+        format: Format::Protobuf,
+        text: include_str!("../../../../services/registry/formats/tests/formats/edition.proto"),
+        other: "message Unused {}",
+        value: r#"{"id":1,"total":2,"discount":0,"first":{},"last":{},"lines":{"1":{}},"codes":[1,2]}"#,
+    },
+    Sample {
+        format: Format::Protobuf,
+        text: r#"syntax = "proto3"; message M { option (confluent.message_meta).tags = "A"; reserved 3, "c";
+            oneof o { NotImported a = 1 [(confluent.field_meta) = { tags: "B" doc: "\1\0" tags: ["C"] }]; }
+            bytes b = 2 [(rule) = { in: "\xff" in { k: 1 k: 2 } }]; }"#,
+        other: r#"edition = "2023"; message NotImported { int32 n = 1; }"#,
+        value: r#"{"a":{"n":1},"b":"AAE="}"#,
+    },
+    Sample {
+        format: Format::Json,
+        text: r#"{"$schema":"https://json-schema.org/draft/2020-12/schema","confluent:tags":["A"],"properties":{
+            "a":{"$id":"a","$ref":"other","$defs":{"t":{"$dynamicAnchor":"t","pattern":"^(?!0+$)(x|\\d(?=y|1))+"}}},
+            "b":{"oneOf":[{"type":"null"},{"type":["object"],"properties":{"c":{"confluent:tags":["B"],
+            "pattern":"(?<=a(?<!ba)[^x]*)c"}}}]},"s":{"$ref":"http://json-schema.org/draft-07/schema"}}}"#,
+        other: r##"{"items":{"$dynamicRef":"#t"},"$defs":{"t":{"$dynamicAnchor":"t"}}}"##,
+        value: r#"{"a":["01","x"],"b":{"c":"a\u00e9c"},"s":{"not":{"type":"null"}}}"#,
     },
 ];
