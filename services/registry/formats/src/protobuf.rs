@@ -208,11 +208,13 @@ fn descriptor_text(bytes: &[u8], dependencies: &[Dependency<'_>], budget: &mut B
     drop(outline);
     let mut file = descriptor_reader::read(bytes, &types, budget)?;
     normalize(&mut file, &types, Order::Declared, budget)?;
-    storable(printer::print(&file, budget)?)
+    let text = printer::print(&file, budget)?;
+    // An edition has no statement `syntax`, so nothing remains of a file without declarations.
+    storable(if text.is_empty() { "syntax = \"proto2\";\n".to_owned() } else { text })
 }
 
-/// Resolves the types that a file uses. If its imports are not enough, all references and well-known files are searched,
-/// as in Confluent's registry, and the result includes the error of the first attempt.
+/// Resolves the types that a file uses. If its imports are not enough, all references and well-known files are
+/// searched, as in Confluent's registry, and the result includes the error of the first attempt.
 fn link(file: &File, dependencies: &[Dependency<'_>], budget: &mut Budget) -> Result<(Types, Option<Error>), Error> {
     let error = match link_imports(file, file.imports.clone(), dependencies, budget) {
         Err(error @ Error::Invalid(_)) => error,

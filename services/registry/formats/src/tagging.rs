@@ -127,8 +127,9 @@ impl TagEditor {
     }
 }
 
+/// Keeps a run of several dots, so that a listed path stays the same when a request sends it back.
 fn without_leading_dot(path: &str) -> String {
-    path.strip_prefix('.').unwrap_or(path).to_owned()
+    path.strip_prefix('.').filter(|rest| !rest.starts_with('.')).unwrap_or(path).to_owned()
 }
 
 fn memory_bytes(tags: &[String]) -> usize {

@@ -22,7 +22,7 @@ pub(super) fn validate(types: &[Type], budget: &mut Budget) -> Result<(), Error>
             {
                 let (name, expected) = (&field.name, types[field.type_id].full_name());
                 return Err(Error::invalid(format!(
-                    "the default of the field {owner}.{name} does not match its type: expected {expected}, found {default}"
+                    "the default of the field {owner}.{name} has the wrong type: expected {expected}, found {default}"
                 )));
             }
         }

@@ -211,7 +211,8 @@ impl Constant {
         }
     }
 
-    /// Turns `{ a: 1, b: 2, a: 3 }` into `{ a: [1, 3], b: 2 }`, as Confluent's registry does. This can double the depth.
+    /// Turns `{ a: 1, b: 2, a: 3 }` into `{ a: [1, 3], b: 2 }`, as Confluent's registry does.
+    /// This can double the depth.
     pub(super) fn merge_repeated_keys(&mut self) {
         if let Self::List(items) = self {
             items.iter_mut().for_each(Self::merge_repeated_keys);

@@ -34,6 +34,7 @@ fn added_tags_are_listed_and_can_be_removed() {
         (Format::Avro, AVRO, Field, "Order.card", "shop.Order.card"),
         (Format::Avro, AVRO, Field, ".shop.Line.old", "shop.Line.old"),
         (Format::Avro, AVRO, Record, "v1.Line", "v1.Line"),
+        (Format::Avro, r#"{"type":"record","name":"..a.R","fields":[]}"#, Record, "R", "..a.R"),
         (Format::Json, JSON, Record, "object.definitions.a.b.object", "object.definitions.a.b.object"),
         (Format::Json, JSON, Field, "object.lines.array.object.price", "object.lines.array.anyof.1.object.price"),
         (Format::Json, JSON, Field, "object.payment.oneof.2.object.iban", "object.payment.oneof.2.object.iban"),
