@@ -44,7 +44,7 @@ pub trait Formats {
     /// Counts the store's own work on this many bytes of memory in the budget, if there is one.
     ///
     /// # Errors
-    /// Fails if the work exceeds the remaining budget.
+    /// Fails if the work exceeds the remaining budget, or if an earlier call has exceeded it.
     fn count_work(&mut self, _bytes: usize) -> Result<(), Error> {
         Ok(())
     }

@@ -70,6 +70,10 @@ impl Subject {
         Self { context: context.into(), name: Arc::default() }
     }
 
+    pub(crate) fn in_context(&self, context: &str) -> Self {
+        Self { context: context.into(), name: self.name.clone() }
+    }
+
     /// The subject that a reference or an alias of this subject means by `text`.
     pub(crate) fn qualify(&self, text: &str) -> Self {
         let other = Self::from_stored(text);

@@ -79,6 +79,11 @@ const SETTINGS: &str = r#"
     GET /contexts/.east/schemas/ids/1 -> {"schema":$BYTES}
     GET /contexts/.east/config -> {"compatibilityLevel":"BACKWARD"}
     GET /schemas/ids/1?subject=:.east:a -> {"schema":$BYTES}
+    GET /subjects/a/versions/latest -> {"subject":":.east:a","version":1,"id":1,"schema":$BYTES}
+    POST /subjects/a {"schema":$BYTES} -> {"subject":":.east:a","version":1,"id":1,"schema":$BYTES}
+    PUT /config/b%2Fc {"alias":":.east:a"} -> ok
+    GET /schemas/ids/1?subject=b/c -> {"schema":$BYTES}
+    GET /schemas/ids/1/subjects?subject=b/c -> [":.east:a"]
     GET /schemas/ids/1 -> {"schema":$INT}"#;
 
 #[test]

@@ -191,6 +191,15 @@ impl Call {
         Ok((store, subject))
     }
 
+    /// As [`Self::open_subject`], for a request that reads the version of the path.
+    pub(crate) async fn open_version(&self) -> Result<(Store, Subject), ApiError> {
+        let named = self.qualify(self.segment("subject"))?;
+        let store = self.store().await?;
+        let subject = store.resolve_alias_for_version(&named, self.version()?, self.deleted());
+        self.permissions.require(Access::Read, &subject).await?;
+        Ok((store, subject))
+    }
+
     /// Counts memory that the request keeps while it waits. Fails at once, since a wait would keep the memory too.
     pub(crate) fn hold(&self, bytes: usize) -> Result<Option<Permit>, ApiError> {
         Ok((bytes > MAX_UNCOUNTED_BYTES).then(|| self.instance.held.try_acquire(&self.limit_key, bytes)).transpose()?)

@@ -66,7 +66,7 @@ impl<'a> BoundedFormats<'a> {
     fn spend<T>(&mut self, work: impl FnOnce(&mut Budget) -> Result<T, formats::Error>) -> Result<T, Error> {
         let steps = self.remaining_steps.min(self.max_steps - self.new.as_ref().map_or(0, |new| new.steps));
         let mut budget = Budget::new(steps);
-        let outcome = if steps == 0 { Err(formats::Error::TooComplex) } else { work(&mut budget) };
+        let outcome = if steps == 0 || self.is_exhausted { Err(formats::Error::TooComplex) } else { work(&mut budget) };
         self.remaining_steps -= steps - budget.remaining();
         outcome.map_err(|error| {
             self.is_exhausted |= error == formats::Error::TooComplex;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::{Store, not_permitted};
+use super::{Store, names, not_permitted};
 use crate::attributes;
 use crate::bounds::{MAX_CONTEXTS, MAX_VERSIONS};
 use crate::config::{Config, Mode};
@@ -129,6 +129,7 @@ impl Store {
             Command::DeleteSubject { subject, permanent } => self.delete_subject(subject, *permanent, planted),
             Command::SetConfig { subject, config } => {
                 self.check_writable(subject)?;
+                names::check_alias(subject, config.text("alias").unwrap_or_default())?;
                 let old = self.configs.get(subject);
                 let new = old.cloned().unwrap_or_default().overridden_by(config);
                 attributes::check_size(&new.to_json())?;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Store;
 use crate::config::{Config, Level, Mode};
 use crate::error::{Error, ErrorCode};
-use crate::schema::{Guid, Version};
+use crate::schema::Version;
 use crate::subject::{DEFAULT_CONTEXT, Deleted, GLOBAL_CONTEXT, Subject, VersionSelector};
 
 impl Store {
@@ -86,42 +86,6 @@ impl Store {
         found.ok_or_else(|| Error::new(ErrorCode::SchemaNotFound, "Schema not found"))
     }
 
-    /// The versions with this id, also soft-deleted ones: at least one, all with the same schema.
-    ///
-    /// The id is that of the hint's context. A hint without a context also finds a subject of its name in another one, as
-    /// deserialisers know only the topic.
-    ///
-    /// # Errors
-    /// Returns [`ErrorCode::SchemaNotFound`] if no version that the hint selects has this id.
-    pub fn by_id(&self, id: i32, hint: &Subject) -> Result<Vec<&Version>, Error> {
-        let mut found: Vec<&Version> = self.versions.with_id(id).collect();
-        let rank = |subject: &Subject| match (subject.context() == hint.context(), subject.name() == hint.name()) {
-            (true, true) => Some(0),
-            (false, true) if hint.is_in_default_context() => Some(1),
-            (true, false) => Some(2),
-            _ => None,
-        };
-        let best =
-            found.iter().filter_map(|version| Some((rank(&version.subject)?, *version))).min_by_key(|(rank, _)| *rank);
-        let (_, best) = best.ok_or_else(|| Error::new(ErrorCode::SchemaNotFound, format!("Schema {id} not found")))?;
-        found.retain(|version| version.subject.context() == best.subject.context() && version.schema == best.schema);
-        Ok(found)
-    }
-
-    /// The versions with this GUID in all contexts, also soft-deleted ones: at least one. Any writer can give another schema
-    /// the same GUID, so they are sorted by context and id: in a context the original stays first.
-    ///
-    /// # Errors
-    /// Returns [`ErrorCode::SchemaNotFound`] if no version has this GUID.
-    pub fn by_guid(&self, guid: Guid) -> Result<Vec<&Version>, Error> {
-        let mut found: Vec<&Version> = self.versions.with_guid(guid).collect();
-        if found.is_empty() {
-            return Err(Error::new(ErrorCode::SchemaNotFound, format!("Schema {guid} not found")));
-        }
-        found.sort_by_key(|version| (version.subject.context(), version.id));
-        Ok(found)
-    }
-
     /// The highest id that the subject's context has ever had, or 0.
     pub fn max_id(&self, subject: &Subject) -> i32 {
         self.context(subject.context()).max_id
@@ -133,7 +97,7 @@ impl Store {
     /// Fails if the subject or the selected version does not exist.
     pub fn referenced_by(&self, subject: &Subject, selector: VersionSelector) -> Result<Vec<&Version>, Error> {
         let deleted = if selector == VersionSelector::Latest { Deleted::Exclude } else { Deleted::Include };
-        let target = self.version(subject, selector, deleted)?;
+        let target = self.find_version(subject, selector, deleted)?;
         let mut found: Vec<&Version> = self.versions.referring_to(target).filter(|version| !version.deleted).collect();
         found.sort_by_key(|version| version.id);
         Ok(found)
@@ -177,12 +141,6 @@ impl Store {
             ErrorCode::ModeNotFound,
             format!("Subject '{scope}' does not have subject-level mode configured"),
         ))
-    }
-
-    /// The subject that this one is an alias of, or this one. The alias of an alias is not followed.
-    pub fn resolve_alias(&self, subject: &Subject) -> Subject {
-        let alias = self.configs.get(subject).and_then(|config| config.text("alias"));
-        alias.map_or_else(|| subject.clone(), |alias| subject.qualify(alias))
     }
 
     pub(super) fn effective_config(&self, scope: &Subject) -> Config {

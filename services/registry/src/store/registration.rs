@@ -42,7 +42,8 @@ struct Candidate<'a> {
 }
 
 impl Store {
-    /// The newest version of the subject that has the request's schema.
+    /// The version of the subject that has the request's schema. For a subject without a context, this also searches
+    /// the other contexts.
     ///
     /// # Errors
     /// Fails if the subject does not exist, the schema or a reference is invalid, no version has the schema, or the
@@ -54,11 +55,31 @@ impl Store {
         deleted: Deleted,
         formats: &mut dyn Formats,
     ) -> Result<Version, Error> {
+        let error = match self.look_up_in(subject, request, deleted, formats) {
+            Ok(found) => return Ok(found.clone()),
+            Err(error) => error,
+        };
+        let found = self.search_other_contexts(subject, |other| {
+            // The schema may be invalid with the references of this context. An exhausted budget is no mismatch, though.
+            let found = self.look_up_in(other, request, deleted, formats).ok();
+            formats.count_work(0)?;
+            Ok(found)
+        })?;
+        found.cloned().ok_or(error)
+    }
+
+    fn look_up_in(
+        &self,
+        subject: &Subject,
+        request: &SchemaRequest,
+        deleted: Deleted,
+        formats: &mut dyn Formats,
+    ) -> Result<&Version, Error> {
         let mut versions = self.versions(subject, deleted)?;
         versions.sort_by_key(|version| !version.deleted);
         let candidate = self.candidate(subject, request, formats)?;
         let found = self.find(&candidate, &versions, true, formats)?;
-        found.cloned().ok_or_else(|| Error::new(ErrorCode::SchemaNotFound, "Schema not found"))
+        found.ok_or_else(|| Error::new(ErrorCode::SchemaNotFound, "Schema not found"))
     }
 
     /// Why the schema is incompatible with one version, or else with those that the subject's level selects. No messages
@@ -144,6 +165,7 @@ impl Store {
         }
         for reference in &candidate.schema.references {
             self.target(subject, reference, Deleted::Exclude)?;
+            self.check_reference_name(subject, reference)?;
         }
         let messages = self.incompatibilities(candidate, versions, formats)?;
         if messages.is_empty() {

@@ -143,5 +143,8 @@ fn a_later_schema_with_the_same_guid_does_not_hide_the_first_one() {
     }
     instance.delete_version("first", "1", false).unwrap();
     let guid = instance.store.by_id(1, &Subject::default()).unwrap()[0].guid;
-    assert_eq!(instance.store.by_guid(guid).unwrap().iter().map(|version| version.id).collect::<Vec<_>>(), [1, 2]);
+    assert_eq!(
+        instance.store.by_guid(guid, &subject("")).unwrap().iter().map(|version| version.id).collect::<Vec<_>>(),
+        [1, 2]
+    );
 }

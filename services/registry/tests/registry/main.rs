@@ -6,5 +6,6 @@
 mod bounds;
 mod instance;
 mod leader;
+mod names;
 mod records;
 mod rules;

@@ -123,7 +123,7 @@ fn the_guid_covers_references_metadata_and_rules_as_in_java() {
     instance.register("s", body).unwrap();
     // Printed by `Schema.updateHash` of Confluent's client 7.5.3.
     let guid = Guid::parse("27ffd81d-cffe-6911-0d25-66daefa1c58e").unwrap();
-    assert_eq!(instance.store.by_guid(guid).unwrap()[0].id, 2);
+    assert_eq!(instance.store.by_guid(guid, &subject("")).unwrap()[0].id, 2);
 }
 
 #[test]

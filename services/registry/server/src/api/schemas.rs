@@ -16,19 +16,22 @@ pub(crate) const MAX_LIST_BYTES: usize = 28 << 20;
 /// The versions with the id or GUID of the path.
 fn candidates<'a>(call: &Call, store: &'a Store) -> Result<Vec<&'a Version>, Error> {
     let malformed = || Error::new(ErrorCode::SchemaNotFound, "Schema not found");
+    let hint = call.qualify(call.parameter("subject"))?;
     match call.segment("id") {
-        Some(id) => store.by_id(id.parse().map_err(|_| malformed())?, &call.qualify(call.parameter("subject"))?),
-        None => store.by_guid(call.segment("guid").and_then(Guid::parse).ok_or_else(malformed)?),
+        Some(id) => store.by_id(id.parse().map_err(|_| malformed())?, &hint),
+        None => store.by_guid(call.segment("guid").and_then(Guid::parse).ok_or_else(malformed)?, &hint),
     }
 }
 
-/// A version with the first schema, if the caller is known to be allowed to read it. Thousands of subjects can share a
-/// schema, and one permission is enough.
+/// A version with the first schema and context, if the caller is known to be allowed to read it. Thousands of subjects
+/// can share a schema, and one permission is enough.
 fn known_readable<'a>(call: &Call, versions: &[&'a Version]) -> Option<&'a Version> {
     versions
         .iter()
         .copied()
-        .take_while(|version| version.schema == versions[0].schema)
+        .take_while(|version| {
+            version.schema == versions[0].schema && version.subject.context() == versions[0].subject.context()
+        })
         .find(|version| call.permissions.is_known_readable(&version.subject))
 }
 
@@ -51,7 +54,8 @@ async fn all_readable<'a>(call: &Call, versions: Vec<&'a Version>) -> Result<Vec
 
 /// The meaning of an id never changes, so a known one needs no request to the brokers.
 async fn find(call: &Call) -> Result<(Store, Version), ApiError> {
-    let (store, hint) = (call.instance.log.snapshot(), call.qualify(call.parameter("subject"))?);
+    let store = call.instance.log.snapshot();
+    let hint = store.resolve_alias(&call.qualify(call.parameter("subject"))?);
     // The store falls back to other subjects and contexts. A better match may not have been read yet.
     let is_exact = |version: &&Version| {
         version.subject == hint || (hint.is_context() && version.subject.context() == hint.context())

@@ -26,13 +26,13 @@ pub(super) async fn versions(call: &Call) -> Outcome {
 }
 
 pub(super) async fn version(call: &Call) -> Outcome {
-    let (store, subject) = call.open_subject(Access::Read).await?;
-    respond(call.describe(&store, store.version(&subject, call.version()?, call.deleted())?).await?)
+    let (store, subject) = call.open_version().await?;
+    respond(call.describe(&store, store.find_version(&subject, call.version()?, call.deleted())?).await?)
 }
 
 pub(super) async fn text(call: &Call) -> Outcome {
-    let (store, subject) = call.open_subject(Access::Read).await?;
-    Ok(text_response(call.schema_text(&store, store.version(&subject, call.version()?, call.deleted())?).await?))
+    let (store, subject) = call.open_version().await?;
+    Ok(text_response(call.schema_text(&store, store.find_version(&subject, call.version()?, call.deleted())?).await?))
 }
 
 pub(super) async fn find_by_metadata(call: &Call) -> Outcome {
@@ -43,7 +43,7 @@ pub(super) async fn find_by_metadata(call: &Call) -> Outcome {
 }
 
 pub(super) async fn referenced_by(call: &Call) -> Outcome {
-    let (store, subject) = call.open_subject(Access::Read).await?;
+    let (store, subject) = call.open_version().await?;
     let referrers = store.referenced_by(&subject, call.version()?)?;
     let referrers = call.readable(referrers).await?;
     let ids: BTreeSet<i32> = referrers.iter().map(|version| version.id).collect();

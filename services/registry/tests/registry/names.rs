@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Contexts and aliases, with the same ids and names in several contexts.
+
+use odradek_registry::{Deleted, VersionSelector};
+use serde_json::json;
+
+use crate::instance::{Instance, Letters, code, referring, request, subject};
+
+/// Each bit of `layout` registers one subject, whose versions all have texts of their own.
+#[test]
+fn an_id_that_a_serialiser_finds_gives_a_deserialiser_the_same_schema() {
+    let subjects = [("other", "o"), ("s", "a"), (":.west:s", "w wx wxy"), (":.east:s", "e ef"), (":.east:t", "t")];
+    for (layout, alias) in (0..32_u32).flat_map(|layout| ["", "t", ":.east:t"].map(|alias| (layout, alias))) {
+        let mut instance = Instance::default();
+        for (_, (name, texts)) in subjects.into_iter().enumerate().filter(|(bit, _)| layout & (1_u32 << *bit) != 0) {
+            for text in texts.split(' ') {
+                instance.register(name, text).unwrap();
+            }
+        }
+        instance.configure("s", &json!({"alias": alias})).unwrap();
+        let (store, named) = (&instance.store, subject("s"));
+        let target = store.resolve_alias(&named);
+        let versions = ["1", "2", "3", "latest"]
+            .map(|text| store.find_version(&target, VersionSelector::parse(text).unwrap(), Deleted::Exclude).cloned());
+        let lookups = ["a", "w", "wx", "wxy", "e", "ef", "t"]
+            .map(|text| store.look_up(&target, &request(text).unwrap(), Deleted::Exclude, &mut Letters));
+        for found in versions.into_iter().chain(lookups).flatten() {
+            assert_eq!(store.by_id(found.id, &named).unwrap()[0], &found, "{layout} {alias}");
+        }
+    }
+}
+
+#[test]
+fn a_subject_without_a_context_is_searched_in_all_contexts() {
+    let mut instance = Instance::default();
+    for (context, name) in [("", "other"), (":.east:", "s")] {
+        instance.register(&format!("{context}base"), name).unwrap();
+        instance.register(&format!("{context}{name}"), referring("x", "base", 1)).unwrap();
+    }
+    let (store, sent) = (&instance.store, request(referring("x", "base", 1)).unwrap());
+    let found = store.look_up(&subject("s"), &sent, Deleted::Exclude, &mut Letters).unwrap();
+    assert_eq!(found.subject, subject(":.east:s"));
+    assert_eq!(store.by_guid(found.guid, &subject("s")).unwrap()[0], &found);
+    let latest = |name| code(store.find_version(&subject(name), VersionSelector::Latest, Deleted::Exclude));
+    assert_eq!(["s", ":.west:s"].map(latest), [Ok(&found), Err(40401)]);
+}
+
+#[test]
+fn an_alias_does_not_change_the_meaning_of_a_reference() {
+    let mut instance = Instance::default();
+    instance.register("base", "a").unwrap();
+    instance.register(":.east:base", "b").unwrap();
+    instance.register("s", referring("x", "base", 1)).unwrap();
+    for name in ["", "base"] {
+        instance.configure(name, &json!({"alias": ":.east:base"})).unwrap();
+    }
+    let read = [VersionSelector::Number(1), VersionSelector::Latest]
+        .map(|selector| instance.store.resolve_alias_for_version(&subject("base"), selector, Deleted::Include));
+    assert_eq!(read, ["base", ":.east:base"].map(subject));
+    assert_eq!(instance.text(1, ""), Ok("a"), "a context is no alias");
+    assert_eq!(instance.register("t", referring("x", "base", 1)), Err(42201));
+    assert_eq!(instance.register(":.east:t", referring("x", ":.:base", 1)), Err(42201));
+    assert_eq!(instance.configure(":.east:t", &json!({"alias": ":.:s"})), Err(42205));
+}
