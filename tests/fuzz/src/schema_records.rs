@@ -84,7 +84,11 @@ fn check_indexes(store: &Store) {
         assert!(with_id.iter().all(|other| other.id == version.id && other.schema == with_id[0].schema), "{with_id:?}");
         assert!(store.by_guid(version.guid, subject).is_ok(), "{version:?}");
         assert!(version.id <= store.max_id(subject), "{version:?}");
-        drop((store.resolve(subject, &version.schema), store.referenced_by(subject, number), version.to_json()));
+        drop((
+            store.resolve(subject, &version.schema),
+            store.referenced_by(subject, number, Deleted::Include),
+            version.to_json(),
+        ));
         drop((store.config(&store.resolve_alias(subject), true), store.mode(subject, true)));
     }
 }

@@ -55,7 +55,10 @@ const VERSIONS: &str = r#"
     POST /subjects/s/versions {"schema":"[\"R\"]","references":[{"name":"R","subject":"r","version":1}]} -> {"id":4}
     GET /subjects/r/versions/1/referencedby -> [4]
     GET /schemas/ids/4/schema?format=resolved -> [{"type":"record","name":"R","doc":"0","fields":[]}]
-    DELETE /subjects/r -> !42206"#;
+    DELETE /subjects/r -> !42206
+    DELETE /subjects/s -> [1]
+    GET /subjects/r/versions/1/referencedby -> []
+    GET /subjects/r/versions/1/referencedby?deleted=true -> [4]"#;
 
 const SETTINGS: &str = r#"
     GET /config/c -> !40408

@@ -148,6 +148,20 @@ fn check_indirect_access(admin: &RegistryApi, alice: &RegistryApi) {
     run_script(admin, "GET /schemas/ids/3/schema?format=resolved -> ok");
 }
 
+/// Only a caller who may delete a version learns of the referrers that it may not read.
+fn check_hidden_referrers(admin: &RegistryApi, alice: &RegistryApi) {
+    alice.register("own-base", "AVRO", r#""int""#).unwrap();
+    let references = ["own-base", "shared-value"].map(|name| json!({"name": name, "subject": name, "version": 1}));
+    let body = json!({"schema": r#""string""#, "references": references});
+    admin.succeed("POST /subjects/secret-notes/versions", &body).unwrap();
+    let script = "
+        GET /subjects/own-base/versions/1/referencedby -> [4]
+        GET /subjects/shared-value/versions/1/referencedby -> []";
+    run_script(alice, script);
+    let error = alice.succeed("DELETE /subjects/own-base", &json!(null)).unwrap_err().to_string();
+    assert!(error.contains("version 1 of secret-notes"), "{error}");
+}
+
 #[test]
 fn a_restricted_user_has_the_permissions_of_its_topics_with_a_password_and_with_a_token() {
     let provider = TokenProvider::start(SigningKey::ed25519("only").unwrap()).unwrap();
@@ -174,6 +188,7 @@ fn a_restricted_user_has_the_permissions_of_its_topics_with_a_password_and_with_
     assert!(is_set(&follower, "forwarded_requests_total"));
 
     check_indirect_access(&admin, &logins[0]);
+    check_hidden_referrers(&admin, &logins[0]);
 
     create_acl(&root, ("alice", "describe --cluster"));
     for alice in &logins {

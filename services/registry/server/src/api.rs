@@ -121,6 +121,7 @@ fn add_version_operations(table: &mut Table) {
         "listReferrers",
         "Lists the ids of the schemas that refer to this version.",
     )
+    .query::<Deleted>()
     .query::<Page>()
     .returns::<Vec<i32>>();
     add(table, operation, |call| Box::pin(subjects::referenced_by(call)));

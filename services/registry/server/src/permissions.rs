@@ -86,6 +86,10 @@ impl Permissions {
         )))
     }
 
+    pub(crate) async fn allows(&self, access: Access, subject: &Subject) -> Result<bool, ApiError> {
+        Ok(self.decide(access, &[subject]).await?.contains(&true))
+    }
+
     /// Whether the caller is known to be allowed to read the subject, without a request to the brokers.
     pub(crate) fn is_known_readable(&self, subject: &Subject) -> bool {
         let Some(caller) = &self.0 else { return true };

@@ -16,6 +16,9 @@ use crate::record::{Key, Record};
 use crate::schema::{Guid, Schema, Version};
 use crate::subject::{Deleted, GLOBAL_CONTEXT, Subject, VersionSelector};
 
+/// The referring versions that the error of a delete names: a few lines, and at most about 10 KB.
+const MAX_NAMED_REFERRERS: usize = 10;
+
 /// A change. For a configuration or a mode, `subject` may be a whole context.
 #[derive(Clone, Debug)]
 pub enum Command {
@@ -254,13 +257,19 @@ impl Store {
 
     /// A soft-deleted schema is still read by its id, so its references must not be deleted permanently.
     fn check_unreferenced(&self, target: &Version, permanent: bool, except: Option<&Subject>) -> Result<(), Error> {
-        if self.versions.referring_to(target).any(|user| (permanent || !user.deleted) && Some(&user.subject) != except)
-        {
+        let referrers: Vec<String> = self
+            .versions
+            .referring_to(target)
+            .filter(|user| (permanent || !user.deleted) && Some(&user.subject) != except)
+            .take(MAX_NAMED_REFERRERS)
+            .map(|user| format!("version {} of {}", user.version, user.subject))
+            .collect();
+        if !referrers.is_empty() {
             let Version { subject, version, .. } = target;
             let key = format!("{{magic=1,keytype=SCHEMA,subject={subject},version={version}}}");
             return Err(Error::new(
                 ErrorCode::Referenced,
-                format!("One or more references exist to the schema {key}."),
+                format!("One or more references exist to the schema {key}. They include {}.", referrers.join(", ")),
             ));
         }
         Ok(())

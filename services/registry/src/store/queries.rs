@@ -91,14 +91,20 @@ impl Store {
         self.context(subject.context()).max_id
     }
 
-    /// The versions that refer to this one directly and are not deleted, sorted by id.
+    /// The versions that refer to this one directly, sorted by id.
     ///
     /// # Errors
     /// Fails if the subject or the selected version does not exist.
-    pub fn referenced_by(&self, subject: &Subject, selector: VersionSelector) -> Result<Vec<&Version>, Error> {
-        let deleted = if selector == VersionSelector::Latest { Deleted::Exclude } else { Deleted::Include };
-        let target = self.find_version(subject, selector, deleted)?;
-        let mut found: Vec<&Version> = self.versions.referring_to(target).filter(|version| !version.deleted).collect();
+    pub fn referenced_by(
+        &self,
+        subject: &Subject,
+        selector: VersionSelector,
+        deleted: Deleted,
+    ) -> Result<Vec<&Version>, Error> {
+        let targets = if selector == VersionSelector::Latest { Deleted::Exclude } else { Deleted::Include };
+        let target = self.find_version(subject, selector, targets)?;
+        let mut found: Vec<&Version> =
+            self.versions.referring_to(target).filter(|version| deleted.admits(version.deleted)).collect();
         found.sort_by_key(|version| version.id);
         Ok(found)
     }

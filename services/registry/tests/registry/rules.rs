@@ -164,7 +164,10 @@ fn references_are_part_of_a_schema_and_protect_their_targets() {
     instance.register("base", "ab").unwrap();
     assert_eq!(instance.register("s", referring("x", "base", -1)), Ok((4, 2)));
     assert_eq!(instance.register("s", "ax"), Ok((2, 1)), "with the reference written out");
-    assert_eq!(instance.store.referenced_by(&subject("base"), VersionSelector::Latest).unwrap()[0].id, 4);
+    assert_eq!(
+        instance.store.referenced_by(&subject("base"), VersionSelector::Latest, Deleted::Exclude).unwrap()[0].id,
+        4
+    );
     assert_eq!(instance.delete_version("base", "1", false), Err(42206));
     instance.delete("s", false).unwrap();
     instance.delete("base", false).unwrap();

@@ -44,8 +44,11 @@ pub(super) async fn find_by_metadata(call: &Call) -> Outcome {
 
 pub(super) async fn referenced_by(call: &Call) -> Outcome {
     let (store, subject) = call.open_version().await?;
-    let referrers = store.referenced_by(&subject, call.version()?)?;
-    let referrers = call.readable(referrers).await?;
+    let mut referrers = store.referenced_by(&subject, call.version()?, call.deleted())?;
+    // A caller who may delete the version needs to know everything that prevents the delete.
+    if !call.permissions.allows(Access::Write, &subject).await? {
+        referrers = call.readable(referrers).await?;
+    }
     let ids: BTreeSet<i32> = referrers.iter().map(|version| version.id).collect();
     respond(call.page(ids).collect::<Value>())
 }
