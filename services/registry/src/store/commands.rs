@@ -157,6 +157,7 @@ impl Store {
     fn register(&self, new: &Registration) -> Decision {
         let (subject, context) = (&new.subject, new.subject.context());
         self.check_capacity(subject)?;
+        self.check_guid(new)?;
         if self.versions.of_subject(subject).count() >= MAX_VERSIONS {
             return Err(not_permitted(format!(
                 "Subject {subject} has {MAX_VERSIONS} versions. Delete some permanently"
@@ -187,6 +188,19 @@ impl Store {
             }
         }
         Ok((records, Reply::Registered(version)))
+    }
+
+    /// A GUID covers the parts of a schema without separators, so a writer can construct a second schema for it. An
+    /// import, which only administrators may run, has to reproduce its source even if that contains such a pair.
+    fn check_guid(&self, new: &Registration) -> Result<(), Error> {
+        let mut others = self.versions.with_guid(new.guid).peekable();
+        if new.imported_id.is_some() || others.peek().is_none() || others.any(|other| other.schema == new.schema) {
+            return Ok(());
+        }
+        Err(not_permitted(format!(
+            "A different schema already has the GUID {}. Change the schema, for example by adding a metadata property",
+            new.guid
+        )))
     }
 
     fn choose_id(&self, new: &Registration) -> Result<i32, Error> {

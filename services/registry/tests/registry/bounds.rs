@@ -115,8 +115,8 @@ impl Formats for Limited {
 
 #[test]
 fn a_small_lookup_pays_for_the_metadata_that_it_compares() {
-    let mut instance = Instance::default();
     for (name, items, expected) in [("small", 0, 40403), ("large", 25, 42209)] {
+        let mut instance = Instance::default();
         for text in ["a", "ab", "abc"] {
             instance.register(name, json!({"schema": text, "metadata": nested_metadata(items)})).unwrap();
         }
@@ -128,20 +128,25 @@ fn a_small_lookup_pays_for_the_metadata_that_it_compares() {
 
 #[test]
 fn accepted_metadata_is_replayed_unchanged() {
-    let mut instance = Instance::default();
     for number in 1..100 {
+        let mut instance = Instance::default();
         let body = json!({"schema": "a", "metadata": {"unknown": 1e200 / f64::from(number)}});
         assert_eq!(instance.register("s", body.clone()), instance.register("s", body));
     }
 }
 
 #[test]
-fn a_later_schema_with_the_same_guid_does_not_hide_the_first_one() {
+fn only_an_import_gives_a_guid_a_second_schema_which_does_not_hide_the_first_one() {
     let mut instance = Instance::default();
-    for (name, properties) in [("first", json!({"ab": "c"})), ("later", json!({"a": "bc"}))] {
-        instance.register(name, json!({"schema": "a", "metadata": {"properties": properties}})).unwrap();
-    }
+    instance.register("first", json!({"schema": "a", "metadata": {"properties": {"ab": "c"}}})).unwrap();
     instance.delete_version("first", "1", false).unwrap();
+    let mut later = json!({"schema": "a", "metadata": {"properties": {"a": "bc"}}});
+    for name in ["later", ":.other:later"] {
+        assert_eq!(instance.register(name, later.clone()), Err(42205));
+    }
+    instance.set_mode("later", Mode::Import, false).unwrap();
+    later["id"] = 2.into();
+    instance.register("later", later).unwrap();
     let guid = instance.store.by_id(1, &Subject::default()).unwrap()[0].guid;
     assert_eq!(
         instance.store.by_guid(guid, &subject("")).unwrap().iter().map(|version| version.id).collect::<Vec<_>>(),

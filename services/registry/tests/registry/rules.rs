@@ -15,7 +15,8 @@ fn a_schema_has_one_id_in_each_context() {
     assert_eq!(instance.register("s", "ba"), Ok((2, 2)));
     assert_eq!(instance.register("t", " ab"), Ok((2, 1)));
     assert_eq!(instance.register(":.c:u", "ab"), Ok((1, 1)));
-    assert_eq!(instance.register("same-md5", json!({"schema": "a", "schemaType": "JSON"})), Ok((3, 1)));
+    assert_eq!(instance.register("same-md5", json!({"schema": "a", "schemaType": "JSON"})), Err(42205));
+    assert_eq!(instance.register("second", json!({"schema": "j", "schemaType": "JSON"})), Ok((3, 1)));
     instance.configure("n", &json!({"normalize": true})).unwrap();
     assert_eq!(instance.register("n", "ba"), Ok((2, 1)));
 
@@ -23,7 +24,7 @@ fn a_schema_has_one_id_in_each_context() {
     assert_eq!(texts, [Ok("a"), Ok("a"), Ok("ab"), Ok("ab"), Err(40403)]);
     assert_eq!(
         ["s", ":*:u", ":.c:", "u"].map(|prefix| instance.subjects(prefix, Deleted::Exclude)),
-        ["s same-md5", ":.c:u", ":.c:u", ""]
+        ["s second", ":.c:u", ":.c:u", ""]
     );
     assert_eq!(
         instance.store.schemas("s", Deleted::Exclude, true).iter().map(|found| found.id).collect::<Vec<_>>(),
