@@ -2,6 +2,7 @@
 //! The schema registry of `odradek dev` and of `odradek registry`, through HTTP.
 mod api;
 mod instances;
+mod parameters;
 mod permissions;
 mod topic;
 

@@ -97,21 +97,51 @@ pub struct Config {
     settings: Object,
 }
 
-impl Config {
-    /// Reads the body of a `PUT`. Unknown fields are ignored.
+/// The body of a `PUT` to `/config`. A setting that is `null` is removed, and one that is absent is kept.
+#[derive(Clone, Debug)]
+pub struct ConfigUpdate {
+    changed: Config,
+    removed: Vec<&'static str>,
+    removes_level: bool,
+}
+
+impl ConfigUpdate {
+    /// Reads a body. Fields that Confluent's API does not define are ignored.
     ///
     /// # Errors
-    /// Fails if the body is not a JSON object, a setting has the wrong type, or the alias or the compatibility level is
-    /// invalid.
+    /// Fails if the body is not a JSON object, or if a setting is invalid or not supported.
     pub fn parse(body: &[u8]) -> Result<Self, Error> {
         let object = json::parse_request(body)?;
         for (name, shape) in SETTINGS {
             shape.check_field(&object, name)?;
         }
         json::text(&object, "alias")?.map(Subject::parse).transpose()?;
-        Self::from_json(&object)
+        let changed = Config::from_json(&object)?;
+        let is_null = |name: &str| object.get(name) == Some(&Value::Null);
+        let removed = SETTINGS.iter().map(|(name, _)| *name).filter(|name| is_null(name)).collect();
+        Ok(Self { changed, removed, removes_level: is_null("compatibility") })
     }
 
+    /// The target of the new alias, if the update sets one.
+    pub fn alias(&self) -> Option<&str> {
+        self.changed.text("alias")
+    }
+
+    /// An estimate of its memory.
+    pub fn memory_bytes(&self) -> usize {
+        self.changed.memory_bytes()
+    }
+
+    pub(crate) fn apply_to(&self, mut config: Config) -> Config {
+        config.level = config.level.filter(|_| !self.removes_level);
+        for name in &self.removed {
+            config.settings.remove(*name);
+        }
+        config.overridden_by(&self.changed)
+    }
+}
+
+impl Config {
     pub(crate) fn from_json(object: &Object) -> Result<Self, Error> {
         let level = json::text(object, "compatibility")?.or(json::text(object, "compatibilityLevel")?);
         let settings =
@@ -182,17 +212,25 @@ pub enum Mode {
     ReadOnlyOverride,
     /// Requests have ids, and compatibility is not checked.
     Import,
+    /// Only for the context `.__GLOBAL`. Another registry chooses the ids, so this accepts the same writes as an import.
+    Forward,
 }
 
 impl Mode {
-    const ALL: [Self; 4] = [Self::ReadWrite, Self::ReadOnly, Self::ReadOnlyOverride, Self::Import];
+    const ALL: [Self; 5] = [Self::ReadWrite, Self::ReadOnly, Self::ReadOnlyOverride, Self::Import, Self::Forward];
 
-    /// Reads the body of a `PUT`.
+    /// Reads the body of a `PUT`. Returns `None` for `{"mode": null}`, which removes the mode.
     ///
     /// # Errors
     /// Fails if the body is not a JSON object that names a known mode.
-    pub fn parse(body: &[u8]) -> Result<Self, Error> {
-        Self::from_json(&json::parse_request(body)?)
+    pub fn parse(body: &[u8]) -> Result<Option<Self>, Error> {
+        let object = json::parse_request(body)?;
+        (object.get("mode") != Some(&Value::Null)).then(|| Self::from_json(&object)).transpose()
+    }
+
+    /// Whether registrations bring their own ids.
+    pub fn is_import(self) -> bool {
+        matches!(self, Self::Import | Self::Forward)
     }
 
     pub(crate) fn from_json(object: &Object) -> Result<Self, Error> {
@@ -210,6 +248,7 @@ impl Mode {
             Self::ReadOnly => "READONLY",
             Self::ReadOnlyOverride => "READONLY_OVERRIDE",
             Self::Import => "IMPORT",
+            Self::Forward => "FORWARD",
         }
     }
 }

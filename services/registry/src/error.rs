@@ -46,6 +46,8 @@ pub enum ErrorCode {
     TooLarge,
     /// The rule set is malformed.
     InvalidRuleSet,
+    /// The context to delete still contains versions.
+    ContextNotEmpty,
     /// The topic cannot be used. A write may have taken effect.
     Store = 50001,
     /// The deadline has passed. A write may have taken effect.

@@ -26,7 +26,7 @@ mod usage;
 mod versions;
 
 pub use bounds::{MAX_BATCH_BYTES, MAX_SCHEMA_BYTES};
-pub use config::{Config, Level, Mode};
+pub use config::{Config, ConfigUpdate, Level, Mode};
 pub use error::{Error, ErrorCode};
 pub use formats::{Direction, Formats, Resolved};
 pub use leader::{Action, Leader, Producer, WRITE_TIMEOUT_MS, WriteFailure};

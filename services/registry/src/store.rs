@@ -31,6 +31,8 @@ struct Context {
     max_id: i32,
     /// The id in the record that outlives permanent deletes.
     recorded_max_id: i32,
+    /// Whether the log contains a `CONTEXT` record, from which Confluent's server learns of the context.
+    has_record: bool,
 }
 
 /// The log up to an offset. A clone takes constant time and never changes, so requests need no lock.
@@ -70,7 +72,7 @@ impl Store {
     pub fn needs_reserved_context(&self, subject: &Subject) -> bool {
         self.contexts.size() >= MAX_UNRESERVED_CONTEXTS
             && !subject.is_in_default_context()
-            && !self.contexts.contains_key(subject.context())
+            && !self.context(subject.context()).has_record
     }
 
     /// Applies a record. One of an unknown type or below [`Self::next_offset`] is ignored.
@@ -132,7 +134,10 @@ impl Store {
                     self.versions.remove(&version.subject, version.version);
                 }
             }
-            Key::Context(context) => self.raise_ids(&context, 0, 0),
+            Key::Context(context) => {
+                let new = Context { has_record: true, ..self.context(&context) };
+                self.contexts.insert_mut(context, new);
+            }
             Key::Noop(Some(context)) => {
                 let id = json::required_number(&value, "maxId")?;
                 self.raise_ids(&context, id, id);
@@ -171,7 +176,13 @@ impl Store {
                     self.settings_usage.subtract(scope, SCOPE_BYTES);
                 }
             }
-            Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Context(_) | Key::Noop(_) => {}
+            Key::Context(name) => {
+                // The highest id stays, since records may still carry the ids of a deleted context.
+                if let Some(context) = self.contexts.get_mut(name) {
+                    context.has_record = false;
+                }
+            }
+            Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Noop(_) => {}
         }
     }
 
@@ -181,7 +192,11 @@ impl Store {
 
     fn raise_ids(&mut self, context: &str, max_id: i32, recorded_max_id: i32) {
         let old = self.context(context);
-        let new = Context { max_id: old.max_id.max(max_id), recorded_max_id: old.recorded_max_id.max(recorded_max_id) };
+        let new = Context {
+            max_id: old.max_id.max(max_id),
+            recorded_max_id: old.recorded_max_id.max(recorded_max_id),
+            ..old
+        };
         self.contexts.insert_mut(context.to_owned(), new);
     }
 
@@ -232,7 +247,7 @@ impl Store {
 
     fn check_writable(&self, scope: &Subject) -> Result<(), Error> {
         match self.effective_mode(scope) {
-            Mode::ReadWrite | Mode::Import => Ok(()),
+            Mode::ReadWrite | Mode::Import | Mode::Forward => Ok(()),
             _ if *scope == Subject::default() => Err(not_permitted("The registry is in read-only mode".to_owned())),
             _ => Err(not_permitted(format!("Subject {scope} is in read-only mode"))),
         }

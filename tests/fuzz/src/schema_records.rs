@@ -5,7 +5,7 @@
 
 use arbitrary::{Result, Unstructured};
 use odradek_records::{RecordPart, SchemaId};
-use odradek_registry::{Config, Deleted, Mode, SchemaRequest, Store, VersionSelector};
+use odradek_registry::{ConfigUpdate, Deleted, Mode, SchemaRequest, Store, VersionSelector};
 use odradek_server::schema_validation::{SchemaIndex, SchemaRecord};
 
 use crate::edits::edit_text;
@@ -52,7 +52,7 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
             _ => {}
         }
         let body = value.as_bytes();
-        drop((SchemaRequest::parse(body, false), Config::parse(body), Mode::parse(body)));
+        drop((SchemaRequest::parse(body, false), ConfigUpdate::parse(body), Mode::parse(body)));
         let value = (choice != 3).then_some(body);
         drop(store.apply(offset, 0, key.as_bytes(), value));
         assert_eq!(store.next_offset(), offset + 1, "a record stops the replay");

@@ -112,6 +112,7 @@ fn foreign_operations(admin: &RegistryApi) -> String {
     let values = [
         ("{subject}", "secret-value"),
         ("{version}", "1"),
+        ("{context}", ".hidden"),
         ("{id}", "2"),
         ("{guid}", secret["guid"].as_str().unwrap()),
     ];

@@ -2,6 +2,7 @@
 //! The operations of Confluent's API. The router and the OpenAPI document are both made from this table.
 
 mod about;
+mod contexts;
 mod schemas;
 mod settings;
 mod shapes;
@@ -21,9 +22,9 @@ use crate::error::MEDIA_TYPE;
 use crate::instance::Instance;
 pub(crate) use schemas::MAX_LIST_BYTES;
 use shapes::{
-    Config, Deleted, Error, Force, Inherit, LatestOnly, MaxId, Mode, NewConfig, NewSchema, Normalize, Object, Page,
-    Permanent, Prefix, Properties, Registered, Schema, SubjectHint, SubjectVersion, Text, TextFormat, Verbose, Verdict,
-    Version,
+    Config, ContextPrefix, Deleted, Error, Force, Inherit, LatestOnly, MaxId, Mode, NewConfig, NewSchema, Normalize,
+    Object, Page, Permanent, Prefix, Properties, Recursive, Registered, Schema, SubjectHint, SubjectVersion, Text,
+    TextFormat, Verbose, Verdict, Version,
 };
 
 type Table = RouteTable<Arc<Instance>>;
@@ -222,7 +223,9 @@ fn add_setting_operations(table: &mut Table) {
         .body::<Mode>()
         .returns::<Mode>();
     add(table, operation, |call| Box::pin(settings::set_mode(call)));
-    let operation = Operation::delete("/mode", "deleteGlobalMode", "Resets the global mode.").returns::<Mode>();
+    let operation = Operation::delete("/mode", "deleteGlobalMode", "Resets the global mode.")
+        .query::<Recursive>()
+        .returns::<Mode>();
     add(table, operation, |call| Box::pin(settings::delete_mode(call)));
     let operation = Operation::get("/mode/{subject}", "getSubjectMode", "Returns the mode of a subject.")
         .query::<Inherit>()
@@ -233,8 +236,9 @@ fn add_setting_operations(table: &mut Table) {
         .body::<Mode>()
         .returns::<Mode>();
     add(table, operation, |call| Box::pin(settings::set_mode(call)));
-    let operation =
-        Operation::delete("/mode/{subject}", "deleteSubjectMode", "Resets the mode of a subject.").returns::<Mode>();
+    let operation = Operation::delete("/mode/{subject}", "deleteSubjectMode", "Resets the mode of a subject.")
+        .query::<Recursive>()
+        .returns::<Mode>();
     add(table, operation, |call| Box::pin(settings::delete_mode(call)));
 }
 
@@ -242,9 +246,13 @@ fn add_about_operations(table: &mut Table) {
     let operation =
         Operation::get("/", "getRoot", "Returns an empty object, for connection checks.").returns::<Object>();
     add(table, operation, |_| Box::pin(ready(about::root())));
-    let operation =
-        Operation::get("/contexts", "listContexts", "Lists the contexts.").query::<Page>().returns::<Vec<String>>();
-    add(table, operation, |call| Box::pin(about::contexts(call)));
+    let operation = Operation::get("/contexts", "listContexts", "Lists the contexts.")
+        .query::<ContextPrefix>()
+        .query::<Page>()
+        .returns::<Vec<String>>();
+    add(table, operation, |call| Box::pin(contexts::list(call)));
+    let operation = Operation::delete("/contexts/{context}", "deleteContext", "Deletes a context without versions.");
+    add(table, operation, |call| Box::pin(contexts::delete(call)));
     let operation =
         Operation::get("/v1/metadata/id", "getClusterId", "Returns the id of the Kafka cluster.").returns::<Object>();
     add(table, operation, |call| Box::pin(about::cluster(call)));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, WWW_AUTHENTICATE};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Router};
@@ -120,7 +120,7 @@ impl Frontend {
             (None, _) => None,
         };
         let (uri, limit_key) = (request.uri().clone(), peer.limit_key());
-        let (context, path) = split_context(uri.path());
+        let (context, path) = split_context(uri.path(), request.method());
         *request.uri_mut() =
             path.parse().map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the path is malformed"))?;
         let admission = Admission { permissions: Permissions(caller), limit_key: limit_key.clone(), context, uri };
@@ -131,9 +131,11 @@ impl Frontend {
 }
 
 /// Separates the prefix `/contexts/NAME` from a path. Removes the empty segments that a URL with a trailing slash causes.
-fn split_context(path: &str) -> (String, String) {
+fn split_context(path: &str, method: &Method) -> (String, String) {
     let path = path.trim_matches('/');
-    let Some(rest) = path.strip_prefix("contexts/") else { return (String::new(), format!("/{path}")) };
+    // In `DELETE /contexts/NAME`, the context is the object of the request instead of a prefix.
+    let rest = path.strip_prefix("contexts/").filter(|rest| rest.contains('/') || *method != Method::DELETE);
+    let Some(rest) = rest else { return (String::new(), format!("/{path}")) };
     let (context, path) = rest.split_once('/').unwrap_or((rest, ""));
     let context = form_urlencoded::parse(context.as_bytes()).next().unwrap_or_default().0;
     (context.trim_matches(':').to_owned(), format!("/{}", path.trim_start_matches('/')))

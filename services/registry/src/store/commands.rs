@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{Store, names, not_permitted};
 use crate::attributes;
 use crate::bounds::{MAX_CONTEXTS, MAX_VERSIONS};
-use crate::config::{Config, Mode};
+use crate::config::{Config, ConfigUpdate, Mode};
 use crate::error::{Error, ErrorCode};
 use crate::planted::{Planted, PlantedBug};
 use crate::record::{Key, Record};
@@ -28,14 +28,18 @@ pub enum Command {
     DeleteVersion { subject: Subject, version: VersionSelector, permanent: bool },
     /// Deletes all versions, in the same two steps.
     DeleteSubject { subject: Subject, permanent: bool },
-    /// Changes the settings that `config` has, and keeps the others.
-    SetConfig { subject: Subject, config: Config },
+    /// Changes or removes the settings that `config` names, and keeps the others.
+    SetConfig { subject: Subject, config: ConfigUpdate },
     /// Returns to the inherited configuration.
     DeleteConfig { subject: Subject },
     /// Sets the mode. `force` allows an import beside existing versions.
     SetMode { subject: Subject, mode: Mode, force: bool },
-    /// Returns to the inherited mode.
-    DeleteMode { subject: Subject },
+    /// Returns to the inherited mode, even if the subject has no mode of its own.
+    ClearMode { subject: Subject },
+    /// Returns to the inherited mode, and replies with the old one. `recursive` includes the subjects of a context.
+    DeleteMode { subject: Subject, recursive: bool },
+    /// Deletes a context that contains no versions. Its ids are not used again.
+    DeleteContext { context: Subject },
 }
 
 impl Command {
@@ -132,14 +136,14 @@ impl Store {
             Command::DeleteSubject { subject, permanent } => self.delete_subject(subject, *permanent, planted),
             Command::SetConfig { subject, config } => {
                 self.check_writable(subject)?;
-                names::check_alias(subject, config.text("alias").unwrap_or_default())?;
+                names::check_alias(subject, config.alias().unwrap_or_default())?;
                 let old = self.configs.get(subject);
-                let new = old.cloned().unwrap_or_default().overridden_by(config);
+                let new = config.apply_to(old.cloned().unwrap_or_default());
                 attributes::check_size(&new.to_json())?;
                 if old.is_none_or(|old| old.memory_bytes() < new.memory_bytes()) {
                     self.check_capacity(subject)?;
                 }
-                Ok((vec![Record::config(subject, &new)], Reply::Done(config.to_request_json())))
+                Ok((vec![Record::config(subject, &new)], Reply::Done(new.to_request_json())))
             }
             Command::DeleteConfig { subject } => {
                 let old = self.config(subject, false).map_err(|_| subject.not_found())?;
@@ -147,10 +151,11 @@ impl Store {
                 Ok((self.tombstones(&Key::Config(subject.clone())), Reply::Done(old.to_json())))
             }
             Command::SetMode { subject, mode, force } => self.set_mode(subject, *mode, *force),
-            Command::DeleteMode { subject } => {
-                let old = self.mode(subject, false).map_err(|_| subject.not_found())?;
-                Ok((self.tombstones(&Key::Mode(subject.clone())), Reply::Done(json!({"mode": old.name()}))))
+            Command::ClearMode { subject } => {
+                Ok((self.tombstones(&Key::Mode(subject.clone())), Reply::Done(json!({"mode": null}))))
             }
+            Command::DeleteMode { subject, recursive } => self.delete_mode(subject, *recursive),
+            Command::DeleteContext { context } => self.delete_context(context),
         }
     }
 
@@ -164,8 +169,8 @@ impl Store {
             )));
         }
         let mut records = Vec::new();
-        if !subject.is_in_default_context() && !self.contexts.contains_key(context) {
-            if self.contexts.size() >= MAX_CONTEXTS {
+        if !subject.is_in_default_context() && !self.context(context).has_record {
+            if self.contexts.size() >= MAX_CONTEXTS && !self.contexts.contains_key(context) {
                 return Err(not_permitted(format!("The registry has {MAX_CONTEXTS} contexts and accepts no more")));
             }
             records.push(Record::context(context));
@@ -306,7 +311,34 @@ impl Store {
         records
     }
 
+    fn delete_context(&self, scope: &Subject) -> Decision {
+        let name = scope.context();
+        if self.versions.of_scope(scope).next().is_some() {
+            let message = format!("Context {name} is not empty. Delete its subjects permanently first");
+            return Err(Error::new(ErrorCode::ContextNotEmpty, message));
+        }
+        let records =
+            if self.context(name).has_record { self.tombstones(&Key::Context(name.to_owned())) } else { Vec::new() };
+        Ok((records, Reply::Done(Value::Null)))
+    }
+
+    fn delete_mode(&self, scope: &Subject, recursive: bool) -> Decision {
+        let old = self.mode(scope, false).ok();
+        if old.is_none() && !recursive {
+            return Err(scope.not_found());
+        }
+        let mut records = self.tombstones(&Key::Mode(scope.clone()));
+        if recursive && scope.is_context() {
+            let subjects = self.modes.keys().filter(|other| other.context() == scope.context() && !other.is_context());
+            records.extend(subjects.flat_map(|subject| self.tombstones(&Key::Mode(subject.clone()))));
+        }
+        Ok((records, Reply::Done(json!({"mode": old.map(Mode::name)}))))
+    }
+
     fn set_mode(&self, scope: &Subject, mode: Mode, force: bool) -> Decision {
+        if mode == Mode::Forward && *scope != Subject::of_context(GLOBAL_CONTEXT) {
+            return Err(Error::new(ErrorCode::InvalidMode, "Forward mode only supported on global level"));
+        }
         if mode == Mode::Import && !force && self.effective_mode(scope) != Mode::Import {
             let has_versions = if scope.context() == GLOBAL_CONTEXT {
                 self.versions.all().any(|version| !version.deleted)

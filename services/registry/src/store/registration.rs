@@ -12,7 +12,7 @@ use super::commands::{Command, Registration};
 use super::{Store, not_permitted};
 use crate::attributes::{self, METADATA, RULE_SET, VERSION_PROPERTY};
 use crate::bounds::MAX_SEARCHED_BYTES;
-use crate::config::{Config, Mode};
+use crate::config::Config;
 use crate::error::{Error, ErrorCode};
 use crate::formats::{Formats, Resolved};
 use crate::schema::{Reference, Schema, SchemaRequest, Version};
@@ -130,7 +130,7 @@ impl Store {
         }
 
         self.check_writable(subject)?;
-        let is_import = self.effective_mode(subject) == Mode::Import;
+        let is_import = self.effective_mode(subject).is_import();
         if is_import != request.id.is_some() {
             let needed = if is_import { "read-write" } else { "import" };
             return Err(not_permitted(format!("Subject {subject} is not in {needed} mode")));

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use odradek_registry::{
-    Action, Command, Config, Deleted, Direction, Error, Formats, Leader, Mode, Prepared, Producer, Record, Reply,
+    Action, Command, ConfigUpdate, Deleted, Direction, Error, Formats, Leader, Mode, Prepared, Producer, Record, Reply,
     Resolved, SchemaRequest, Store, Subject, VersionSelector,
 };
 use serde_json::{Value, json};
@@ -126,7 +126,7 @@ impl Instance {
     }
 
     pub(crate) fn configure(&mut self, name: &str, body: &Value) -> Result<Value, u32> {
-        let config = code(Config::parse(body.to_string().as_bytes()))?;
+        let config = code(ConfigUpdate::parse(body.to_string().as_bytes()))?;
         self.change(Command::SetConfig { subject: subject(name), config })
     }
 

@@ -4,7 +4,7 @@
 use odradek_registry::{Action, Command, Error, Leader, Producer, Store, Subject, WRITE_TIMEOUT_MS, WriteFailure};
 
 fn submit(leader: &mut Leader) {
-    leader.submit(0, Command::DeleteMode { subject: Subject::default() }, 0);
+    leader.submit(0, Command::ClearMode { subject: Subject::default() }, 0);
 }
 
 fn errors(leader: &mut Leader, store: &Store, now_ms: u64) -> Vec<Error> {

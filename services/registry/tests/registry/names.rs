@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Contexts and aliases, with the same ids and names in several contexts.
 
-use odradek_registry::{Deleted, VersionSelector};
+use odradek_registry::{Command, Deleted, VersionSelector};
 use serde_json::json;
 
 use crate::instance::{Instance, Letters, code, referring, request, subject};
@@ -61,4 +61,24 @@ fn an_alias_does_not_change_the_meaning_of_a_reference() {
     assert_eq!(instance.register("t", referring("x", "base", 1)), Err(42201));
     assert_eq!(instance.register(":.east:t", referring("x", ":.:base", 1)), Err(42201));
     assert_eq!(instance.configure(":.east:t", &json!({"alias": ":.:s"})), Err(42205));
+}
+
+#[test]
+fn a_deleted_context_keeps_its_highest_id_and_gets_a_new_record() {
+    let mut instance = Instance::default();
+    let delete = Command::DeleteContext { context: subject(":.c:") };
+    instance.register(":.c:s", "a").unwrap();
+    for permanent in [false, true] {
+        assert_eq!(instance.change(delete.clone()), Err(42211));
+        instance.delete(":.c:s", permanent).unwrap();
+    }
+    instance.change(delete).unwrap();
+    let has_record = |instance: &Instance| {
+        instance.compacted().log.iter().any(|record| record.key.starts_with(br#"{"keytype":"CONTEXT""#))
+    };
+    for mut instance in [instance.compacted(), instance] {
+        assert!(!has_record(&instance));
+        assert_eq!(instance.register(":.c:s", "b"), Ok((2, 1)));
+        assert!(has_record(&instance));
+    }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The operations below `/config` and `/mode`, for a subject, a context or the whole registry.
 
-use odradek_registry::{Command, Config, Mode, Subject};
+use odradek_registry::{Command, ConfigUpdate, Mode, Subject};
 use serde_json::json;
 
 use super::write;
@@ -28,10 +28,10 @@ pub(super) async fn config(call: &Call) -> Outcome {
 
 pub(super) async fn set_config(call: &Call) -> Outcome {
     let subject = scope(call, Access::Write).await?;
-    let config = call.compute(|body, _| Config::parse(body)).await?;
+    let config = call.compute(|body, _| ConfigUpdate::parse(body)).await?;
     let _held = call.hold(config.memory_bytes())?;
     // An alias redirects the writes of other accounts to its target.
-    if let Some(alias) = config.to_json()["alias"].as_str().filter(|alias| !alias.is_empty()) {
+    if let Some(alias) = config.alias() {
         call.permissions.require(Access::Write, &Subject::parse_in(subject.context(), alias)?).await?;
     }
     write::execute(call, Command::SetConfig { subject, config }).await
@@ -48,13 +48,16 @@ pub(super) async fn mode(call: &Call) -> Outcome {
 
 pub(super) async fn set_mode(call: &Call) -> Outcome {
     let subject = scope(call, Access::Write).await?;
-    let mode = call.compute(|body, _| Mode::parse(body)).await?;
-    if matches!(mode, Mode::Import) {
+    let Some(mode) = call.compute(|body, _| Mode::parse(body)).await? else {
+        return write::execute(call, Command::ClearMode { subject }).await;
+    };
+    if mode.is_import() {
         call.permissions.require(Access::Write, &Subject::default()).await?;
     }
     write::execute(call, Command::SetMode { subject, mode, force: call.flag("force") }).await
 }
 
 pub(super) async fn delete_mode(call: &Call) -> Outcome {
-    write::execute(call, Command::DeleteMode { subject: scope(call, Access::Write).await? }).await
+    let subject = scope(call, Access::Write).await?;
+    write::execute(call, Command::DeleteMode { subject, recursive: call.flag("recursive") }).await
 }

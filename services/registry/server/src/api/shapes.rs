@@ -47,6 +47,7 @@ const VERSION: Field = ("version", "integer", "The version number, starting at 1
 const LEVELS: &str = "NONE; or BACKWARD, FORWARD or FULL, each also with _TRANSITIVE.";
 
 shapes! {
+    ContextPrefix = object(&[&[("contextPrefix", "string", "Context name prefix, with the leading dot.")]]);
     Deleted = object(&[&[
         ("deleted", "boolean", "Include soft-deleted versions."),
         ("deletedOnly", "boolean", "Only soft-deleted versions."),
@@ -60,13 +61,14 @@ shapes! {
     Permanent = object(&[&[("permanent", "boolean", "Remove versions that are soft-deleted.")]]);
     Prefix = object(&[&[("subjectPrefix", "string", "Subject name prefix; `:*:` matches any context.")]]);
     Properties = object(&[&[("key", "string", "May be repeated."), ("value", "string", "One for each key.")]]);
+    Recursive = object(&[&[("recursive", "boolean", "For a context, also reset the modes of its subjects.")]]);
     SubjectHint = object(&[&[("subject", "string", "A subject with this id; it selects the context.")]]);
     TextFormat = object(&[&[("format", "string", "`serialized` for Protobuf, `resolved` for Avro.")]]);
     Verbose = object(&[&[("verbose", "boolean", "Return the incompatibilities.")]]);
 
     Config = object(&[&[("compatibilityLevel", "string", LEVELS)], SETTINGS]);
     Error = object(&[&[("error_code", "integer", "Such as 40401."), ("message", "string", "The cause.")]]);
-    Mode = object(&[&[("mode", "string", "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT.")]]);
+    Mode = object(&[&[("mode", "string", "READWRITE, READONLY, READONLY_OVERRIDE, IMPORT or FORWARD.")]]);
     NewConfig = object(&[&[("compatibility", "string", LEVELS)], SETTINGS]);
     NewSchema = object(&[SCHEMA, &[ID, VERSION]]);
     Object = object(&[]);
