@@ -256,7 +256,8 @@ fn an_import_keeps_everything_can_be_repeated_and_replaces_nothing() {
             format!("5 subjects: {expected} soft-deleted\n"),
             "{output:?}"
         );
-        let paths = "/schemas /schemas?deleted=true /subjects/:.test:a/versions/1 /contexts /config /config/numbers \
+        let paths = "/schemas?subjectPrefix=:*: /schemas?subjectPrefix=:*:&deleted=true \
+                     /subjects/:.test:a/versions/1 /contexts /config /config/numbers \
                      /config/:.test: /mode /mode/numbers /mode/a /mode/:.test:a /mode/:.test:z";
         for path in words(paths) {
             let [found, wanted] = [&target, &source].map(|dev| dev.call_registry(&format!("GET {path}"), &Value::Null));

@@ -7,6 +7,7 @@ use crate::attributes::{METADATA, RULE_SET, Shape};
 use crate::error::{Error, ErrorCode};
 use crate::formats::Direction;
 use crate::json::{self, Object};
+use crate::rules;
 use crate::subject::Subject;
 
 /// The settings beside the level. `compatibilityPolicy` and those named `validate…` are only stored.
@@ -117,6 +118,10 @@ impl ConfigUpdate {
         }
         json::text(&object, "alias")?.map(Subject::parse).transpose()?;
         let changed = Config::from_json(&object)?;
+        ["defaultRuleSet", "overrideRuleSet"]
+            .into_iter()
+            .filter_map(|name| changed.setting(name))
+            .try_for_each(rules::check)?;
         let is_null = |name: &str| object.get(name) == Some(&Value::Null);
         let removed = SETTINGS.iter().map(|(name, _)| *name).filter(|name| is_null(name)).collect();
         Ok(Self { changed, removed, removes_level: is_null("compatibility") })
@@ -176,6 +181,10 @@ impl Config {
 
     pub(crate) fn setting(&self, name: &str) -> Option<&Value> {
         self.settings.get(name)
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> Option<bool> {
+        self.setting(name)?.as_bool()
     }
 
     /// An empty text switches the setting off.

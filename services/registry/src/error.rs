@@ -8,6 +8,8 @@ pub enum ErrorCode {
     BadRequest = 400,
     /// The schema breaks the subject's compatibility level.
     Incompatible = 409,
+    /// The request uses a part of Confluent's API that this registry does not implement.
+    Unsupported = 422,
     /// The subject has no versions.
     SubjectNotFound = 40401,
     /// The subject has other versions.
@@ -38,10 +40,8 @@ pub enum ErrorCode {
     NotPermitted,
     /// Another schema refers to the version.
     Referenced,
-    /// An imported id belongs to another schema.
-    IdTaken,
     /// The name is not allowed.
-    InvalidSubject,
+    InvalidSubject = 42208,
     /// The request or its records exceed a bound.
     TooLarge,
     /// The rule set is malformed.

@@ -19,6 +19,7 @@ mod json;
 mod leader;
 mod planted;
 mod record;
+mod rules;
 mod schema;
 mod store;
 mod subject;

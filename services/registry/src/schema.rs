@@ -12,6 +12,7 @@ use crate::attributes::{METADATA, RULE_SET};
 use crate::bounds::{MAX_NAME_BYTES, MAX_REFERENCES, MAX_SCHEMA_BYTES};
 use crate::error::{Error, ErrorCode};
 use crate::json::{self, Object};
+use crate::rules;
 use crate::subject::Subject;
 
 const DEFAULT_TYPE: &str = "AVRO";
@@ -129,6 +130,11 @@ impl Schema {
         Guid(digest.finalize().into())
     }
 
+    /// Whether the rule set contains a rule of this type, such as `ENCRYPT`.
+    pub fn has_rule_of_type(&self, rule_type: &str) -> bool {
+        self.rule_set.as_ref().is_some_and(|rule_set| rules::has_type(rule_set, rule_type))
+    }
+
     pub(crate) fn property(&self, name: &str) -> Option<&str> {
         self.metadata.as_ref()?["properties"][name].as_str()
     }
@@ -189,6 +195,12 @@ impl Version {
         object
     }
 
+    /// The field `references`, with each subject outside of the default context under its qualified name.
+    pub fn qualified_references(&self) -> Value {
+        let qualify = |used: &Reference| Reference { subject: used.target(&self.subject).to_string(), ..used.clone() };
+        self.schema.references.iter().map(|used| qualify(used).to_json()).collect()
+    }
+
     /// An estimate of the memory for the version and its entries in indexes, without its schema.
     pub(crate) fn memory_bytes(&self) -> usize {
         800 + self.subject.context().len() + self.subject.name().len() + self.schema.reference_bytes()
@@ -206,6 +218,8 @@ pub struct SchemaRequest {
     pub version: Option<i32>,
     /// Whether to normalise the schema, even if the subject's configuration does not say so.
     pub normalize: bool,
+    /// Whether to register the schema even if it is incompatible.
+    pub force: bool,
 }
 
 impl SchemaRequest {
@@ -227,6 +241,6 @@ impl SchemaRequest {
         schema.check_size()?;
         let id = json::number(&object, "id")?.filter(|id| *id >= 0);
         let version = json::number(&object, "version")?.filter(|version| matches!(version, -1 | 1..));
-        Ok(Self { schema, id, version, normalize })
+        Ok(Self { schema, id, version, normalize, force: false })
     }
 }

@@ -111,6 +111,8 @@ fn the_operations_answer_as_those_of_confluent() {
     let registered = new.succeed("POST /subjects/g/versions", &json!({"schema": "\"float\""})).unwrap();
     let found = api.get(&format!("/schemas/guids/{}", registered["guid"].as_str().unwrap())).unwrap();
     assert_eq!((&registered["version"], found), (&json!(1), json!({"schema": "\"float\""})));
+    let ids = api.get(&format!("/schemas/guids/{}/ids", registered["guid"].as_str().unwrap())).unwrap();
+    assert_eq!(ids, json!([{"context": ".", "id": registered["id"]}]));
     assert!(api.get("/v1/metadata/id").unwrap()["scope"]["clusters"]["kafka-cluster"].is_string());
     assert_eq!(api.get("/openapi.json").unwrap()["paths"]["/mode"]["put"]["parameters"][0]["name"], "force");
 }

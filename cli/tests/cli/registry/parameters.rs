@@ -32,10 +32,41 @@ const SETTINGS: &str = r#"
     DELETE /contexts/.east/subjects/a -> [1]
     DELETE /contexts/.east/subjects/a?permanent=true -> [1]"#;
 
+const PARAMETERS: &str = r#"
+    POST / -> {}
+    GET /v1/metadata/deployment -> {"attributes":[]}
+    POST /subjects/a/versions {"schema":$INT} -> {"id":1}
+    POST /subjects/a/versions?force=true {"schema":$BYTES} -> {"id":2}
+    DELETE /subjects/a/versions/2?permanent=yes -> !400
+    DELETE /subjects/a/versions/2 -> 2
+    GET /subjects/a/versions?deletedAsNegative=true -> [1,-2]
+    GET /subjects/a/metadata?key=k -> !400
+    GET /subjects?limit=few -> !400
+    GET /schemas?lifecycle=STRONG -> !422
+    GET /schemas/ids/1?format=logical -> !422
+    GET /schemas/guids/00000000-0000-0000-0000-000000000000/ids -> []
+    PUT /config/b {"alias":"a"} -> ok
+    GET /schemas?subjectPrefix=b -> []
+    GET /schemas?subjectPrefix=b&aliases=true -> [{"subject":"a","version":1,"id":1,"schema":$INT,"aliases":["b"]}]
+    POST /compatibility/subjects/a/versions {"schema":""} -> !42201
+    POST /compatibility/subjects/a/versions?verbose=true {"schema":""} -> {"is_compatible":false,"messages":["Empty schema"]}
+    POST /subjects/:.c:r/versions {"schema":$RECORD} -> {"id":1}
+    POST /subjects/:.c:s/versions {"schema":"[\"R\"]","references":[{"name":"R","subject":"r","version":1}]} -> {"id":2}
+    GET /schemas/ids/2?subject=s&referenceFormat=qualified -> {"schema":"[\"R\"]","references":[{"name":"R","subject":":.c:r","version":1}]}
+    GET /subjects -> [":.c:r",":.c:s","a"]
+    GET /schemas?offset=1 -> []
+    PUT /mode/:.i: {"mode":"IMPORT"} -> ok
+    POST /subjects/:.i:i/versions?normalize=true {"schema":"{\"type\":\"int\"}","id":1} -> {"id":1}
+    GET /subjects/:.i:i/versions/1/schema -> {"type":"int"}
+    POST /subjects/rules/versions {"schema":$INT,"ruleSet":{"domainRules":[{"name":"r","type":"CEL"}]}} -> {"id":3}
+    GET /schemas?ruleType=ENCRYPT -> []"#;
+
 #[test]
 fn a_request_is_obeyed_or_rejected() {
     let dev = start_dev();
     let api = RegistryApi::of_dev(&dev.ready);
     run_script(&api, SETTINGS);
     assert_eq!(api.call("DELETE /contexts/.east", &Value::Null).unwrap().0, 204);
+    run_script(&api, PARAMETERS);
+    assert_eq!(api.get("/schemas?ruleType=CEL").unwrap()[0]["subject"], "rules");
 }

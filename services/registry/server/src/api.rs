@@ -22,9 +22,9 @@ use crate::error::MEDIA_TYPE;
 use crate::instance::Instance;
 pub(crate) use schemas::MAX_LIST_BYTES;
 use shapes::{
-    Config, ContextPrefix, Deleted, Error, Force, Inherit, LatestOnly, MaxId, Mode, NewConfig, NewSchema, Normalize,
-    Object, Page, Permanent, Prefix, Properties, Recursive, Registered, Schema, SubjectHint, SubjectVersion, Text,
-    TextFormat, Verbose, Verdict, Version,
+    Config, ContextId, ContextPrefix, Deleted, Details, Error, Force, Incompatible, Inherit, MaxId, Mode, Negative,
+    NewConfig, NewSchema, Normalize, Object, Page, Permanent, Prefix, Properties, Recursive, Registered, Schema,
+    Selection, SubjectHint, SubjectVersion, Text, TextFormat, Verbose, Verdict, Version,
 };
 
 type Table = RouteTable<Arc<Instance>>;
@@ -79,6 +79,7 @@ fn add_subject_operations(table: &mut Table) {
     .returns::<Version>();
     add(table, operation, |call| Box::pin(subjects::find_by_metadata(call)));
     let operation = Operation::get("/subjects/{subject}/versions", "listVersions", "Lists the versions.")
+        .query::<Negative>()
         .query::<Deleted>()
         .query::<Page>()
         .returns::<Vec<i32>>();
@@ -88,6 +89,8 @@ fn add_subject_operations(table: &mut Table) {
         "register",
         "Registers a schema, unless the subject already contains it.",
     )
+    .query::<Incompatible>()
+    .query::<TextFormat>()
     .query::<Normalize>()
     .body::<NewSchema>()
     .returns::<Registered>();
@@ -100,6 +103,7 @@ fn add_version_operations(table: &mut Table) {
         "getVersion",
         "Returns a version, given as a number or `latest`.",
     )
+    .query::<Details>()
     .query::<Deleted>()
     .query::<TextFormat>()
     .returns::<Version>();
@@ -152,13 +156,14 @@ fn add_schema_operations(table: &mut Table) {
     let operation = Operation::get("/schemas", "listSchemas", "Lists versions with their schemas.")
         .query::<Prefix>()
         .query::<Deleted>()
-        .query::<LatestOnly>()
+        .query::<Selection>()
         .query::<Page>()
         .returns::<Vec<Version>>();
     add(table, operation, |call| Box::pin(schemas::list(call)));
     let operation = Operation::get("/schemas/types", "listTypes", "Lists the schema formats.").returns::<Vec<String>>();
     add(table, operation, |_| Box::pin(ready(about::types())));
     let operation = Operation::get("/schemas/ids/{id}", "getSchema", "Returns the schema with this id.")
+        .query::<Details>()
         .query::<SubjectHint>()
         .query::<TextFormat>()
         .query::<MaxId>()
@@ -190,9 +195,15 @@ fn add_schema_operations(table: &mut Table) {
     .returns::<Vec<SubjectVersion>>();
     add(table, operation, |call| Box::pin(schemas::versions(call)));
     let operation = Operation::get("/schemas/guids/{guid}", "getSchemaByGuid", "Returns the schema with this GUID.")
+        .query::<SubjectHint>()
+        .query::<Details>()
         .query::<TextFormat>()
         .returns::<Schema>();
     add(table, operation, |call| Box::pin(schemas::get(call)));
+    let operation =
+        Operation::get("/schemas/guids/{guid}/ids", "listIdsOfGuid", "Lists the ids of a GUID in all contexts.")
+            .returns::<Vec<ContextId>>();
+    add(table, operation, |call| Box::pin(schemas::ids(call)));
 }
 
 fn add_setting_operations(table: &mut Table) {
@@ -246,6 +257,9 @@ fn add_about_operations(table: &mut Table) {
     let operation =
         Operation::get("/", "getRoot", "Returns an empty object, for connection checks.").returns::<Object>();
     add(table, operation, |_| Box::pin(ready(about::root())));
+    let operation =
+        Operation::post("/", "postRoot", "Returns an empty object, for connection checks.").returns::<Object>();
+    add(table, operation, |_| Box::pin(ready(about::root())));
     let operation = Operation::get("/contexts", "listContexts", "Lists the contexts.")
         .query::<ContextPrefix>()
         .query::<Page>()
@@ -259,4 +273,7 @@ fn add_about_operations(table: &mut Table) {
     let operation = Operation::get("/v1/metadata/version", "getServerVersion", "Returns the version of Odradek.")
         .returns::<Object>();
     add(table, operation, |_| Box::pin(ready(about::version())));
+    let operation = Operation::get("/v1/metadata/deployment", "getDeployment", "Returns an empty list of attributes.")
+        .returns::<Object>();
+    add(table, operation, |_| Box::pin(ready(about::deployment())));
 }

@@ -19,6 +19,7 @@ use crate::formats::BoundedFormats;
 use crate::forwarding::{NEW_FIELDS_HEADER, Original};
 use crate::instance::Instance;
 use crate::permissions::{Access, Permissions};
+use crate::query;
 
 /// Timeout of a whole request. It is below the 30 s after which the least patient clients give up.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(28);
@@ -77,7 +78,7 @@ impl FromRequest<Arc<Instance>> for Call {
             head.extensions.remove().expect("each routed request is admitted");
         // An earlier layer has read the body within its limits.
         let body = axum::body::to_bytes(body, usize::MAX).await.map_err(|error| malformed(error.to_string()))?;
-        let query = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).into_owned();
+        let query = query::parse(uri.query().unwrap_or_default())?;
         let path_and_query = uri.path_and_query().map(ToString::to_string).unwrap_or_default();
         Ok(Self {
             instance: Arc::clone(instance),
@@ -86,16 +87,13 @@ impl FromRequest<Arc<Instance>> for Call {
             original: Original { method: head.method, path_and_query, headers: head.headers, body },
             context,
             path,
-            query: query.take(Self::MAX_PARAMETERS).collect(),
+            query,
             staleness: OnceLock::new(),
         })
     }
 }
 
 impl Call {
-    /// Parameters of a query that are read. Operations have fewer than ten, besides the pairs of a search by metadata.
-    const MAX_PARAMETERS: usize = 100;
-
     /// Runs the operation of this request.
     pub(crate) async fn complete(&self, operation: impl Future<Output = Outcome>) -> Outcome {
         let late = |_| ApiError::new(ErrorCode::Timeout, "The operation has timed out. A write may still take effect.");
@@ -153,9 +151,9 @@ impl Call {
         Subject::parse_in(&self.context, name.unwrap_or_default())
     }
 
-    /// The parameter `subjectPrefix` in the context of the path. Without both, it selects all contexts.
-    pub(crate) fn subject_prefix(&self) -> Result<String, Error> {
-        let prefix = self.parameters("subjectPrefix").next().unwrap_or(":*:");
+    /// The parameter `subjectPrefix`, or else `default`, in the context of the path.
+    pub(crate) fn subject_prefix(&self, default: &str) -> Result<String, Error> {
+        let prefix = self.parameters("subjectPrefix").next().unwrap_or(default);
         if self.context.is_empty() || prefix.starts_with(":.") {
             return Ok(prefix.to_owned());
         }
@@ -254,6 +252,11 @@ impl Call {
         let mut fields = version_fields(version, self.has_header(NEW_FIELDS_HEADER));
         if self.parameter("format").is_some() {
             fields.insert("schema".to_owned(), self.schema_text(store, version).await?.into());
+        }
+        if self.parameter("referenceFormat").is_some_and(|format| format.eq_ignore_ascii_case("qualified"))
+            && let Some(references) = fields.get_mut("references")
+        {
+            *references = version.qualified_references();
         }
         Ok(fields)
     }

@@ -24,6 +24,7 @@ mod log;
 mod metrics;
 mod options;
 mod permissions;
+mod query;
 mod server;
 mod workers;
 mod writer;

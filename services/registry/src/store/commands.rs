@@ -213,10 +213,7 @@ impl Store {
         let is_taken = |id| self.versions.first_with_id(context, id).is_some_and(|first| first.schema != new.schema);
         if let Some(id) = new.imported_id {
             if is_taken(id) {
-                return Err(Error::new(
-                    ErrorCode::IdTaken,
-                    format!("Overwrite new schema with id {id} is not permitted."),
-                ));
+                return Err(not_permitted(format!("Overwrite new schema with id {id} is not permitted.")));
             }
             if self.versions.get(subject, new.version).is_some_and(|old| old.id != id) {
                 return Err(not_permitted(format!("Version {} of subject {subject} has another id", new.version)));

@@ -27,17 +27,37 @@ impl Store {
 
     /// The sorted versions of the subjects with a prefix as for [`Self::subjects`].
     pub fn schemas(&self, prefix: &str, deleted: Deleted, latest_only: bool) -> Vec<&Version> {
-        let (in_any_context, start) = (prefix.strip_prefix(":*:"), Subject::from_stored(prefix));
+        self.schemas_including(prefix, |_| false, deleted, latest_only)
+    }
+
+    /// As [`Self::schemas`], with the versions of the subjects that `is_included` selects in addition.
+    pub fn schemas_including(
+        &self,
+        prefix: &str,
+        is_included: impl Fn(&Subject) -> bool,
+        deleted: Deleted,
+        latest_only: bool,
+    ) -> Vec<&Version> {
+        let has_prefix = prefix_filter(prefix);
         let mut found: Vec<&Version> = Vec::new();
         for version in self.versions.all().filter(|version| deleted.admits(version.deleted)) {
             let subject = &version.subject;
-            let is_in_context = in_any_context.is_some() || subject.context() == start.context();
-            if is_in_context && subject.name().starts_with(in_any_context.unwrap_or(start.name())) {
+            if has_prefix(subject) || is_included(subject) {
                 found.pop_if(|earlier| latest_only && earlier.subject == *subject);
                 found.push(version);
             }
         }
         found
+    }
+
+    /// The sorted aliases with a prefix as for [`Self::subjects`].
+    pub fn aliases(&self, prefix: &str) -> Vec<Subject> {
+        let has_prefix = prefix_filter(prefix);
+        self.configs
+            .keys()
+            .filter(|&subject| has_prefix(subject) && self.resolve_alias(subject) != *subject)
+            .cloned()
+            .collect()
     }
 
     /// The versions of a subject, oldest first.
@@ -160,6 +180,14 @@ impl Store {
             .into_iter()
             .flatten()
             .fold(Mode::default(), |outer, inner| if outer == Mode::ReadOnlyOverride { outer } else { *inner })
+    }
+}
+
+fn prefix_filter(prefix: &str) -> impl Fn(&Subject) -> bool {
+    let (in_any_context, start) = (prefix.strip_prefix(":*:"), Subject::from_stored(prefix));
+    move |subject: &Subject| {
+        (in_any_context.is_some() || subject.context() == start.context())
+            && subject.name().starts_with(in_any_context.unwrap_or(start.name()))
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::commands::{Command, Registration};
 use super::{Store, not_permitted};
@@ -15,6 +15,7 @@ use crate::bounds::MAX_SEARCHED_BYTES;
 use crate::config::Config;
 use crate::error::{Error, ErrorCode};
 use crate::formats::{Formats, Resolved};
+use crate::rules;
 use crate::schema::{Reference, Schema, SchemaRequest, Version};
 use crate::subject::{Deleted, Subject, VersionSelector};
 
@@ -39,6 +40,16 @@ struct Candidate<'a> {
     sent: Resolved,
     /// As a new version would store it.
     schema: Schema,
+}
+
+/// The metadata and rules with which a stored version matches a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attributes {
+    /// Those of the request.
+    Sent,
+    /// Those that a new version would get from the request, the latest version and the configuration.
+    Inherited,
+    Either,
 }
 
 impl Store {
@@ -78,7 +89,7 @@ impl Store {
         let mut versions = self.versions(subject, deleted)?;
         versions.sort_by_key(|version| !version.deleted);
         let candidate = self.candidate(subject, request, formats)?;
-        let found = self.find(&candidate, &versions, true, formats)?;
+        let found = self.find(&candidate, &versions, Attributes::Either, formats)?;
         found.ok_or_else(|| Error::new(ErrorCode::SchemaNotFound, "Schema not found"))
     }
 
@@ -119,13 +130,7 @@ impl Store {
         subject.check_registrable()?;
         let candidate = self.candidate(subject, request, formats)?;
         let versions = self.versions(subject, Deleted::Exclude).unwrap_or_default();
-        let wanted =
-            if request.version == Some(-1) { versions.last().map(|latest| latest.version) } else { request.version };
-        let mut eligible = versions.clone();
-        eligible.retain(|stored| {
-            request.id.is_none_or(|id| id == stored.id) && wanted.is_none_or(|number| number == stored.version)
-        });
-        if let Some(existing) = self.find(&candidate, &eligible, !candidate.config.has_attributes(), formats)? {
+        if let Some(existing) = self.find_registered(&candidate, &versions, formats)? {
             return Ok(Prepared::Existing(existing.clone()));
         }
 
@@ -152,6 +157,29 @@ impl Store {
         Ok(Prepared::Write(Command::Register(Box::new(Registration::new(self, subject, number, request.id, schema)))))
     }
 
+    /// The version that makes a registration unnecessary.
+    fn find_registered<'a>(
+        &self,
+        candidate: &Candidate<'_>,
+        versions: &[&'a Version],
+        formats: &mut dyn Formats,
+    ) -> Result<Option<&'a Version>, Error> {
+        let request = candidate.request;
+        let latest = versions.last().map(|latest| latest.version);
+        let (wanted, accepted) = match request.version {
+            // Outside of an import, a number is a condition: of two requests that name it, only one may succeed.
+            Some(1..) if request.id.is_none() => return Ok(None),
+            Some(-1) => (latest, Attributes::Sent),
+            number => (number, Attributes::Either),
+        };
+        let accepted = if candidate.config.has_attributes() { Attributes::Inherited } else { accepted };
+        let mut eligible = versions.to_vec();
+        eligible.retain(|stored| {
+            request.id.is_none_or(|id| id == stored.id) && wanted.is_none_or(|number| number == stored.version)
+        });
+        self.find(candidate, &eligible, accepted, formats)
+    }
+
     fn check_new_version(
         &self,
         subject: &Subject,
@@ -166,6 +194,10 @@ impl Store {
         for reference in &candidate.schema.references {
             self.target(subject, reference, Deleted::Exclude)?;
             self.check_reference_name(subject, reference)?;
+        }
+        candidate.sent.schema.rule_set.iter().try_for_each(rules::check)?;
+        if candidate.request.force {
+            return Ok(());
         }
         let messages = self.incompatibilities(candidate, versions, formats)?;
         if messages.is_empty() {
@@ -195,7 +227,11 @@ impl Store {
     ) -> Result<Candidate<'a>, Error> {
         let config = self.effective_config(subject);
         let is_import = request.id.is_some();
-        let normalize = request.normalize || (!is_import && config.setting("normalize") == Some(&Value::Bool(true)));
+        let normalize = if is_import {
+            request.normalize && !self.effective_mode(subject).is_import()
+        } else {
+            request.normalize || config.flag("normalize") == Some(true)
+        };
         let latest = self.latest(subject).map(|latest| &*latest.schema);
         let mut schema = request.schema.clone();
         if schema.text.trim().is_empty() {
@@ -227,26 +263,32 @@ impl Store {
         Ok(Candidate { request, config, normalize, sent, schema })
     }
 
-    /// The last of the versions that has the candidate's schema. With `accepts_sent`, a version need not have the metadata
-    /// and rules that a new one would inherit.
+    /// The last of the versions that has the candidate's schema. A version with exactly the metadata and rules of the
+    /// request takes precedence over a later one that differs in `confluent:version` or in what it has inherited.
     fn find<'a>(
         &self,
         candidate: &Candidate<'_>,
         versions: &[&'a Version],
-        accepts_sent: bool,
+        attributes: Attributes,
         formats: &mut dyn Formats,
     ) -> Result<Option<&'a Version>, Error> {
         let (new, sent) = (&candidate.schema, &*candidate.sent.schema);
         let attributes_of =
             |schema: &Schema| (attributes::without_version(schema.metadata.as_ref()), schema.rule_set.clone());
-        let accepted = [attributes_of(new), attributes_of(if accepts_sent { sent } else { new })];
+        let accepted = match attributes {
+            Attributes::Sent => vec![attributes_of(sent)],
+            Attributes::Inherited => vec![attributes_of(new)],
+            Attributes::Either => vec![attributes_of(new), attributes_of(sent)],
+        };
         let number = sent.property(VERSION_PROPERTY).filter(|_| candidate.request.id.is_none());
         let references = sorted_references(new);
-        let mut similar = Vec::new();
+        let (mut inexact, mut similar) = (None::<&Version>, Vec::new());
         for version in versions.iter().rev() {
             let stored = &*version.schema;
             formats.count_work(stored.memory_bytes() - stored.text.len() + stored.reference_bytes())?;
-            if stored.schema_type != new.schema_type
+            let is_exact = stored.metadata == sent.metadata && stored.rule_set == sent.rule_set;
+            if (inexact.is_some() && !is_exact)
+                || stored.schema_type != new.schema_type
                 || number.is_some_and(|number| {
                     stored.property(VERSION_PROPERTY) != Some(number) && number.parse() != Ok(version.version)
                 })
@@ -256,12 +298,18 @@ impl Store {
             }
             let has_same_references = sorted_references(stored) == references;
             if has_same_references && (stored.text == new.text || stored.text == sent.text) {
-                return Ok(Some(version));
+                if is_exact || attributes == Attributes::Inherited {
+                    return Ok(Some(version));
+                }
+                inexact = Some(*version);
             }
             // Avro's serialisers send a schema with its references written out.
             if has_same_references || references.is_empty() {
                 similar.push(*version);
             }
+        }
+        if inexact.is_some() {
+            return Ok(inexact);
         }
         let mut searched_bytes = 0;
         for version in similar {

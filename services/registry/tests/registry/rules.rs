@@ -147,7 +147,7 @@ fn an_import_keeps_ids_versions_and_texts_and_overwrites_nothing() {
         assert_eq!(instance.register("s", body(" x", 50, 7)), Ok((50, 7)));
     }
     assert_eq!(instance.text(50, ""), Ok(" x"));
-    assert_eq!(instance.register("s", body("y", 50, 8)), Err(42207));
+    assert_eq!(instance.register("s", body("y", 50, 8)), Err(42205));
     assert_eq!(instance.register("s", body("y", 9, 7)), Err(42205));
     assert_eq!(instance.register("t", "z"), Ok((51, 1)));
     instance.register("s", body("y", i32::MAX, i32::MAX)).unwrap();
@@ -181,13 +181,13 @@ fn references_are_part_of_a_schema_and_protect_their_targets() {
 #[test]
 fn metadata_and_rules_are_inherited_and_merged() {
     let mut instance = Instance::default();
-    let rules = |expression| json!({"domainRules": [{"name": "r", "expr": expression}]});
+    let rules = |expression| json!({"domainRules": [{"name": "r", "type": "CEL", "expr": expression}]});
     let config = json!({"compatibilityGroup": "major", "defaultMetadata": {"properties": {"major": 1, "team": "x"}}, "overrideRuleSet": rules("strict")});
     instance.configure("s", &config).unwrap();
     for _ in 0..2 {
         assert_eq!(instance.register("s", json!({"schema": "a", "ruleSet": rules("lax")})), Ok((1, 1)));
     }
-    let rule = json!({"name": "r", "expr": "strict", "kind": "TRANSFORM", "mode": "WRITEREAD", "disabled": false});
+    let rule = json!({"name": "r", "type": "CEL", "expr": "strict", "kind": "TRANSFORM", "mode": "WRITEREAD", "disabled": false});
     assert_eq!(instance.latest("s")["ruleSet"], json!({"domainRules": [rule]}));
     assert_eq!(instance.register("s", "b"), Err(409));
     assert_eq!(instance.register("s", json!({"schema": "b", "metadata": {"properties": {"major": "2"}}})), Ok((2, 2)));
@@ -221,5 +221,41 @@ fn only_changes_that_the_checks_have_read_make_a_registration_stale() {
             _ => instance.register("base", "ab").is_ok(),
         });
         assert_eq!(instance.run(command).unwrap() == Reply::Stale, change != "other subject", "{change}");
+    }
+}
+
+#[test]
+fn a_version_with_exactly_the_metadata_of_the_request_is_found_first() {
+    let mut instance = Instance::default();
+    let numbered = |version: i32| json!({"schema": "a", "version": version});
+    let look_up = |instance: &Instance| {
+        instance.store.look_up(&subject("s"), &request("a").unwrap(), Deleted::Exclude, &mut Letters).unwrap().version
+    };
+    instance.register("s", "a").unwrap();
+    let results = [-1, 2, -1, 2].map(|version| instance.register("s", numbered(version)));
+    assert_eq!(results, [Ok((1, 1)), Ok((2, 2)), Ok((2, 2)), Err(42201)]);
+    assert_eq!(look_up(&instance), 1);
+    instance.delete_version("s", "1", false).unwrap();
+    assert_eq!(look_up(&instance), 2);
+    let owned = json!({"schema": "a", "metadata": {"properties": {"owner": "ann"}}});
+    let results = [owned.clone(), numbered(-1), owned].map(|body| instance.register("s", body));
+    assert_eq!(results, [Ok((3, 3)), Ok((4, 4)), Ok((3, 3))]);
+}
+
+#[test]
+fn rules_that_no_client_can_run_are_only_imported() {
+    let rule = json!({"name": "r", "type": "CEL"});
+    for rules in [
+        json!({"migrationRules": [rule]}),
+        json!({"domainRules": [rule], "encodingRules": [rule]}),
+        json!({"domainRules": [{"name": "r"}]}),
+        json!({"domainRules": [{"name": "two words", "type": "CEL"}]}),
+        json!({"domainRules": [{"name": "r", "type": "CEL", "mode": "READ", "onFailure": "ERROR,NONE"}]}),
+    ] {
+        let mut instance = Instance::default();
+        assert_eq!(instance.register("s", json!({"schema": "a", "ruleSet": rules})), Err(42210), "{rules}");
+        assert_eq!(instance.configure("s", &json!({"defaultRuleSet": rules})), Err(42210), "{rules}");
+        instance.set_mode("s", Mode::Import, false).unwrap();
+        instance.register("s", json!({"schema": "a", "ruleSet": rules, "id": 1})).unwrap();
     }
 }

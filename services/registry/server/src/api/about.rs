@@ -18,6 +18,10 @@ pub(super) fn version() -> Outcome {
     respond(json!({"version": env!("CARGO_PKG_VERSION"), "commitId": "odradek"}))
 }
 
+pub(super) fn deployment() -> Outcome {
+    respond(json!({"attributes": []}))
+}
+
 pub(super) async fn cluster(call: &Call) -> Outcome {
     if call.instance.log.cluster_id.get().is_none() {
         call.store().await?;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The operations below `/schemas`: schemas by id and by GUID.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_registry::{Deleted, Error, ErrorCode, Guid, Store, Version};
+use odradek_registry::{Deleted, Error, ErrorCode, Guid, Store, Subject, Version};
 use serde_json::{Value, json};
 
 use crate::call::{Call, Outcome, respond, text_response, version_fields};
@@ -112,22 +112,59 @@ pub(super) async fn versions(call: &Call) -> Outcome {
     respond(uses.map(|(subject, version)| json!({"subject": subject, "version": version})).collect::<Value>())
 }
 
+pub(super) async fn ids(call: &Call) -> Outcome {
+    let store = call.store().await?;
+    let versions = match candidates(call, &store) {
+        Err(error) if error.code == ErrorCode::SchemaNotFound && !call.is_stale() => Vec::new(),
+        found => all_readable(call, found?).await?,
+    };
+    let ids: BTreeSet<(&str, i32)> = versions.iter().map(|version| (version.subject.context(), version.id)).collect();
+    respond(ids.into_iter().map(|(context, id)| json!({"context": context, "id": id})).collect::<Value>())
+}
+
 pub(super) async fn list(call: &Call) -> Outcome {
     let (store, _turn) = (call.store().await?, call.list_turn().await?);
-    let versions = store.schemas(&call.subject_prefix()?, call.deleted(), call.flag("latestOnly"));
+    let prefix = call.subject_prefix("")?;
+    let aliases = readable_aliases(call, &store, &prefix).await?;
+    let mut versions = store.schemas_including(
+        &prefix,
+        |subject| aliases.contains_key(subject),
+        call.deleted(),
+        call.flag("latestOnly"),
+    );
+    if let Some(rule_type) = call.parameter("ruleType") {
+        versions.retain(|version| version.schema.has_rule_of_type(rule_type));
+    }
     let versions = call.permissions.readable(versions, |version| &version.subject).await?;
     let versions: Vec<Version> = call.page(versions).cloned().collect();
     let bytes = versions.iter().map(|version| version.schema.text.len()).sum();
     let has_new_fields = call.has_header(NEW_FIELDS_HEADER);
-    let text = call.instance.workers.run(&call.limit_key, bytes, move |_| print_list(&versions, has_new_fields));
+    let text =
+        call.instance.workers.run(&call.limit_key, bytes, move |_| print_list(&versions, &aliases, has_new_fields));
     Ok(text_response(text.await?))
 }
 
-fn print_list(versions: &[Version], has_new_fields: bool) -> Result<String, Error> {
+/// The names of aliases, by their target.
+type Aliases = BTreeMap<Subject, Vec<String>>;
+
+/// The aliases with this prefix, if the request asks for them.
+async fn readable_aliases(call: &Call, store: &Store, prefix: &str) -> Result<Aliases, ApiError> {
+    let mut by_target = Aliases::new();
+    if call.flag("aliases") {
+        for alias in call.permissions.readable(store.aliases(prefix), |alias| alias).await? {
+            by_target.entry(store.resolve_alias(&alias)).or_default().push(alias.to_string());
+        }
+    }
+    Ok(by_target)
+}
+
+fn print_list(versions: &[Version], aliases: &Aliases, has_new_fields: bool) -> Result<String, Error> {
     let mut text = "[".to_owned();
     for (index, version) in versions.iter().enumerate() {
         text.extend((index > 0).then_some(','));
-        text.push_str(&Value::from(version_fields(version, has_new_fields)).to_string());
+        let mut fields = version_fields(version, has_new_fields);
+        fields.extend(aliases.get(&version.subject).map(|names| ("aliases".to_owned(), json!(names))));
+        text.push_str(&Value::from(fields).to_string());
         if text.len() >= MAX_LIST_BYTES {
             let message = format!("The list exceeds {} MiB; use offset and limit.", MAX_LIST_BYTES >> 20);
             return Err(Error::new(ErrorCode::TooLarge, message));

@@ -52,21 +52,31 @@ shapes! {
         ("deleted", "boolean", "Include soft-deleted versions."),
         ("deletedOnly", "boolean", "Only soft-deleted versions."),
     ]]);
+    Details = object(&[&[
+        ("referenceFormat", "string", "`qualified` adds the context to the subjects of references."),
+    ]]);
     Force = object(&[&[("force", "boolean", "Allow IMPORT mode even if schemas exist.")]]);
+    Incompatible = object(&[&[("force", "boolean", "Register the schema even if it is incompatible.")]]);
     Inherit = object(&[&[("defaultToGlobal", "boolean", "Return the inherited value instead of 404.")]]);
-    LatestOnly = object(&[&[("latestOnly", "boolean", "Only the latest version of each subject.")]]);
     MaxId = object(&[&[("fetchMaxId", "boolean", "Add `maxId`, the highest id of the context.")]]);
+    Negative = object(&[&[("deletedAsNegative", "boolean", "Include soft-deleted versions as negative numbers.")]]);
     Normalize = object(&[&[("normalize", "boolean", "Sort the parts of the schema whose order has no meaning.")]]);
     Page = object(&[&[("offset", "integer", "Items to skip."), ("limit", "integer", "Items to return.")]]);
     Permanent = object(&[&[("permanent", "boolean", "Remove versions that are soft-deleted.")]]);
     Prefix = object(&[&[("subjectPrefix", "string", "Subject name prefix; `:*:` matches any context.")]]);
     Properties = object(&[&[("key", "string", "May be repeated."), ("value", "string", "One for each key.")]]);
     Recursive = object(&[&[("recursive", "boolean", "For a context, also reset the modes of its subjects.")]]);
+    Selection = object(&[&[
+        ("aliases", "boolean", "Include the targets of the aliases with the prefix, and name these in `aliases`."),
+        ("latestOnly", "boolean", "Only the latest version of each subject."),
+        ("ruleType", "string", "Only versions with a rule of this type."),
+    ]]);
     SubjectHint = object(&[&[("subject", "string", "A subject with this id; it selects the context.")]]);
     TextFormat = object(&[&[("format", "string", "`serialized` for Protobuf, `resolved` for Avro.")]]);
     Verbose = object(&[&[("verbose", "boolean", "Return the incompatibilities.")]]);
 
     Config = object(&[&[("compatibilityLevel", "string", LEVELS)], SETTINGS]);
+    ContextId = object(&[&[("context", "string", "The context, with its leading dot."), ID]]);
     Error = object(&[&[("error_code", "integer", "Such as 40401."), ("message", "string", "The cause.")]]);
     Mode = object(&[&[("mode", "string", "READWRITE, READONLY, READONLY_OVERRIDE, IMPORT or FORWARD.")]]);
     NewConfig = object(&[&[("compatibility", "string", LEVELS)], SETTINGS]);

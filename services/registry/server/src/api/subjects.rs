@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_registry::{Command, Prepared, SchemaRequest, Store, Subject, VersionSelector};
+use odradek_registry::{Command, Deleted, ErrorCode, Prepared, SchemaRequest, Store, Subject, VersionSelector};
 use odradek_service::Permit;
 use serde_json::{Value, json};
 
@@ -15,14 +15,20 @@ use crate::permissions::Access;
 
 pub(super) async fn list(call: &Call) -> Outcome {
     let (store, _turn) = (call.store().await?, call.list_turn().await?);
-    let subjects = store.subjects(&call.subject_prefix()?, call.deleted());
+    let subjects = store.subjects(&call.subject_prefix(":*:")?, call.deleted());
     let subjects = call.permissions.readable(subjects, |subject| subject).await?;
-    respond(call.page(&subjects).map(Subject::to_string).collect::<Value>())
+    let mut names: Vec<String> = subjects.iter().map(Subject::to_string).collect();
+    names.sort_unstable();
+    respond(call.page(names).collect::<Value>())
 }
 
 pub(super) async fn versions(call: &Call) -> Outcome {
     let (store, subject) = call.open_subject(Access::Read).await?;
-    respond(call.page(store.versions(&subject, call.deleted())?).map(|version| version.version).collect::<Value>())
+    let negates_deleted = call.flag("deletedAsNegative");
+    let versions = store.versions(&subject, if negates_deleted { Deleted::Include } else { call.deleted() })?;
+    let numbers =
+        call.page(versions).map(|found| if negates_deleted && found.deleted { -found.version } else { found.version });
+    respond(numbers.collect::<Value>())
 }
 
 pub(super) async fn version(call: &Call) -> Outcome {
@@ -38,7 +44,11 @@ pub(super) async fn text(call: &Call) -> Outcome {
 pub(super) async fn find_by_metadata(call: &Call) -> Outcome {
     let (store, subject) = call.open_subject(Access::Read).await?;
     let owned = |name| call.parameters(name).map(str::to_owned).collect::<Vec<_>>();
-    let properties: Vec<_> = owned("key").into_iter().zip(owned("value")).collect();
+    let (keys, values) = (owned("key"), owned("value"));
+    if keys.len() != values.len() {
+        return Err(ApiError::new(ErrorCode::BadRequest, "Each parameter 'key' needs one parameter 'value'."));
+    }
+    let properties: Vec<_> = keys.into_iter().zip(values).collect();
     respond(call.describe(&store, store.latest_with_metadata(&subject, &properties, call.deleted())?).await?)
 }
 
@@ -83,10 +93,18 @@ pub(super) async fn check(call: &Call) -> Outcome {
     let (store, subject) = call.open_subject(Access::Read).await?;
     let version = call.segment("version").map(VersionSelector::parse).transpose()?;
     let (request, _held) = read_schema(call, &store, &subject).await?;
-    let messages =
-        call.compute(move |_, formats| store.check_compatibility(&subject, version, &request, formats)).await?;
+    let is_verbose = call.flag("verbose");
+    let checked =
+        call.compute(move |_, formats| match store.check_compatibility(&subject, version, &request, formats) {
+            // An invalid schema is a verdict, as in Confluent's server. A check that has run out of budget is none.
+            Err(error) if is_verbose && error.code == ErrorCode::InvalidSchema && !formats.is_exhausted => {
+                Ok(vec![error.message])
+            }
+            outcome => outcome,
+        });
+    let messages = checked.await?;
     let mut verdict = json!({"is_compatible": messages.is_empty()});
-    if call.flag("verbose") {
+    if is_verbose {
         verdict["messages"] = messages.into();
     }
     respond(verdict)
@@ -95,7 +113,7 @@ pub(super) async fn check(call: &Call) -> Outcome {
 pub(super) async fn register(call: &Call) -> Outcome {
     let (mut store, subject) = call.open_subject(Access::Write).await?;
     let (request, _held) = read_schema(call, &store, &subject).await?;
-    let request = Arc::new(request);
+    let request = Arc::new(SchemaRequest { force: call.flag("force"), ..request });
     if request.id.is_some() || store.needs_reserved_context(&subject) {
         // An import can use up the ids of all subjects, and a context is never removed.
         call.permissions.require(Access::Write, &Subject::default()).await?;
