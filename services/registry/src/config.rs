@@ -10,7 +10,7 @@ use crate::json::{self, Object};
 use crate::rules;
 use crate::subject::Subject;
 
-/// The settings beside the level. `compatibilityPolicy` and those named `validate…` are only stored.
+/// The settings beside the level.
 const SETTINGS: [(&str, Shape); 11] = [
     ("alias", Shape::Text),
     ("normalize", Shape::Flag),
@@ -118,6 +118,7 @@ impl ConfigUpdate {
         }
         json::text(&object, "alias")?.map(Subject::parse).transpose()?;
         let changed = Config::from_json(&object)?;
+        check_supported(&object, &changed)?;
         ["defaultRuleSet", "overrideRuleSet"]
             .into_iter()
             .filter_map(|name| changed.setting(name))
@@ -144,6 +145,20 @@ impl ConfigUpdate {
         }
         config.overridden_by(&self.changed)
     }
+}
+
+/// Rejects the values that would have no effect. The log of another registry may still contain them.
+fn check_supported(body: &Object, changed: &Config) -> Result<(), Error> {
+    let message = if json::text(body, "aliasForDeks")?.is_some_and(|alias| !alias.is_empty()) {
+        "aliasForDeks is not supported, because this registry stores no encryption keys"
+    } else if changed.flag("validateRules") == Some(true) {
+        "validateRules is not supported: this registry checks the structure of rules, but not their expressions"
+    } else if changed.text("compatibilityPolicy").is_some_and(|policy| !policy.eq_ignore_ascii_case("STRICT")) {
+        "The only supported compatibilityPolicy is STRICT"
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(ErrorCode::Unsupported, message))
 }
 
 impl Config {

@@ -2,6 +2,7 @@
 //! The interface through which the registry calls the schema parsers. The caller owns the parsers' threads, cache and
 //! budget.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::error::Error;
@@ -38,6 +39,15 @@ pub enum Direction {
     Forward,
 }
 
+/// A set of rules that only new schemas have to follow.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Validation {
+    /// The setting `validateNewSchemas`, which covers Avro's defaults and names.
+    NewSchemas,
+    /// The setting `validateFields`, which covers Protobuf's imports and reserved fields, for example.
+    Fields,
+}
+
 /// Parses and compares for one request. There may be calls for each version of a subject, so they have to share a budget.
 /// The two schemas of a call have the same type.
 pub trait Formats {
@@ -54,6 +64,22 @@ pub trait Formats {
     /// # Errors
     /// Fails if the schema is invalid, its type is unknown, or the budget runs out.
     fn canonical_text(&mut self, new: &Resolved, normalize: bool) -> Result<String, Error>;
+
+    /// Checks the rules of this validation, if the format has any.
+    ///
+    /// # Errors
+    /// Fails if the schema breaks one of the rules, or if the budget runs out.
+    fn validate(&mut self, _new: &Resolved, _validation: Validation) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// The names of the outermost fields, if the format has fields.
+    ///
+    /// # Errors
+    /// Fails if the schema is invalid, or if the budget runs out.
+    fn top_level_fields(&mut self, _new: &Resolved) -> Result<BTreeSet<String>, Error> {
+        Ok(BTreeSet::new())
+    }
 
     /// Whether both are spellings of one schema. False if `stored` cannot be parsed.
     ///

@@ -29,7 +29,7 @@ mod versions;
 pub use bounds::{MAX_BATCH_BYTES, MAX_SCHEMA_BYTES};
 pub use config::{Config, ConfigUpdate, Level, Mode};
 pub use error::{Error, ErrorCode};
-pub use formats::{Direction, Formats, Resolved};
+pub use formats::{Direction, Formats, Resolved, Validation};
 pub use leader::{Action, Leader, Producer, WRITE_TIMEOUT_MS, WriteFailure};
 pub use planted::PlantedBug;
 pub use record::{Record, RecordError, TOPIC};

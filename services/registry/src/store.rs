@@ -6,6 +6,7 @@ mod names;
 mod queries;
 mod references;
 mod registration;
+mod validation;
 
 use rpds::RedBlackTreeMapSync;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Each field and parameter of Confluent's version 8 is obeyed or rejected.
 use odradek_harness::RegistryApi;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{run_script, start_dev};
 
@@ -61,6 +61,35 @@ const PARAMETERS: &str = r#"
     POST /subjects/rules/versions {"schema":$INT,"ruleSet":{"domainRules":[{"name":"r","type":"CEL"}]}} -> {"id":3}
     GET /schemas?ruleType=ENCRYPT -> []"#;
 
+const VALIDATION: &str = r#"
+    PUT /config {"aliasForDeks":"keys"} -> !422
+    PUT /config {"validateRules":true} -> !422
+    PUT /config {"compatibilityPolicy":"LOGICAL"} -> !422
+    POST /subjects/v/versions?force=true {"schema":$BAD_DEFAULT} -> !42201
+    POST /compatibility/subjects/v/versions {"schema":$BAD_DEFAULT} -> !42201
+    POST /subjects/:.i:v/versions {"schema":$BAD_DEFAULT,"id":2} -> ok
+    PUT /config/v {"validateNewSchemas":false} -> ok
+    POST /subjects/v/versions {"schema":$BAD_DEFAULT} -> {"id":4}
+    PUT /config/v {"validateNewSchemas":null,"validateFields":true,"compatibility":"NONE"} -> ok
+    POST /subjects/v/versions {"schema":$BAD_DEFAULT} -> {"id":4}
+    POST /subjects/v/versions {"schema":$RECORD,"metadata":{"properties":{"confluent:reserved":"old, card"}}} -> ok
+    POST /subjects/v/versions {"schema":$CARD} -> !409
+    POST /subjects/v/versions {"schema":$RECORD,"metadata":{"properties":{"confluent:reserved":"old"}}} -> !409
+    POST /subjects/v/versions {"schema":$RESERVED,"schemaType":"PROTOBUF"} -> !42201
+    POST /subjects/lax/versions {"schema":$RESERVED,"schemaType":"PROTOBUF"} -> ok"#;
+
+/// Replaces the names of the schemas that only these scripts use.
+fn with_schemas(script: &str) -> String {
+    let record =
+        |more: &str| format!(r#"{{"type":"record","name":"R","fields":[{{"name":"card","type":"string"{more}}}]}}"#);
+    let schemas = [
+        ("$CARD", record("")),
+        ("$BAD_DEFAULT", record(r#","default":null"#)),
+        ("$RESERVED", "syntax = 'proto3'; message M { reserved 1; string a = 1; }".to_owned()),
+    ];
+    schemas.iter().fold(script.to_owned(), |script, (name, text)| script.replace(name, &json!(text).to_string()))
+}
+
 #[test]
 fn a_request_is_obeyed_or_rejected() {
     let dev = start_dev();
@@ -69,4 +98,5 @@ fn a_request_is_obeyed_or_rejected() {
     assert_eq!(api.call("DELETE /contexts/.east", &Value::Null).unwrap().0, 204);
     run_script(&api, PARAMETERS);
     assert_eq!(api.get("/schemas?ruleType=CEL").unwrap()[0]["subject"], "rules");
+    run_script(&api, &with_schemas(VALIDATION));
 }

@@ -2,11 +2,11 @@
 //! Connects the decision logic of `odradek-registry` to the parsers of `odradek-registry-formats`, and keeps their work
 //! within the budget of a request.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use odradek_registry::{Direction, Error, ErrorCode, Formats, Resolved};
+use odradek_registry::{Direction, Error, ErrorCode, Formats, Resolved, Validation};
 use odradek_registry_formats::{self as formats, Budget, Dependency, Format, Schema};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -137,6 +137,19 @@ impl Formats for BoundedFormats<'_> {
         } else {
             Ok(parsed.canonical_text().to_owned())
         }
+    }
+
+    fn validate(&mut self, new: &Resolved, validation: Validation) -> Result<(), Error> {
+        let parsed = Rc::clone(&self.parse_new(new)?.parsed);
+        self.spend(|budget| match validation {
+            Validation::NewSchemas => parsed.validate_new(budget),
+            Validation::Fields => parsed.validate_fields(budget),
+        })
+    }
+
+    fn top_level_fields(&mut self, new: &Resolved) -> Result<BTreeSet<String>, Error> {
+        let parsed = Rc::clone(&self.parse_new(new)?.parsed);
+        self.spend(|budget| parsed.top_level_fields(budget))
     }
 
     fn is_same(&mut self, new: &Resolved, stored: &Resolved, normalize: bool) -> Result<bool, Error> {

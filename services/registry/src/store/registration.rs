@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::commands::{Command, Registration};
-use super::{Store, not_permitted};
+use super::{Store, not_permitted, validation};
 use crate::attributes::{self, METADATA, RULE_SET, VERSION_PROPERTY};
 use crate::bounds::MAX_SEARCHED_BYTES;
 use crate::config::Config;
@@ -112,6 +112,9 @@ impl Store {
             Some(number) => vec![self.version(subject, number, Deleted::Exclude)?],
         };
         let candidate = self.candidate(subject, request, formats)?;
+        if !self.effective_mode(subject).is_import() {
+            validation::check(&candidate.sent, &candidate.config, formats)?;
+        }
         self.incompatibilities(&candidate, &versions, formats)
     }
 
@@ -196,6 +199,7 @@ impl Store {
             self.check_reference_name(subject, reference)?;
         }
         candidate.sent.schema.rule_set.iter().try_for_each(rules::check)?;
+        validation::check(&candidate.sent, &candidate.config, formats)?;
         if candidate.request.force {
             return Ok(());
         }
@@ -326,8 +330,30 @@ impl Store {
         Ok(None)
     }
 
-    /// The messages about the newest of the versions that the candidate is incompatible with.
+    /// The reasons why the candidate cannot follow the versions.
     fn incompatibilities(
+        &self,
+        candidate: &Candidate<'_>,
+        versions: &[&Version],
+        formats: &mut dyn Formats,
+    ) -> Result<Vec<String>, Error> {
+        let mut messages = Vec::new();
+        let validates_fields = validation::validates_fields(&candidate.config);
+        if validates_fields {
+            let fields = formats.top_level_fields(&candidate.sent)?;
+            let previous = versions.last().map(|previous| &*previous.schema);
+            messages.extend(validation::reservation_conflicts(&candidate.schema, &fields, previous));
+        }
+        messages.extend(self.compare_with_versions(candidate, versions, formats)?);
+        if !messages.is_empty() {
+            let level = candidate.config.level().name();
+            messages.push(format!("{{validateFields: '{validates_fields}', compatibility: '{level}'}}"));
+        }
+        Ok(messages)
+    }
+
+    /// The messages about the newest of the versions that the candidate is incompatible with.
+    fn compare_with_versions(
         &self,
         candidate: &Candidate<'_>,
         versions: &[&Version],
@@ -355,7 +381,6 @@ impl Store {
                 let note = if text.chars().count() > MAX_QUOTED_CHARACTERS { "<truncated> " } else { "" };
                 messages.push(format!("{{oldSchemaVersion: {}}}", old.version));
                 messages.push(format!("{{oldSchema: {note}'{text:.MAX_QUOTED_CHARACTERS$}'}}"));
-                messages.push(format!("{{validateFields: 'false', compatibility: '{}'}}", level.name()));
                 return Ok(messages);
             }
         }

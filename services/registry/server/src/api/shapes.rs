@@ -39,8 +39,17 @@ const SCHEMA: &[Field] = &[
     ("metadata", "object", "Tags and properties."),
     ("ruleSet", "object", "Rules that clients run."),
 ];
-const SETTINGS: &[Field] =
-    &[("normalize", "boolean", "Normalise all schemas."), ("alias", "string", "The subject that this one stands for.")];
+const SETTINGS: &[Field] = &[
+    ("normalize", "boolean", "Normalise all schemas."),
+    ("alias", "string", "The subject that this one stands for."),
+    ("validateNewSchemas", "boolean", "Reject invalid Avro defaults and names. The default is true."),
+    ("validateFields", "boolean", "Reject reserved fields and missing imports."),
+    ("compatibilityGroup", "string", "Compare only versions with the same value of this metadata property."),
+    ("defaultMetadata", "object", "Metadata for new versions, unless they override it."),
+    ("overrideMetadata", "object", "Metadata that overrides the metadata of new versions."),
+    ("defaultRuleSet", "object", "Rules for new versions, unless they override them."),
+    ("overrideRuleSet", "object", "Rules that override the rules of new versions."),
+];
 const ID: Field = ("id", "integer", "The schema id used in records. A request sets it only in IMPORT mode.");
 const SUBJECT: Field = ("subject", "string", "The subject, with `:.CONTEXT:` outside of the default context.");
 const VERSION: Field = ("version", "integer", "The version number, starting at 1 in each subject.");
