@@ -152,7 +152,8 @@ impl Shape {
     pub(crate) fn check_field(self, object: &Object, name: &str) -> Result<(), Error> {
         let Some(value) = json::field(object, name) else { return Ok(()) };
         check_size(value)?;
-        let code = if name.ends_with("Set") { ErrorCode::InvalidRuleSet } else { ErrorCode::BadRequest };
+        let is_rule_set = name.ends_with("Set") || name == "rulesToMerge";
+        let code = if is_rule_set { ErrorCode::InvalidRuleSet } else { ErrorCode::BadRequest };
         // Replay must find what was acknowledged, but serde_json may read a printed fraction as its neighbour.
         let is_stable =
             |value: &Value| serde_json::from_str(&value.to_string()).is_ok_and(|read: Value| read == *value);

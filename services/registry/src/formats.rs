@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::error::Error;
+use crate::edits::Tags;
+use crate::error::{Error, ErrorCode};
 use crate::schema::Schema;
 
 /// A schema with all that is needed to parse it. Equal values parse equally, so this can be the key of a cache.
@@ -79,6 +80,22 @@ pub trait Formats {
     /// Fails if the schema is invalid, or if the budget runs out.
     fn top_level_fields(&mut self, _new: &Resolved) -> Result<BTreeSet<String>, Error> {
         Ok(BTreeSet::new())
+    }
+
+    /// The tagged records and fields in the schema's own text, if the format has tags.
+    ///
+    /// # Errors
+    /// Fails if the schema is invalid, or if the budget runs out.
+    fn tags(&mut self, _stored: &Resolved) -> Result<Vec<Tags>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// The text after first adding and then removing tags.
+    ///
+    /// # Errors
+    /// Fails if the schema is invalid, a path names no record or field, or the budget runs out.
+    fn tagged_text(&mut self, _new: &Resolved, _added: &[Tags], _removed: &[Tags]) -> Result<String, Error> {
+        Err(Error::new(ErrorCode::InvalidSchema, "The format has no tags"))
     }
 
     /// Whether both are spellings of one schema. False if `stored` cannot be parsed.

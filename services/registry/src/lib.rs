@@ -13,6 +13,7 @@
 mod attributes;
 mod bounds;
 mod config;
+mod edits;
 mod error;
 mod formats;
 mod json;
@@ -28,6 +29,7 @@ mod versions;
 
 pub use bounds::{MAX_BATCH_BYTES, MAX_SCHEMA_BYTES};
 pub use config::{Config, ConfigUpdate, Level, Mode};
+pub use edits::Tags;
 pub use error::{Error, ErrorCode};
 pub use formats::{Direction, Formats, Resolved, Validation};
 pub use leader::{Action, Leader, Producer, WRITE_TIMEOUT_MS, WriteFailure};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks and searches rule sets. The registry never runs a rule, but rejects a new one that no client could run.
+//! Checks, searches and edits rule sets. The registry never runs a rule, but rejects a new one that no client could run.
 
 use std::collections::BTreeSet;
 
@@ -23,6 +23,15 @@ fn rules<'a>(rule_set: &'a Value, list: &str) -> &'a [Value] {
 
 pub(crate) fn has_type(rule_set: &Value, rule_type: &str) -> bool {
     LISTS.iter().flat_map(|(list, _)| rules(rule_set, list)).any(|rule| rule["type"].as_str() == Some(rule_type))
+}
+
+pub(crate) fn remove(rule_set: &mut Value, names: &[String]) {
+    let names: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+    for (list, _) in LISTS {
+        if let Some(Value::Array(items)) = rule_set.get_mut(list) {
+            items.retain(|rule| !names.contains(rule["name"].as_str().unwrap_or_default()));
+        }
+    }
 }
 
 /// Checks a rule set whose shape has been normalised.

@@ -10,10 +10,11 @@ use uuid::Uuid;
 
 use crate::attributes::{METADATA, RULE_SET};
 use crate::bounds::{MAX_NAME_BYTES, MAX_REFERENCES, MAX_SCHEMA_BYTES};
+use crate::edits::Edits;
 use crate::error::{Error, ErrorCode};
 use crate::json::{self, Object};
 use crate::rules;
-use crate::subject::Subject;
+use crate::subject::{Subject, VersionSelector};
 
 const DEFAULT_TYPE: &str = "AVRO";
 
@@ -220,27 +221,41 @@ pub struct SchemaRequest {
     pub normalize: bool,
     /// Whether to register the schema even if it is incompatible.
     pub force: bool,
+    pub(crate) edits: Edits,
 }
 
 impl SchemaRequest {
     /// An estimate of its memory.
     pub fn memory_bytes(&self) -> usize {
-        self.schema.memory_bytes() + self.schema.reference_bytes()
+        self.schema.memory_bytes() + self.schema.reference_bytes() + self.edits.memory_bytes()
     }
 
-    /// Reads a body in linear time. Unknown fields are ignored.
+    /// Reads a body in linear time. Fields that Confluent's API does not define are ignored.
     ///
     /// # Errors
     /// Fails if the body is not a JSON object, a field is malformed, or the schema is too large.
     pub fn parse(body: &[u8], normalize: bool) -> Result<Self, Error> {
         let object = json::parse_request(body)?;
-        METADATA.check_field(&object, "metadata")?;
-        RULE_SET.check_field(&object, "ruleSet")?;
-        let mut schema = Schema::from_json(&object)?;
+        let id = json::number(&object, "id")?.filter(|id| *id >= 0);
+        Ok(Self { id, normalize, ..Self::from_json(&object, "version", Edits::of_schema(&object)?)? })
+    }
+
+    /// Reads the body of a request that registers a copy of the version `source` with other tags, metadata or rules.
+    ///
+    /// # Errors
+    /// Fails if the body is not a JSON object, or if a field is malformed or too large.
+    pub fn parse_edit(body: &[u8], source: VersionSelector) -> Result<Self, Error> {
+        let object = json::parse_request(body)?;
+        Self::from_json(&object, "newVersion", Edits::of_version(&object, source)?)
+    }
+
+    fn from_json(object: &Object, version_field: &str, edits: Edits) -> Result<Self, Error> {
+        METADATA.check_field(object, "metadata")?;
+        RULE_SET.check_field(object, "ruleSet")?;
+        let mut schema = Schema::from_json(object)?;
         schema.schema_type.make_ascii_uppercase();
         schema.check_size()?;
-        let id = json::number(&object, "id")?.filter(|id| *id >= 0);
-        let version = json::number(&object, "version")?.filter(|version| matches!(version, -1 | 1..));
-        Ok(Self { schema, id, version, normalize, force: false })
+        let version = json::number(object, version_field)?.filter(|version| matches!(version, -1 | 1..));
+        Ok(Self { schema, id: None, version, normalize: false, force: false, edits })
     }
 }

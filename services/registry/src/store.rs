@@ -2,6 +2,7 @@
 //! The state of a registry, which changes only by the records of its log. Replay parses no schema.
 
 mod commands;
+mod editing;
 mod names;
 mod queries;
 mod references;

@@ -20,7 +20,9 @@ const RECORDS: [(&str, &str); 9] = [
         r#"{"subject":"SUBJECT","version":NUMBER,"magic":1,"keytype":"SCHEMA"}"#,
         r#"{"subject":"SUBJECT","version":NUMBER,"id":1NUMBER,"md5":"AAAAAAAAAAAAAAAAAAAAAA==","schemaType":"JSON",
             "references":[{"name":"r","subject":"a-value","version":1}],"metadata":{"properties":{"k":"v"},"tags":{"f":["t"]}},
-            "ruleSet":{"domainRules":[{"name":"n","kind":"CONDITION"}]},"schema":"{}","deleted":false}"#,
+            "ruleSet":{"domainRules":[{"name":"n","kind":"CONDITION"}]},"rulesToRemove":[],
+            "schemaTagsToAdd":[{"schemaEntity":{"entityPath":"f","entityType":"sr_field"},"tags":["t"]}],
+            "schema":"{}","deleted":false}"#,
     ),
     (
         r#"{"keytype":"SCHEMA","subject":"SUBJECT","version":NUMBER,"magic":1,"seq":NUMBER,"node":0}"#,
@@ -53,6 +55,7 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
         }
         let body = value.as_bytes();
         drop((SchemaRequest::parse(body, false), ConfigUpdate::parse(body), Mode::parse(body)));
+        drop(SchemaRequest::parse_edit(body, VersionSelector::Latest));
         let value = (choice != 3).then_some(body);
         drop(store.apply(offset, 0, key.as_bytes(), value));
         assert_eq!(store.next_offset(), offset + 1, "a record stops the replay");

@@ -78,12 +78,30 @@ const VALIDATION: &str = r#"
     POST /subjects/v/versions {"schema":$RESERVED,"schemaType":"PROTOBUF"} -> !42201
     POST /subjects/lax/versions {"schema":$RESERVED,"schemaType":"PROTOBUF"} -> ok"#;
 
+const TAGS: &str = r#"
+    POST /subjects/t/versions/1/tags {"tagsToAdd":$PII} -> !40401
+    POST /subjects/t/versions {"schema":$CARD} -> {"id":1}
+    POST /subjects/t/versions {"schema":$RECORD,"schemaTagsToAdd":$PII} -> !42201
+    POST /subjects/t/versions {"schema":$CARD,"schemaTagsToAdd":["PII"]} -> !400
+    POST /subjects/t/versions {"schema":$CARD,"schemaTagsToAdd":$PII} -> {"id":2}
+    POST /subjects/t/versions {"schema":$CARD,"schemaTagsToAdd":$PII} -> {"id":2}
+    POST /subjects/t/versions {"schema":$CARD,"propagateSchemaTags":true} -> {"id":2}
+    GET /schemas/ids/2?findTags=* -> {"schema":$TAGGED,"schemaTags":$PII,"metadata":{"properties":{"confluent:version":"2"}}}
+    POST /subjects/t/versions/2/tags {"tagsToRemove":$PII,"newVersion":2} -> !42201
+    POST /subjects/t/versions/2/tags {"tagsToRemove":$PII} -> {"id":3}
+    GET /schemas/ids/3?findTags=PII -> {"schema":$CARD,"schemaTags":[],"metadata":{"properties":{"confluent:version":"3"}}}
+    POST /subjects/t/versions/latest/tags {"rulesToMerge":{"domainRules":[{"name":"r","type":"CEL"}]}} -> {"id":4}
+    POST /subjects/t/versions/latest/tags {"rulesToRemove":["r"],"ruleSet":{}} -> !42210
+    POST /subjects/t/versions/latest/tags {"rulesToRemove":["r"]} -> {"id":5}
+    GET /schemas/ids/5 -> {"schema":$CARD,"ruleSet":{},"metadata":{"properties":{"confluent:version":"5"}}}"#;
+
 /// Replaces the names of the schemas that only these scripts use.
 fn with_schemas(script: &str) -> String {
     let record =
         |more: &str| format!(r#"{{"type":"record","name":"R","fields":[{{"name":"card","type":"string"{more}}}]}}"#);
     let schemas = [
         ("$CARD", record("")),
+        ("$TAGGED", record(r#","confluent:tags":["PII"]"#)),
         ("$BAD_DEFAULT", record(r#","default":null"#)),
         ("$RESERVED", "syntax = 'proto3'; message M { reserved 1; string a = 1; }".to_owned()),
     ];
@@ -99,4 +117,11 @@ fn a_request_is_obeyed_or_rejected() {
     run_script(&api, PARAMETERS);
     assert_eq!(api.get("/schemas?ruleType=CEL").unwrap()[0]["subject"], "rules");
     run_script(&api, &with_schemas(VALIDATION));
+}
+
+#[test]
+fn tags_and_single_rules_are_added_and_removed() {
+    let dev = start_dev();
+    let tags = r#"[{"schemaEntity":{"entityPath":"R.card","entityType":"sr_field"},"tags":["PII"]}]"#;
+    run_script(&RegistryApi::of_dev(&dev.ready), &with_schemas(TAGS).replace("$PII", tags));
 }

@@ -22,9 +22,9 @@ use crate::error::MEDIA_TYPE;
 use crate::instance::Instance;
 pub(crate) use schemas::MAX_LIST_BYTES;
 use shapes::{
-    Config, ContextId, ContextPrefix, Deleted, Details, Error, Force, Incompatible, Inherit, MaxId, Mode, Negative,
-    NewConfig, NewSchema, Normalize, Object, Page, Permanent, Prefix, Properties, Recursive, Registered, Schema,
-    Selection, SubjectHint, SubjectVersion, Text, TextFormat, Verbose, Verdict, Version,
+    Config, ContextId, ContextPrefix, Deleted, Details, Edit, Error, Force, Incompatible, Inherit, MaxId, Mode,
+    Negative, NewConfig, NewSchema, Normalize, Object, Page, Permanent, Prefix, Properties, Recursive, Registered,
+    Schema, Selection, SubjectHint, SubjectVersion, Text, TextFormat, Verbose, Verdict, Version,
 };
 
 type Table = RouteTable<Arc<Instance>>;
@@ -130,6 +130,14 @@ fn add_version_operations(table: &mut Table) {
     .query::<Page>()
     .returns::<Vec<i32>>();
     add(table, operation, |call| Box::pin(subjects::referenced_by(call)));
+    let operation = Operation::post(
+        "/subjects/{subject}/versions/{version}/tags",
+        "editTags",
+        "Registers a copy of a version with other tags, metadata or rules.",
+    )
+    .body::<Edit>()
+    .returns::<Registered>();
+    add(table, operation, |call| Box::pin(subjects::edit(call)));
     let operation = Operation::post(
         "/compatibility/subjects/{subject}/versions",
         "check",

@@ -9,7 +9,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use odradek_registry::{Deleted, Error, ErrorCode, Store, Subject, Version, VersionSelector};
+use odradek_registry::{Deleted, Error, ErrorCode, Formats as _, Store, Subject, Tags, Version, VersionSelector};
 use odradek_service::{LimitKey, Permit};
 use serde_json::{Map, Value};
 use tokio::time::timeout;
@@ -247,6 +247,18 @@ impl Call {
         self.instance.workers.run(&self.limit_key, bytes, print).await
     }
 
+    /// The records and fields with one of the tags in the parameter `findTags`, where `*` stands for any tag.
+    async fn find_tags(&self, store: &Store, version: &Version) -> Result<Value, ApiError> {
+        let wanted: Vec<String> = self.parameters("findTags").map(str::to_owned).collect();
+        let (store, version, bytes) = (store.clone(), version.clone(), version.schema.text.len());
+        let find = move |formats: &mut BoundedFormats<'_>| -> Result<Value, Error> {
+            let mut found = formats.tags(&store.resolve(&version.subject, &version.schema)?)?;
+            found.retain(|tags| wanted.iter().any(|name| name == "*" || tags.names.contains(name)));
+            Ok(found.iter().map(Tags::to_json).collect())
+        };
+        self.instance.workers.run(&self.limit_key, bytes, find).await
+    }
+
     /// A version as JSON, with the text of [`Self::schema_text`]. Old Java clients fail on fields that they do not know.
     pub(crate) async fn describe(&self, store: &Store, version: &Version) -> Result<Map<String, Value>, ApiError> {
         let mut fields = version_fields(version, self.has_header(NEW_FIELDS_HEADER));
@@ -257,6 +269,9 @@ impl Call {
             && let Some(references) = fields.get_mut("references")
         {
             *references = version.qualified_references();
+        }
+        if self.parameter("findTags").is_some() {
+            fields.insert("schemaTags".to_owned(), self.find_tags(store, version).await?);
         }
         Ok(fields)
     }

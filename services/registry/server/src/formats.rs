@@ -6,8 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use odradek_registry::{Direction, Error, ErrorCode, Formats, Resolved, Validation};
-use odradek_registry_formats::{self as formats, Budget, Dependency, Format, Schema};
+use odradek_registry::{Direction, Error, ErrorCode, Formats, Resolved, Tags, Validation};
+use odradek_registry_formats::{self as formats, Budget, Dependency, Entity, EntityTags, Format, Schema};
 use parking_lot::{Mutex, MutexGuard};
 
 /// Cached identities. They fill a hash table of 2 MB.
@@ -152,6 +152,18 @@ impl Formats for BoundedFormats<'_> {
         self.spend(|budget| parsed.top_level_fields(budget))
     }
 
+    fn tags(&mut self, stored: &Resolved) -> Result<Vec<Tags>, Error> {
+        let found = self.spend(|budget| parse(stored, &stored.schema.text, budget)?.tags(budget))?;
+        let convert =
+            |EntityTags { entity, path, tags }| Tags { is_record: entity == Entity::Record, path, names: tags };
+        Ok(found.into_iter().map(convert).collect())
+    }
+
+    fn tagged_text(&mut self, new: &Resolved, added: &[Tags], removed: &[Tags]) -> Result<String, Error> {
+        let (added, removed) = (entity_tags(added), entity_tags(removed));
+        self.spend(|budget| parse(new, &new.schema.text, budget)?.tagged_text(&added, &removed, budget))
+    }
+
     fn is_same(&mut self, new: &Resolved, stored: &Resolved, normalize: bool) -> Result<bool, Error> {
         Ok(Some(self.new_identity(new, normalize)?) == self.stored_identity(stored, normalize)?)
     }
@@ -173,6 +185,15 @@ impl Formats for BoundedFormats<'_> {
             old => parsed.compare(&old?, direction, budget),
         })
     }
+}
+
+fn entity_tags(all: &[Tags]) -> Vec<EntityTags> {
+    let convert = |tags: &Tags| EntityTags {
+        entity: if tags.is_record { Entity::Record } else { Entity::Field },
+        path: tags.path.clone(),
+        tags: tags.names.clone(),
+    };
+    all.iter().map(convert).collect()
 }
 
 /// Parses `text` with the format and the dependencies of `source`.

@@ -36,7 +36,7 @@ struct Candidate<'a> {
     request: &'a SchemaRequest,
     config: Config,
     normalize: bool,
-    /// With the text as it was sent.
+    /// With the text as it was sent, after the request's edits.
     sent: Resolved,
     /// As a new version would store it.
     schema: Schema,
@@ -150,7 +150,10 @@ impl Store {
         let mut schema = candidate.schema.clone();
         if !is_import {
             self.check_new_version(subject, number, &candidate, &versions, formats)?;
-            if request.version.is_some() || schema.property(VERSION_PROPERTY).is_some() {
+            if request.version.is_some()
+                || request.edits.needs_latest_version()
+                || schema.property(VERSION_PROPERTY).is_some()
+            {
                 let property = json!({"properties": {VERSION_PROPERTY: number.to_string()}});
                 schema.metadata = METADATA.merge(&[schema.metadata.as_ref(), Some(&property)]);
             }
@@ -172,6 +175,7 @@ impl Store {
         let (wanted, accepted) = match request.version {
             // Outside of an import, a number is a condition: of two requests that name it, only one may succeed.
             Some(1..) if request.id.is_none() => return Ok(None),
+            None | Some(-1) if request.edits.needs_latest_version() => (latest, Attributes::Inherited),
             Some(-1) => (latest, Attributes::Sent),
             number => (number, Attributes::Either),
         };
@@ -214,7 +218,7 @@ impl Store {
         Err(Error::new(ErrorCode::Incompatible, message))
     }
 
-    fn latest(&self, subject: &Subject) -> Option<&Version> {
+    pub(super) fn latest(&self, subject: &Subject) -> Option<&Version> {
         self.versions.of_subject(subject).rfind(|version| !version.deleted)
     }
 
@@ -237,18 +241,14 @@ impl Store {
             request.normalize || config.flag("normalize") == Some(true)
         };
         let latest = self.latest(subject).map(|latest| &*latest.schema);
-        let mut schema = request.schema.clone();
-        if schema.text.trim().is_empty() {
-            let source = latest.filter(|_| schema.metadata.is_some() || schema.rule_set.is_some());
-            let source = source.ok_or_else(|| Error::new(ErrorCode::InvalidSchema, "Empty schema"))?;
-            schema = Schema { metadata: schema.metadata, rule_set: schema.rule_set, ..source.clone() };
-        }
+        let mut schema = self.requested_schema(subject, request)?;
         for reference in &mut schema.references {
             reference.version = self.target(subject, reference, Deleted::Include)?.version;
         }
         if normalize {
             schema.references = sorted_references(&schema).into_iter().cloned().collect();
         }
+        self.edit_tags(subject, &mut schema, &request.edits, formats)?;
         let sent = self.resolve(subject, &Arc::new(schema.clone()))?;
         let canonical = formats.canonical_text(&sent, normalize)?;
         // An import keeps the text, and with it the GUID in the headers of records. A descriptor in base64 is no text.

@@ -53,6 +53,7 @@ const SETTINGS: &[Field] = &[
 const ID: Field = ("id", "integer", "The schema id used in records. A request sets it only in IMPORT mode.");
 const SUBJECT: Field = ("subject", "string", "The subject, with `:.CONTEXT:` outside of the default context.");
 const VERSION: Field = ("version", "integer", "The version number, starting at 1 in each subject.");
+const TAGS: &str = "Objects with `schemaEntity` (`entityPath` and `entityType`) and `tags`.";
 const LEVELS: &str = "NONE; or BACKWARD, FORWARD or FULL, each also with _TRANSITIVE.";
 
 shapes! {
@@ -62,6 +63,7 @@ shapes! {
         ("deletedOnly", "boolean", "Only soft-deleted versions."),
     ]]);
     Details = object(&[&[
+        ("findTags", "string", "Add `schemaTags` with the uses of this tag, or of all for `*`. May be repeated."),
         ("referenceFormat", "string", "`qualified` adds the context to the subjects of references."),
     ]]);
     Force = object(&[&[("force", "boolean", "Allow IMPORT mode even if schemas exist.")]]);
@@ -86,10 +88,25 @@ shapes! {
 
     Config = object(&[&[("compatibilityLevel", "string", LEVELS)], SETTINGS]);
     ContextId = object(&[&[("context", "string", "The context, with its leading dot."), ID]]);
+    Edit = object(&[&[
+        ("newVersion", "integer", "Fail unless the new version gets this number."),
+        ("tagsToAdd", "array", TAGS),
+        ("tagsToRemove", "array", TAGS),
+        ("metadata", "object", "Replaces the metadata."),
+        ("ruleSet", "object", "Replaces all rules."),
+        ("rulesToMerge", "object", "A rule set to add to the rules of the latest version."),
+        ("rulesToRemove", "array", "The names of rules to remove."),
+    ]]);
     Error = object(&[&[("error_code", "integer", "Such as 40401."), ("message", "string", "The cause.")]]);
     Mode = object(&[&[("mode", "string", "READWRITE, READONLY, READONLY_OVERRIDE, IMPORT or FORWARD.")]]);
     NewConfig = object(&[&[("compatibility", "string", LEVELS)], SETTINGS]);
-    NewSchema = object(&[SCHEMA, &[ID, VERSION]]);
+    NewSchema = object(&[SCHEMA, &[
+        ID,
+        VERSION,
+        ("schemaTagsToAdd", "array", TAGS),
+        ("schemaTagsToRemove", "array", TAGS),
+        ("propagateSchemaTags", "boolean", "Add the tags of the latest version."),
+    ]]);
     Object = object(&[]);
     Registered = object(&[&[ID]]);
     Schema = object(&[SCHEMA]);

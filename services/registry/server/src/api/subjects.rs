@@ -71,8 +71,10 @@ async fn read_schema(
     subject: &Subject,
 ) -> Result<(SchemaRequest, Option<Permit>), ApiError> {
     let (normalize, store, subject) = (call.flag("normalize"), store.clone(), subject.clone());
+    let force = call.flag("force");
     let parsed = call.compute(move |body, _| {
-        let request = SchemaRequest::parse(body, normalize)?;
+        let mut request = SchemaRequest::parse(body, normalize)?;
+        request.force = force;
         Ok((store.referenced_subjects(&subject, &request.schema), request))
     });
     let (targets, request) = parsed.await?;
@@ -111,9 +113,23 @@ pub(super) async fn check(call: &Call) -> Outcome {
 }
 
 pub(super) async fn register(call: &Call) -> Outcome {
-    let (mut store, subject) = call.open_subject(Access::Write).await?;
+    let (store, subject) = call.open_subject(Access::Write).await?;
     let (request, _held) = read_schema(call, &store, &subject).await?;
-    let request = Arc::new(SchemaRequest { force: call.flag("force"), ..request });
+    add_version(call, store, subject, request).await
+}
+
+pub(super) async fn edit(call: &Call) -> Outcome {
+    let (store, subject) = call.open_subject(Access::Write).await?;
+    let source = call.version()?;
+    let request = call.compute(move |body, _| SchemaRequest::parse_edit(body, source)).await?;
+    let _held = call.hold(request.memory_bytes())?;
+    let targets = store.referenced_subjects(&subject, &store.version(&subject, source, Deleted::Exclude)?.schema);
+    call.require_readable(&targets).await?;
+    add_version(call, store, subject, request).await
+}
+
+async fn add_version(call: &Call, mut store: Store, subject: Subject, request: SchemaRequest) -> Outcome {
+    let request = Arc::new(request);
     if request.id.is_some() || store.needs_reserved_context(&subject) {
         // An import can use up the ids of all subjects, and a context is never removed.
         call.permissions.require(Access::Write, &Subject::default()).await?;
