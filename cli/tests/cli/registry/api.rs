@@ -125,6 +125,14 @@ fn other_spellings_and_large_schemas_are_found() {
     let descriptor = api.get(&format!("/schemas/ids/{id}?format=serialized")).unwrap();
     assert!(!descriptor["schema"].as_str().unwrap().contains(' '), "{descriptor}");
     assert_eq!(api.succeed("POST /subjects/p", &descriptor).unwrap()["id"], id);
+    api.register(
+        ":.x:e",
+        "PROTOBUF",
+        "syntax = 'proto2'; message M { extensions 9; } extend M { optional int32 e = 9; }",
+    )
+    .unwrap();
+    let plain = api.get("/subjects/:.x:e/versions/1?format=ignore_extensions").unwrap();
+    assert!(!plain["schema"].as_str().unwrap().contains("extend"), "{plain}");
 
     let record = |count: usize| {
         let fields: Value = (0..count).map(|index| json!({"name": format!("f{index}"), "type": "int"})).collect();

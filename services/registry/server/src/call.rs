@@ -234,6 +234,7 @@ impl Call {
     pub(crate) async fn schema_text(&self, store: &Store, version: &Version) -> Result<String, ApiError> {
         let format = match (version.schema.schema_type.as_str(), self.parameter("format")) {
             ("PROTOBUF", Some(format)) if format.eq_ignore_ascii_case("serialized") => "serialized",
+            ("PROTOBUF", Some(format)) if format.eq_ignore_ascii_case("ignore_extensions") => "ignore_extensions",
             ("AVRO", Some(format)) if format.eq_ignore_ascii_case("resolved") => "resolved",
             _ => return Ok(version.schema.text.to_string()),
         };

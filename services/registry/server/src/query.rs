@@ -43,7 +43,7 @@ fn check(name: &str, value: &str) -> Result<(), Error> {
         _ if is_one_of(&["", "undefined"]) => return Ok(()),
         "offset" if value.parse::<usize>().is_err() => (ErrorCode::BadRequest, "must be a number that is not negative"),
         "limit" if value.parse::<i64>().is_err() => (ErrorCode::BadRequest, "must be a number"),
-        "format" if is_one_of(&["ignore_extensions", "logical"]) => (ErrorCode::Unsupported, "is not supported"),
+        "format" if is_one_of(&["logical"]) => (ErrorCode::Unsupported, "is not supported"),
         "resourceType" | "associationType" | "lifecycle" => {
             (ErrorCode::Unsupported, "is not supported, because this registry has no associations")
         }

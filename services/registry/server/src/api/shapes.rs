@@ -83,7 +83,7 @@ shapes! {
         ("ruleType", "string", "Only versions with a rule of this type."),
     ]]);
     SubjectHint = object(&[&[("subject", "string", "A subject with this id; it selects the context.")]]);
-    TextFormat = object(&[&[("format", "string", "`serialized` for Protobuf, `resolved` for Avro.")]]);
+    TextFormat = object(&[&[("format", "string", "Protobuf: `serialized` or `ignore_extensions`. Avro: `resolved`.")]]);
     Verbose = object(&[&[("verbose", "boolean", "Return the incompatibilities.")]]);
 
     Config = object(&[&[("compatibilityLevel", "string", LEVELS)], SETTINGS]);
