@@ -128,19 +128,21 @@ fn describe(description: &SubjectDescription) -> String {
 async fn check(registry: &Registry, schema: &SchemaFile, output: Output) -> Result<ExitCode> {
     let (subject, file, definition) = (&schema.subject, schema.file.display(), schema.read(registry).await?);
     let is_new = registry.versions(subject).await?.is_empty();
-    let Compatibility { compatible, messages } = if is_new {
-        // A server that is no registry also responds with 404, and registries do not parse the schema of a new subject.
+    if is_new {
+        // A server that is no registry also responds with 404, and some registries do not parse the schema of a new subject.
         registry.subjects().await?;
-        Loader::default().validate(registry, subject, definition).await.with_context(|| file.to_string())?;
-        Compatibility { compatible: true, messages: Vec::new() }
-    } else {
-        registry.check(subject, &definition, schema.normalize).await.with_context(|| file.to_string())?
+        Loader::default().validate(registry, subject, definition.clone()).await.with_context(|| file.to_string())?;
+    }
+    // Even for a new subject, only the registry knows which validations its settings require.
+    let Compatibility { compatible, messages } = match registry.check(subject, &definition, schema.normalize).await {
+        Err(error) if is_new && error.is_not_found() => Compatibility { compatible: true, messages: Vec::new() },
+        outcome => outcome.with_context(|| file.to_string())?,
     };
     let result = json!({"subject": subject, "compatible": compatible, "newSubject": is_new, "messages": messages});
     output::print_result(output, &result, |_| match (is_new, compatible) {
-        (true, _) => format!("{file} is valid, and would be the first version of {subject}\n"),
+        (true, true) => format!("{file} is valid, and would be the first version of {subject}\n"),
         (false, true) => format!("{file} is compatible with {subject}\n"),
-        (false, false) => {
+        (_, false) => {
             // One message repeats the whole old schema.
             let reasons = messages.iter().filter(|message| !message.starts_with("{oldSchema:"));
             reasons

@@ -86,8 +86,9 @@ fn each_format_is_encoded_as_confluent_does_and_decoded() {
     let decoded = dev.ok(&words("consume avro -e -n 1 -o json"));
     let copy = dev.run_with(&words("produce avro --input json"), decoded.as_bytes());
     assert_has(&String::from_utf8_lossy(&copy.stderr), "has a decoded value");
-    for subject in ["new", "avro-value"] {
-        let checked = dev.run_with(&["schema", "check", subject, "/dev/stdin", "-t", "avro"], b"\"no type\"");
+    let bad_default = r#"{"type":"record","name":"R","fields":[{"name":"f","type":"int","default":null}]}"#;
+    for (subject, text) in [("new", "\"no type\""), ("avro-value", "\"no type\""), ("new", bad_default)] {
+        let checked = dev.run_with(&["schema", "check", subject, "/dev/stdin", "-t", "avro"], text.as_bytes());
         assert_eq!(checked.status.code(), Some(1), "{checked:?}");
     }
     dev.ok(&words("schema delete xsd-value --yes"));
