@@ -28,6 +28,7 @@ const SETTINGS: &str = r#"
     DELETE /mode/:.__GLOBAL: -> {"mode":"FORWARD"}
     GET /contexts?contextPrefix=.e -> [".east"]
     GET /contexts/.east -> {}
+    GET /contexts/.east=2/subjects -> []
     DELETE /contexts/.east -> !42211
     DELETE /contexts/.east/subjects/a -> [1]
     DELETE /contexts/.east/subjects/a?permanent=true -> [1]"#;

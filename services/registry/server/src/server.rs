@@ -137,6 +137,8 @@ fn split_context(path: &str, method: &Method) -> (String, String) {
     let rest = path.strip_prefix("contexts/").filter(|rest| rest.contains('/') || *method != Method::DELETE);
     let Some(rest) = rest else { return (String::new(), format!("/{path}")) };
     let (context, path) = rest.split_once('/').unwrap_or((rest, ""));
+    // These characters have a meaning in a form, but none in a path.
+    let context = context.replace('+', "%2B").replace('=', "%3D").replace('&', "%26");
     let context = form_urlencoded::parse(context.as_bytes()).next().unwrap_or_default().0;
     (context.trim_matches(':').to_owned(), format!("/{}", path.trim_start_matches('/')))
 }
