@@ -63,9 +63,7 @@ impl Encoder {
                 (found.id, in_time(loader.parse(registry, &found.subject, found.definition)).await?)
             }
         };
-        if message.is_some() && schema.format() != Format::Protobuf {
-            return Err(Error::Invalid(format!("only Protobuf has messages, and schema {id} is {}", schema.format())));
-        }
+        check_message(id, &schema, message.as_deref())?;
         Ok(Self { loader: loader.clone(), id, schema, message })
     }
 
@@ -95,4 +93,12 @@ impl Encoder {
         let payload = encoded.map_err(|error| Error::Invalid(format!("schema {} does not match: {error}", self.id)))?;
         Ok(with_id(self.id, &payload).into())
     }
+}
+
+/// Rejects the name of a message if the format would ignore it.
+pub(crate) fn check_message(id: i32, schema: &Schema, message: Option<&str>) -> Result<(), Error> {
+    if message.is_some() && schema.format() != Format::Protobuf {
+        return Err(Error::Invalid(format!("only Protobuf has messages, and schema {id} is {}", schema.format())));
+    }
+    Ok(())
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::cache::{Cache, Entry};
 use crate::connection::Registry;
-use crate::encoder::SchemaChoice;
+use crate::encoder::{SchemaChoice, check_message};
 use crate::error::{Error, if_found};
 use crate::framing::with_id;
 use crate::loader::{Loader, in_time};
@@ -29,6 +29,8 @@ const OUTAGE_LIFETIME: Duration = Duration::from_mins(1);
 pub struct Selector {
     pub subject: SubjectName,
     pub source: SchemaSource,
+    /// The Protobuf message to write, with or without its package. The default is the first message of the file.
+    pub message: Option<String>,
 }
 
 /// The subject of a [`Selector`].
@@ -59,6 +61,7 @@ pub struct ResolvedSchema {
     /// The estimated memory of the schema.
     pub bytes: usize,
     schema: Schema,
+    message: Option<String>,
     loader: Loader,
 }
 
@@ -75,7 +78,8 @@ impl ResolvedSchema {
     pub fn encode(&self, notation: Notation, json: &[u8]) -> Result<Bytes, Error> {
         let json = str::from_utf8(json).map_err(|error| Error::Invalid(error.to_string()))?;
         self.loader.convert(|budget| {
-            let payload = self.schema.encode_as(notation, &Json::parse(json, budget)?, None, budget)?;
+            let payload =
+                self.schema.encode_as(notation, &Json::parse(json, budget)?, self.message.as_deref(), budget)?;
             Ok(with_id(self.id, if self.format() == Format::Json { json.as_bytes() } else { &payload }).into())
         })
     }
@@ -165,7 +169,8 @@ impl Resolver {
                 (found.id, Some((subject, found.version)), parsed)
             }
         };
-        Ok(ResolvedSchema { id, version, bytes, schema, loader })
+        check_message(id, &schema, selector.message.as_deref())?;
+        Ok(ResolvedSchema { id, version, bytes, schema, message: selector.message.clone(), loader })
     }
 }
 
@@ -173,7 +178,8 @@ impl Selector {
     /// The size of its texts.
     pub fn memory_bytes(&self) -> usize {
         let (SubjectName::Exact(name) | SubjectName::OfRecord(name)) = &self.subject;
-        name.len() + if let SchemaSource::Text { text, .. } = &self.source { text.len() } else { 0 }
+        let text_bytes = if let SchemaSource::Text { text, .. } = &self.source { text.len() } else { 0 };
+        name.len() + text_bytes + self.message.as_ref().map_or(0, String::len)
     }
 
     fn subject_for(&self, record_name: Option<&str>) -> Result<String, Error> {

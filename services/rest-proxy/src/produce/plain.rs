@@ -77,7 +77,7 @@ pub(super) fn parse(
     if let Some(choice) = &parameters.value_schema {
         let choice = choice.parse().map_err(|error| ApiError::bad_request(format!("valueSchema: {error}")))?;
         let subject = SubjectName::Exact(subject_of(&target.topic, RecordPart::Value));
-        let selector = Selector { subject, source: SchemaSource::Registered(choice) };
+        let selector = Selector { subject, source: SchemaSource::Registered(choice), message: None };
         draft.encodings = [None, Some(request.add_schema(RecordPart::Value, selector, None)?)];
         // The stored bytes have another type than the body.
         draft.record.headers.retain(|(name, _)| name != "content-type");

@@ -101,7 +101,7 @@ pub(super) fn parse(target: &Target, format: Format, dialect: Dialect, body: &[u
     for (part, members, missing) in [(RecordPart::Key, key, 42201), (RecordPart::Value, value, 42202)] {
         if let Some(source) = members.into_source(Some(format))? {
             let subject = SubjectName::Exact(subject_of(&target.topic, part));
-            let encoding = request.add_schema(part, Selector { subject, source }, Some(format))?;
+            let encoding = request.add_schema(part, Selector { subject, source, message: None }, Some(format))?;
             for draft in &mut request.drafts {
                 draft.encodings[part as usize] = Some(encoding);
             }

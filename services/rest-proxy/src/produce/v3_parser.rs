@@ -129,7 +129,7 @@ fn read_part(
     } else {
         let source = schema.into_source(format)?.unwrap_or(SchemaSource::Registered(SchemaChoice::Version(None)));
         let subject = subject_name(target, part, subject, strategy.as_deref())?;
-        Some(request.add_schema(part, Selector { subject, source }, format)?)
+        Some(request.add_schema(part, Selector { subject, source, message: None }, format)?)
     };
     Ok(())
 }
