@@ -7,14 +7,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use odradek_admin::records::{Filter, Lookup, Ranges};
+use odradek_admin::records::{Filter, Lookup, Ranges, Unchecked, Verdict};
 use odradek_assembly::signals::StopSignals;
 use odradek_client::{
     Client, ConsumedRecord, Consumer, HEARTBEAT_INTERVAL, Isolation, Membership, Position, Subject, must_rejoin,
 };
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use crate::connection::ClusterOptions;
 use crate::connection::registry::RegistryAddress;
@@ -37,6 +37,10 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// a partition that loses its leader later.
 const LEADER_TIMEOUT: Duration = Duration::from_mins(1);
 const LEADER_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a filter waits for a schema, and how often it checks. That is enough for three lookups, and for a restart of
+/// the registry.
+const SCHEMA_TIMEOUT: Duration = Duration::from_secs(30);
+const SCHEMA_INTERVAL: Duration = Duration::from_millis(500);
 /// The brokers choose the records of a worker.
 const NOT_FOR_QUEUES: [&str; 7] = ["from", "until", "ranges", "partitions", "filter", "group", "isolation"];
 
@@ -158,8 +162,11 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
         IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
     });
-    let registry = if arguments.raw { None } else { arguments.registry.find(&arguments.cluster).await? };
-    let decoder = RecordDecoder::new(registry, &arguments.topic);
+    let decoder = if arguments.raw {
+        RecordDecoder::default()
+    } else {
+        RecordDecoder::new(arguments.registry.find(&arguments.cluster).await?, &arguments.topic)
+    };
     let mut stop = StopSignals::listen()?;
     let format = match arguments.output {
         Output::Text => arguments.format.unwrap_or_else(|| RecordFormat::lines(arguments.key_separator.as_deref())),
@@ -181,6 +188,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         format,
         decoder,
         lookup: None,
+        blocked: BTreeMap::new(),
         consumer: Consumer::new(BTreeMap::new()),
         committed: BTreeMap::new(),
         ends: BTreeMap::new(),
@@ -226,6 +234,8 @@ struct Reader {
     decoder: RecordDecoder,
     /// Loads the schemas of the next record. It outlasts a heartbeat, which cancels [`Self::print_next`].
     lookup: Option<Lookup>,
+    /// For each partition, the last offset at which the filter had to wait for a schema, and since when.
+    blocked: BTreeMap<i32, (Offset, Instant)>,
     consumer: Consumer,
     /// Offsets that the group has.
     committed: BTreeMap<TopicPartition, Offset>,
@@ -320,6 +330,7 @@ impl Reader {
     ) -> anyhow::Result<()> {
         self.consumer = Consumer::new(BTreeMap::new());
         self.finished.clear();
+        self.blocked.clear();
         (self.committed, self.waiting, self.started) = (committed, partitions, Instant::now());
         self.start_waiting(client).await?;
         for partition in &self.waiting {
@@ -402,9 +413,9 @@ impl Reader {
         let is_terminal = io::stdout().is_terminal();
         let mut out = BufWriter::new(io::stdout().lock());
         let (format, left) = (&self.format, &mut self.left);
-        let mut positions = Vec::new();
+        let (mut positions, mut unchecked, mut blocked) = (Vec::new(), Vec::new(), None);
         for fetched in fetched {
-            if *left == Some(0) || self.lookup.is_some() {
+            if *left == Some(0) || self.lookup.is_some() || blocked.is_some() {
                 break;
             }
             let mut end = self.ends.get(&fetched.partition).copied().unwrap_or(Offset::MAX);
@@ -418,9 +429,19 @@ impl Reader {
                     end = record.offset;
                     return Ok(ControlFlow::Break(()));
                 }
-                let record = self.decoder.decode(&fetched.partition, record);
-                if !self.filter.matches(&record) {
-                    return Ok(ControlFlow::Continue(()));
+                let record = self.decoder.decode(record);
+                match self.filter.evaluate(&record) {
+                    Verdict::Match => self.decoder.explain_bytes(&fetched.partition, &record),
+                    Verdict::Mismatch => return Ok(ControlFlow::Continue(())),
+                    Verdict::Retry(reason) => {
+                        end = record.offset;
+                        blocked = Some((fetched.partition.clone(), record.offset, reason));
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    Verdict::Undecodable(reason) => {
+                        Unchecked::new(fetched.partition.partition, record.offset, reason).add_to(&mut unchecked);
+                        return Ok(ControlFlow::Continue(()));
+                    }
                 }
                 check_output(format.write(&mut out, is_terminal, &fetched.partition, &record, None))?;
                 if let Some(left) = left.as_mut() {
@@ -435,8 +456,27 @@ impl Reader {
             positions.push((fetched.partition, next.min(end)));
         }
         check_output(out.flush())?;
+        for range in unchecked {
+            output::note(&format!("odradek: skipped {}", range.describe(&self.topic)));
+        }
         // Only now: the offsets of these records may be committed.
         self.advance(positions);
+        blocked.map_or(Ok(()), |(partition, offset, reason)| self.wait_for_schema(partition, offset, reason))
+    }
+
+    /// Delays the next fetch, which returns this record again. Fails after [`SCHEMA_TIMEOUT`].
+    fn wait_for_schema(&mut self, partition: TopicPartition, offset: Offset, reason: String) -> anyhow::Result<()> {
+        match self.blocked.get(&partition.partition).copied().filter(|(known, _)| *known == offset) {
+            Some((_, since)) if since.elapsed() > SCHEMA_TIMEOUT => {
+                return Err(odradek_admin::Error::SchemaUnavailable { partition, offset, reason }.into());
+            }
+            Some(_) => {}
+            None => {
+                output::note(&format!("odradek: waiting at offset {offset} of {partition}: {reason}"));
+                self.blocked.insert(partition.partition, (offset, Instant::now()));
+            }
+        }
+        self.lookup = Some(Box::pin(sleep(SCHEMA_INTERVAL)));
         Ok(())
     }
 

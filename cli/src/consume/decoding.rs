@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use odradek_admin::records::{Lookup, Masked, TopicMask};
+use odradek_admin::records::{DecodeError, Lookup, Masked, TopicMask};
 use odradek_client::ConsumedRecord;
 use odradek_model::{TopicName, TopicPartition};
 use odradek_registry_client::{Loader, Registry, TopicDecoder};
@@ -13,6 +13,8 @@ use crate::output;
 /// Different reasons that are printed: half of a terminal. `--output json` has the reason of each record.
 const MAX_REASONS: usize = 10;
 
+/// The default prints the stored bytes.
+#[derive(Default)]
 pub(super) struct RecordDecoder {
     /// Hides nothing.
     mask: TopicMask,
@@ -31,10 +33,15 @@ impl RecordDecoder {
         self.mask.load_schemas(record)
     }
 
-    pub(super) fn decode<'a>(&'a self, partition: &TopicPartition, record: ConsumedRecord<'a>) -> Masked<'a> {
-        let (record, mut reasons) = (self.mask.apply(record), self.reasons.borrow_mut());
+    pub(super) fn decode<'a>(&'a self, record: ConsumedRecord<'a>) -> Masked<'a> {
+        self.mask.apply(record)
+    }
+
+    /// Says why a part of this record is printed as bytes, unless that reason was given before.
+    pub(super) fn explain_bytes(&self, partition: &TopicPartition, record: &Masked<'_>) {
+        let mut reasons = self.reasons.borrow_mut();
         for (part, decoding) in [("key", &record.key_decoding), ("value", &record.value_decoding)] {
-            if let Some(Err(reason)) = decoding
+            if let Some(Err(DecodeError { reason, .. })) = decoding
                 && reasons.len() < MAX_REASONS
                 && reasons.insert(reason.clone())
             {
@@ -42,6 +49,5 @@ impl RecordDecoder {
                 output::note(&format!("odradek: the {part} at offset {offset} of {partition} stays bytes: {reason}"));
             }
         }
-        record
     }
 }

@@ -124,7 +124,8 @@ impl Worker {
     async fn format_jobs(&self, jobs: &Jobs) -> anyhow::Result<Vec<Vec<u8>>> {
         let (is_terminal, mut texts) = (io::stdout().is_terminal(), Vec::new());
         let formatted = jobs.for_each(|job, record| {
-            let (record, mut text) = (self.decoder.decode(job.partition(), record), Vec::new());
+            let (record, mut text) = (self.decoder.decode(record), Vec::new());
+            self.decoder.explain_bytes(job.partition(), &record);
             self.format.write(&mut text, is_terminal, job.partition(), &record, Some(job.delivery_count))?;
             texts.push(text);
             anyhow::Ok(())

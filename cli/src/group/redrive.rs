@@ -132,6 +132,7 @@ fn text(progress: &Progress) -> String {
         (progress.of_other_groups, "skipped: not from this group"),
         (progress.of_other_topics, "not sent: not from a partition of this group; no other partition is written"),
         (progress.not_selected, "kept: not selected by the filter"),
+        (progress.unchecked, "kept: not decoded for the filter; `odradek queue peek --dead --filter` shows why"),
         (progress.without_content, "skipped: the broker has not copied the job"),
         (progress.aborted, "skipped: the job's transaction was aborted"),
         (progress.in_open_transactions, "kept: the job's transaction is still open; try again later"),

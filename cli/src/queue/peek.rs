@@ -68,6 +68,10 @@ pub(super) async fn run(
     };
     output::print_result(output, &peeked, |peeked| {
         let mut notes = peeked.missing.clone();
+        notes.extend(peeked.records.iter().find_map(|job| {
+            let reason = job.record.value_error.as_ref().or(job.record.key_error.as_ref())?;
+            Some(format!("Record {} is not decoded: {reason}.", job.record.id()))
+        }));
         notes.extend(peeked.has_more.then(|| "There may be more; raise --max-messages to see them.".to_owned()));
         let table = if dead { letter_table(peeked) } else { job_table(peeked) };
         table + &output::notes(&notes)

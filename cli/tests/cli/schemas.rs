@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
-use odradek_harness::{RegistryApi, RegistryProcess};
+use odradek_harness::{RegistryApi, RegistryProcess, wait_until};
 use serde_json::{Value, json};
 
 use crate::http::{Console, NOTHING};
@@ -28,6 +28,16 @@ impl Dev {
 
     fn call_registry(&self, request: &str, body: &Value) -> (u16, Value) {
         RegistryApi::of_dev(&self.ready).call(request, body).unwrap()
+    }
+
+    /// Makes the first records of `t` dead letters of the queue `q`.
+    fn reject_jobs(&self, count: usize) {
+        self.ok(&words("topic create dlq.t --partitions 1 --set errors.deadletterqueue.group.enable=true"));
+        self.ok(&words(
+            "group alter q --set share.auto.offset.reset=earliest --set errors.deadletterqueue.topic.name=dlq.t",
+        ));
+        self.ok(&words(&format!("consume t --raw --queue q --acknowledge reject -n {count}")));
+        wait_until("the dead letters", || self.records("dlq.t", &["--raw"]).len() == count);
     }
 
     /// The topic `t` with [`SMALL`], [`LARGE`], a record of an unknown schema, and a damaged one.
@@ -128,6 +138,25 @@ fn records_that_cannot_be_decoded_stop_no_reader() {
 }
 
 #[test]
+fn a_filter_reports_what_it_cannot_decode_and_does_not_pass_a_failed_lookup() {
+    let dev = Dev::with_orders();
+    let run = |command: &str| dev.run_with(&words(&format!("{command} --filter value.total>100")), b"");
+    let consumed = run("consume t -e");
+    assert_eq!(String::from_utf8_lossy(&consumed.stdout).trim(), LARGE);
+    assert_has(&String::from_utf8_lossy(&consumed.stderr), "skipped offsets 2 to 3 of t-0");
+
+    dev.reject_jobs(4);
+    for command in ["queue peek q --dead", "queue redrive q --yes"] {
+        let output = run(&format!("{command} --registry http://127.0.0.1:1"));
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert_has(&String::from_utf8_lossy(&output.stderr), "stopped at offset 0 of dlq.t-0");
+    }
+    assert_has(&String::from_utf8_lossy(&run("queue peek q --dead").stdout), "the filter cannot read the value");
+    let progress = dev.json(&words("queue redrive q --yes --filter value.total>100"));
+    assert_eq!(json!([progress["redriven"], progress["notSelected"], progress["unchecked"]]), json!([1, 1, 2]));
+}
+
+#[test]
 fn masks_hold_for_decoded_records_also_without_the_registry() {
     let (dev, folder) = (Dev::with_orders(), tempfile::tempdir().unwrap());
     dev.ok(&words("topic create copies"));
@@ -150,10 +179,18 @@ fn masks_hold_for_decoded_records_also_without_the_registry() {
         assert_eq!(console.get("/topics/t/records/0/1/value", NOTHING).body, expected);
         let expected = if is_up { r#"{"payer":{"type_url":"x/P","value":"***"}}"# } else { "***" };
         assert_eq!(console.get("/topics/t2/records/0/0/value", NOTHING).body, expected);
-        for (filter, matches) in [("secret", 0), ("value.payer.card:s", 0), ("value.total%3E100", u8::from(is_up))] {
+        for (filter, matches) in [("secret", 0), ("value.payer.card:s", 0), ("value.total%3E100", 1)] {
             let stream = console.get(&format!("/api/v1/topics/t/records?filter={filter}"), NOTHING).body;
             let end: Value = serde_json::from_str(stream.lines().last().unwrap()).unwrap();
-            assert_eq!(json!([end["read"], end["matched"], end["undecoded"]]), json!([4, matches, true]), "{filter}");
+            if is_up {
+                assert_eq!(json!([end["read"], end["matched"], end["unchecked"]]), json!([4, matches, 2]), "{filter}");
+            } else {
+                assert_eq!(
+                    json!([end["type"], end["status"], end["unread"]]),
+                    json!(["error", 503, "0:0-4"]),
+                    "{filter}"
+                );
+            }
         }
         assert_eq!(console.post("/topics/t/copy", NOTHING, "records=0:1&target=copies").status, 303);
     }

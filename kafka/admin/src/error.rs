@@ -2,7 +2,7 @@
 //! Why an operation failed, and what to do next.
 
 use odradek_client::{Error as ClientError, Subject};
-use odradek_model::TopicName;
+use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::client::ClientError as ConnectionError;
 use odradek_wire::frame::FrameError;
 use odradek_wire::{ApiKey, ErrorCode};
@@ -25,6 +25,9 @@ pub enum Error {
     /// The state of the object does not allow the operation; nothing was changed unless the text says so.
     #[error("{0}")]
     Conflict(String),
+    /// A filter needs a schema that cannot be looked up now. The same operation may succeed later.
+    #[error("stopped at offset {offset} of {partition}: {reason}; try again")]
+    SchemaUnavailable { partition: TopicPartition, offset: Offset, reason: String },
 }
 
 // Not derived: as a source, the client's text would be printed a second time.
@@ -44,7 +47,7 @@ impl Error {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Client(error) => error.code(),
-            Self::Invalid { .. } | Self::Conflict(_) => None,
+            Self::Invalid { .. } | Self::Conflict(_) | Self::SchemaUnavailable { .. } => None,
         }
     }
 

@@ -20,18 +20,20 @@ mod scan;
 mod stored;
 #[cfg(test)]
 mod tests;
+mod unchecked;
 mod write;
 
 pub use columns::{Columns, Mark};
 pub(crate) use cursor::{Cursor, stored_ranges};
-pub use decoder::{Decoded, DecodedRecord, Decoder, Decoding, Lookup, WriterSchema};
-pub use filter::{Filter, FilterError};
+pub use decoder::{DecodeError, Decoded, DecodedRecord, Decoder, Decoding, Lookup, WriterSchema};
+pub use filter::{Filter, FilterError, Verdict};
 pub use json::{Token, indent, tokens};
 pub use mask::{Mask, MaskError, Masked, TopicMask};
 pub use ranges::Ranges;
 pub use reader::{Event, Progress, Query, Reader, Scope};
 pub use record::{Header, Record, RecordId};
 pub use stored::{missing_record, read_one};
+pub use unchecked::Unchecked;
 pub use write::{
     Copied, CopyRequest, MAX_COPY_BYTES, MAX_COPY_RECORDS, NewHeader, WriteRequest, WrittenRecord, copy, write,
 };

@@ -33,7 +33,7 @@ use crate::error::Error;
 use crate::letter_marks::{JobTransaction, TransactionLookup, key_of_job};
 use crate::overview::REDRIVE_SUFFIX;
 use crate::position::now_ms;
-use crate::records::{Cursor, Filter, RecordId, TopicMask};
+use crate::records::{Cursor, Filter, RecordId, TopicMask, Verdict};
 pub use backlog::Backlog;
 pub(crate) use backlog::{HEADER_PREFIX, letter_header};
 
@@ -87,6 +87,8 @@ pub struct Progress {
     pub remaining: i64,
     /// Letters that are kept because they do not match the filter.
     pub not_selected: u64,
+    /// Letters that are kept because they cannot be decoded, so that the filter cannot read them.
+    pub unchecked: u64,
     /// Letters that are kept because they exceed the limits of the console.
     pub too_large: u64,
     /// Skipped letters whose job belongs to an aborted transaction.
@@ -108,6 +110,9 @@ enum Letter {
     WithoutContent,
     AlreadySent,
     NotSelected,
+    Unchecked,
+    /// The redrive fails at this letter, with the given reason.
+    SchemaUnavailable(String),
     TooLarge,
 }
 
@@ -192,8 +197,8 @@ impl Redrive {
     /// cancelled, which must be the last one.
     ///
     /// # Errors
-    /// Fails if the dead letters cannot be read, a job cannot be written to its topic, or the position cannot be
-    /// stored.
+    /// Fails if the dead letters cannot be read, the filter needs a schema that is unavailable, a job cannot be written
+    /// to its topic, or the position cannot be stored.
     pub async fn step(&mut self, client: &mut Client) -> Result<(), Error> {
         // The first step finds a missing permission for the position before any job is written.
         if self.stored.as_ref().is_none_or(|(_, time)| time.elapsed() >= STORE_INTERVAL) {
@@ -240,6 +245,11 @@ impl Redrive {
             // The group may read that partition later, or another account may be allowed to see it.
             Letter::OfOtherTopic => (&mut self.progress.of_other_topics, !self.request.skips_unknown),
             Letter::NotSelected => (&mut self.progress.not_selected, true),
+            Letter::Unchecked => (&mut self.progress.unchecked, true),
+            Letter::SchemaUnavailable(reason) => {
+                let partition = TopicPartition { topic: self.backlog.topic.clone(), partition: id.partition };
+                return Err(Error::SchemaUnavailable { partition, offset: id.offset, reason });
+            }
             Letter::TooLarge => (&mut self.progress.too_large, true),
         };
         *counter += 1;
@@ -312,8 +322,9 @@ impl Redrive {
                 parse(&record, &self.request, &self.targets)
             };
             bytes += size_of::<Letter>() + if let Letter::Job(_, job, _) = &letter { size_in_memory(job) } else { 0 };
+            let is_last = matches!(letter, Letter::SchemaUnavailable(_));
             self.letters.push_back((id, letter));
-            if bytes < MAX_BUFFERED_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if bytes < MAX_BUFFERED_BYTES && !is_last { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         step.await
     }
@@ -347,8 +358,11 @@ fn parse(record: &ConsumedRecord<'_>, request: &RedriveRequest, targets: &BTreeS
     {
         return Letter::TooLarge;
     }
-    if !request.filter.matches(&masked) {
-        return Letter::NotSelected;
+    match request.filter.evaluate(&masked) {
+        Verdict::Match => {}
+        Verdict::Mismatch => return Letter::NotSelected,
+        Verdict::Retry(reason) => return Letter::SchemaUnavailable(reason),
+        Verdict::Undecodable(_) => return Letter::Unchecked,
     }
     let (copy, own) = (Bytes::copy_from_slice, record.headers.iter().filter(|one| !one.key.starts_with(HEADER_PREFIX)));
     let headers: Vec<_> = own.map(|one| (copy(one.key), one.value.map(copy))).collect();

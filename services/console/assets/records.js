@@ -315,7 +315,9 @@ class Stream {
     const sentences = this.isTail ? this.tailSentences() : this.searchSentences(fraction);
     const skipped = Number(this.before.skipped) + this.progress.skipped;
     if (skipped) sentences.push(`Retention removed ${count(skipped, "offset")} before they were read.`);
-    if (this.progress.undecoded) sentences.push("Some records are not decoded.");
+    const { unchecked, undecoded } = this.progress;
+    if (unchecked) sentences.push(`Left out ${count(unchecked, "record")} that cannot be decoded for the filter.`);
+    else if (undecoded) sentences.push("Some records are not decoded.");
     if (this.progress.waiting && !this.isOver) sentences.push("Waiting for the leader of a partition.");
     if (this.progress.waitingForMemory && !this.isOver) sentences.push("Waiting: the memory for records is at its limit.");
     // Screen readers announce the result, not each step.

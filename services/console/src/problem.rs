@@ -135,6 +135,7 @@ impl From<odradek_admin::Error> for Problem {
             odradek_admin::Error::Client(cause) => status_of(cause),
             odradek_admin::Error::Invalid { .. } => StatusCode::BAD_REQUEST,
             odradek_admin::Error::Conflict(_) => StatusCode::CONFLICT,
+            odradek_admin::Error::SchemaUnavailable { .. } => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self::new(status, error.to_string())
     }

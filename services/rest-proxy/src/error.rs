@@ -176,6 +176,7 @@ impl From<odradek_admin::Error> for ApiError {
             odradek_admin::Error::Client(cause) => cause,
             odradek_admin::Error::Invalid { .. } => return Self::new(40002, error),
             odradek_admin::Error::Conflict(_) => return Self::new(40903, error),
+            odradek_admin::Error::SchemaUnavailable { .. } => return Self::unavailable(error),
         };
         let code = match (cause, cause.code()) {
             // The next steps of the command line are options, which a caller does not have.

@@ -14,11 +14,13 @@ use tokio::time::Instant;
 
 use crate::error::{Error, topic_name};
 use crate::group;
-use crate::records::{Cursor, Filter, Masked, Ranges, Record, RecordId, TopicMask, stored_ranges};
+use crate::records::{Cursor, Filter, Masked, Ranges, Record, RecordId, TopicMask, Unchecked, Verdict, stored_ranges};
 use crate::redrive::{Backlog, HEADER_PREFIX, letter_header};
 
 /// The broker's reasons are shorter. A forged one can have any length.
 const MAX_REASON_CHARACTERS: usize = 100;
+/// Ranges of unchecked records that are listed for a topic: half of a terminal. Further records are only counted.
+const MAX_UNCHECKED_RANGES: usize = 10;
 
 /// Which jobs or dead letters to show.
 #[derive(Clone, Debug)]
@@ -143,24 +145,43 @@ impl Peeked {
         backlog: Option<&Backlog>,
     ) -> Result<(), Error> {
         let (mut cursor, begun) = (Cursor::open(client, topic, ranges).await?, Instant::now());
+        let (mut unchecked, mut unlisted) = (Vec::new(), 0_u64);
         while !cursor.unread().is_empty()
             && self.records.len() < request.limit
             && request.search_time.is_none_or(|time| begun.elapsed() < time)
         {
+            let mut outcome = Ok(());
             let step = cursor.step(mask, |partition, record| {
                 if backlog.is_none_or(|backlog| is_unsent_letter(backlog, partition, &record)) {
                     let record = mask.apply(record);
-                    if request.search_time.is_some() && request.filter.exceeds_budget(&record) {
+                    let verdict = if request.search_time.is_some() && request.filter.exceeds_budget(&record) {
                         self.has_more = true;
-                    } else if request.filter.matches(&record) {
-                        let partition = TopicPartition { topic: topic.clone(), partition };
-                        self.records.push(PeekedJob::new(&partition, &record, request.preview_bytes));
+                        Verdict::Undecodable("the regular expression could take too long".to_owned())
+                    } else {
+                        request.filter.evaluate(&record)
+                    };
+                    let (offset, name) = (record.offset, || TopicPartition { topic: topic.clone(), partition });
+                    match verdict {
+                        Verdict::Match => self.records.push(PeekedJob::new(&name(), &record, request.preview_bytes)),
+                        Verdict::Mismatch => {}
+                        Verdict::Retry(reason) => {
+                            outcome = Err(Error::SchemaUnavailable { partition: name(), offset, reason });
+                            return ControlFlow::Break(());
+                        }
+                        Verdict::Undecodable(_) if unchecked.len() == MAX_UNCHECKED_RANGES => unlisted += 1,
+                        Verdict::Undecodable(reason) => {
+                            Unchecked::new(partition, offset, reason).add_to(&mut unchecked);
+                        }
                     }
                 }
                 if self.records.len() < request.limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
             step.await?;
+            outcome?;
         }
+        self.missing.extend(unchecked.iter().map(|range| format!("Skipped {}.", range.describe(topic))));
+        self.missing
+            .extend((unlisted > 0).then(|| format!("Skipped {unlisted} more in {topic} that the filter cannot read.")));
         self.has_more |= !cursor.unread().is_empty();
         self.records.sort_by_key(|job| job.record.timestamp);
         Ok(())

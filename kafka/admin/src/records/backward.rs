@@ -27,6 +27,8 @@ pub(super) struct Backward<T> {
     unread: Ranges,
     /// Number of records that have left `unread`.
     read: u64,
+    /// How many of those records the filter could not read.
+    unchecked: u64,
     partitions: BTreeMap<i32, Partition>,
     held: BTreeMap<Rank, (T, Step)>,
     /// Beyond this number the oldest match is dropped. A later window has it again.
@@ -58,6 +60,7 @@ struct Window {
 struct Step {
     start: Offset,
     records: u64,
+    unchecked: u64,
 }
 
 impl<T> Backward<T> {
@@ -65,7 +68,7 @@ impl<T> Backward<T> {
         let width = FIRST_OFFSETS.div_ceil(unread.partitions().max(1)) as i64;
         let partition = || Partition { time: Timestamp::MAX, width, held: 0, window: None };
         let partitions = unread.iter().map(|(index, _)| (index, partition())).collect();
-        Self { unread, read: 0, partitions, held: BTreeMap::new(), max_held: max_held.max(1) }
+        Self { unread, read: 0, unchecked: 0, partitions, held: BTreeMap::new(), max_held: max_held.max(1) }
     }
 
     pub(super) fn unread(&self) -> &Ranges {
@@ -74,6 +77,17 @@ impl<T> Backward<T> {
 
     pub(super) fn read(&self) -> u64 {
         self.read
+    }
+
+    pub(super) fn unchecked(&self) -> u64 {
+        self.unchecked
+    }
+
+    /// Notes that the filter cannot read the next record of a window. The record counts once, even if it is read again.
+    pub(super) fn count_unchecked(&mut self, index: i32) {
+        if let Some(window) = self.partitions.get_mut(&index).and_then(|partition| partition.window.as_mut()) {
+            window.step.unchecked += 1;
+        }
     }
 
     /// For each unfinished partition without held matches, the highest rank that its next match can have.
@@ -88,7 +102,8 @@ impl<T> Backward<T> {
         let wanted: Vec<Rank> = self.bounds().filter(|bound| Some(*bound) > oldest).collect();
         let open = |(max_time, _, index): Rank| {
             let (partition, range) = (self.partitions.get_mut(&index)?, self.unread.get(index)?);
-            let step = Step { start: range.end.saturating_sub(partition.width).max(range.start), records: 0 };
+            let step =
+                Step { start: range.end.saturating_sub(partition.width).max(range.start), records: 0, unchecked: 0 };
             partition.window = Some(Window { max_time, last_time: None, bytes: 0, has_dropped: false, step });
             Some((index, step.start..range.end))
         };
@@ -106,7 +121,7 @@ impl<T> Backward<T> {
         window.bytes += bytes;
         window.step.records += 1;
         let Some(found) = found else { return };
-        let step = std::mem::replace(&mut window.step, Step { start: offset + 1, records: 0 });
+        let step = std::mem::replace(&mut window.step, Step { start: offset + 1, records: 0, unchecked: 0 });
         partition.held += 1;
         self.held.insert((time, offset, index), (found, step));
         if self.held.len() > self.max_held
@@ -151,6 +166,7 @@ impl<T> Backward<T> {
 
     fn mark_read(&mut self, index: i32, step: Step) {
         self.read += step.records;
+        self.unchecked += step.unchecked;
         if let Some(range) = self.unread.get(index) {
             self.unread.set(index, range.start..step.start);
         }

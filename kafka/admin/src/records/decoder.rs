@@ -26,13 +26,22 @@ pub trait Decoder: Debug + Send + Sync {
     fn may_decode_keys(&self) -> Lookup<bool>;
 }
 
-/// The result of [`Decoder::decode`]. A part that names no schema is `None`, and an error is the reason for users.
+/// The result of [`Decoder::decode`]. A part that names no schema is `None`.
 #[derive(Debug, Default)]
 pub struct DecodedRecord<'a> {
-    pub key: Option<Result<Decoded, String>>,
-    pub value: Option<Result<Decoded, String>>,
+    pub key: Option<Result<Decoded, DecodeError>>,
+    pub value: Option<Result<Decoded, DecodeError>>,
     /// Held while a large result is in memory.
     pub memory: Option<MutexGuard<'a, ()>>,
+}
+
+/// Why a key or a value that names a schema is not decoded.
+#[derive(Clone, Debug)]
+pub struct DecodeError {
+    /// The text for users.
+    pub reason: String,
+    /// Whether the lookup has failed or was postponed, so that a later attempt may succeed without a repair.
+    pub is_retriable: bool,
 }
 
 /// A decoded key or value.
@@ -53,4 +62,4 @@ pub struct WriterSchema {
 }
 
 /// The schema of a decoded key or value, or why it is not decoded. `None` if it names no schema.
-pub type Decoding = Option<Result<WriterSchema, String>>;
+pub type Decoding = Option<Result<WriterSchema, DecodeError>>;

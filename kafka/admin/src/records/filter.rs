@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 use std::str::FromStr;
 
 use memchr::memmem::Finder;
+use odradek_records::RecordPart;
 use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::ast::{self, Ast, RepetitionKind, RepetitionRange};
 use thiserror::Error;
@@ -32,6 +33,35 @@ const MAX_REGEX_STEPS: usize = 64 << 20;
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     terms: Vec<Term>,
+}
+
+/// The result of a filter for one record. It is not a boolean, so that no reader can take a failed lookup for a mismatch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum Verdict {
+    /// All terms match.
+    Match,
+    /// A term does not match, whatever the undecoded parts of the record contain.
+    Mismatch,
+    /// A schema is unavailable for the given reason. The reader must wait or fail, and must not move past the record.
+    Retry(String),
+    /// The record cannot be decoded for the given reason. A reader that moves past it must report it.
+    Undecodable(String),
+}
+
+/// A key or a value that a term needs, but cannot read.
+#[derive(Clone, Copy, Debug)]
+struct Unreadable<'a> {
+    part: RecordPart,
+    reason: &'a str,
+    is_retriable: bool,
+}
+
+impl Unreadable<'_> {
+    /// Prefers a retriable failure, because the retry may decide the record.
+    fn merge(self, earlier: Option<Self>) -> Self {
+        earlier.filter(|earlier| earlier.is_retriable).unwrap_or(self)
+    }
 }
 
 /// Why a text is not a [`Filter`]. Names the term and the correction.
@@ -95,7 +125,7 @@ impl Filter {
         self.terms.is_empty()
     }
 
-    /// Whether [`Self::matches`] could take too long for a process that others use.
+    /// Whether [`Self::evaluate`] could take too long for a process that others use.
     pub fn exceeds_budget(&self, record: &Masked<'_>) -> bool {
         let steps = self.terms.iter().map(|term| {
             let (Test::Matches(_, states), Some(field)) = (&term.test, &term.field) else { return 0 };
@@ -109,9 +139,19 @@ impl Filter {
         steps.fold(0, usize::saturating_add) > MAX_REGEX_STEPS
     }
 
-    /// Whether all terms match.
-    pub fn matches(&self, record: &Masked<'_>) -> bool {
-        self.terms.iter().all(|term| term.matches(record) != term.negated)
+    /// Decides whether all terms match.
+    pub fn evaluate(&self, record: &Masked<'_>) -> Verdict {
+        let mut unreadable = None;
+        for term in &self.terms {
+            match term.matches(record) {
+                Ok(is_true) if is_true == term.negated => return Verdict::Mismatch,
+                Ok(_) => {}
+                Err(failure) => unreadable = Some(failure.merge(unreadable)),
+            }
+        }
+        let Some(Unreadable { part, reason, is_retriable }) = unreadable else { return Verdict::Match };
+        let reason = format!("the filter cannot read the {}: {reason}", part.name());
+        if is_retriable { Verdict::Retry(reason) } else { Verdict::Undecodable(reason) }
     }
 
     pub fn columns(&self) -> Columns {
@@ -179,19 +219,34 @@ impl Term {
     }
 
     /// Whether the test is true for any part of the record that the field names.
-    fn matches(&self, record: &Masked<'_>) -> bool {
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    fn matches<'a>(&self, record: &'a Masked<'_>) -> Result<bool, Unreadable<'a>> {
         match &self.field {
-            None => {
-                let headers = record.headers().map(|header| header.value);
-                [key, value].into_iter().chain(headers).any(|bytes| self.test.accepts(bytes))
-            }
-            Some(Field::Key(path)) => self.test.accepts_at(key, path),
-            Some(Field::Value(path)) => self.test.accepts_at(value, path),
+            None => self.matches_anywhere(record),
+            Some(Field::Key(path)) => self.test.accepts_part(record, RecordPart::Key, path),
+            Some(Field::Value(path)) => self.test.accepts_part(record, RecordPart::Value, path),
             Some(Field::Header(name)) => {
-                record.headers().any(|header| header.key == name.as_bytes() && self.test.accepts(header.value))
+                Ok(record.headers().any(|header| header.key == name.as_bytes() && self.test.accepts(header.value)))
             }
         }
+    }
+
+    fn matches_anywhere<'a>(&self, record: &'a Masked<'_>) -> Result<bool, Unreadable<'a>> {
+        let mut unreadable = None;
+        for part in RecordPart::ALL {
+            match self.test.accepts_part(record, part, &[]) {
+                Ok(true) => return Ok(true),
+                Ok(false) => {}
+                // Binary keys, such as large integers, often resemble a schema id. `-test` must not leave out all of
+                // their records, and a cluster without a registry must not get a report about each of them.
+                Err(Unreadable { part: RecordPart::Key, is_retriable: false, .. })
+                    if self.negated || record.key_decoding.is_none() => {}
+                Err(failure) => unreadable = Some(failure.merge(unreadable)),
+            }
+        }
+        if record.headers().any(|header| self.test.accepts(header.value)) {
+            return Ok(true);
+        }
+        unreadable.map_or(Ok(false), Err)
     }
 }
 
@@ -221,6 +276,31 @@ impl Test {
             _ => Self::Equals(compared()),
         };
         Ok((test, rest))
+    }
+
+    /// As [`Self::accepts_at`], for a key or a value that may not be decoded.
+    fn accepts_part<'a>(
+        &self,
+        record: &'a Masked<'_>,
+        part: RecordPart,
+        path: &[String],
+    ) -> Result<bool, Unreadable<'a>> {
+        let (bytes, decoding) = record.part(part);
+        let (reason, is_retriable) = match decoding {
+            Some(Err(error)) => (error.reason.as_str(), error.is_retriable),
+            None if bytes.is_some() && record.lacks_lookup(part, !path.is_empty()) => {
+                ("it names a schema, but no schema registry is in use", false)
+            }
+            _ => return Ok(self.accepts_at(bytes, path)),
+        };
+        match (self, path) {
+            (Self::Null, []) => Ok(false),
+            // The reader gets these bytes, so a text that they contain is found. A text that they lack may be encoded.
+            (Self::Contains(_) | Self::Matches(..) | Self::Equals(_), []) if !is_retriable && self.accepts(bytes) => {
+                Ok(true)
+            }
+            _ => Err(Unreadable { part, reason, is_retriable }),
+        }
     }
 
     fn accepts(&self, bytes: Option<&[u8]>) -> bool {

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use odradek_client::ConsumedRecord;
 use odradek_model::{Offset, Timestamp, TopicName};
-use odradek_records::{RecordHeader, RecordHeaders};
+use odradek_records::{RecordHeader, RecordHeaders, RecordPart, SchemaId};
 use parking_lot::MutexGuard;
 use thiserror::Error;
 
-use super::decoder::{Decoded, Decoder, Decoding, Lookup};
+use super::decoder::{DecodeError, Decoded, Decoder, Decoding, Lookup};
 use super::field::Field;
 use super::json::{self, Found};
 
@@ -88,6 +88,8 @@ pub struct TopicMask {
     value: Vec<Vec<String>>,
     headers: Vec<String>,
     decoder: Option<Arc<dyn Decoder>>,
+    /// Whether the reader wants decoded records, as opposed to the stored bytes.
+    expects_decoder: bool,
 }
 
 impl TopicMask {
@@ -104,10 +106,10 @@ impl TopicMask {
         combined
     }
 
-    /// Decodes records before their fields are hidden.
+    /// Decodes records before their fields are hidden. `None` means that the reader knows no registry.
     #[must_use]
     pub fn with_decoder(self, decoder: Option<Arc<dyn Decoder>>) -> Self {
-        Self { decoder, ..self }
+        Self { decoder, expects_decoder: true, ..self }
     }
 
     /// Whether a part of each key is hidden.
@@ -143,16 +145,22 @@ impl TopicMask {
             key_decoding,
             value_decoding,
             headers: record.headers,
-            hidden_headers: &self.headers,
+            starts_with_id: [record.key, record.value].map(|bytes| bytes.is_some_and(starts_with_id)),
+            mask: self,
             _memory: decoded.memory,
         }
     }
 }
 
+/// Ids count from 1, so a small integer of 8 bytes names no schema.
+fn starts_with_id(bytes: &[u8]) -> bool {
+    matches!(SchemaId::split(bytes), Some((SchemaId::Number(1..) | SchemaId::Guid(_), _)))
+}
+
 /// A key or a value without the fields of `paths`.
 fn hide_all<'a>(
     stored: Option<&'a [u8]>,
-    decoded: Option<Result<Decoded, String>>,
+    decoded: Option<Result<Decoded, DecodeError>>,
     paths: &[Vec<String>],
 ) -> (Option<Cow<'a, [u8]>>, Decoding) {
     let Some(stored) = stored else { return (None, None) };
@@ -162,8 +170,10 @@ fn hide_all<'a>(
             (Cow::Owned(hide_packed_messages(text.into_bytes(), paths)), Some(Ok(schema)))
         }
         Some(Ok(Decoded { text, schema })) => (Cow::Owned(text.into_bytes()), Some(Ok(schema))),
-        Some(Err(reason)) if paths.is_empty() => (Cow::Borrowed(stored), Some(Err(reason))),
-        Some(Err(_)) => (Cow::Borrowed(HIDDEN), Some(Err(HIDDEN_REASON.to_owned()))),
+        Some(Err(error)) if paths.is_empty() => (Cow::Borrowed(stored), Some(Err(error))),
+        Some(Err(error)) => {
+            (Cow::Borrowed(HIDDEN), Some(Err(DecodeError { reason: HIDDEN_REASON.to_owned(), ..error })))
+        }
     };
     (Some(paths.iter().fold(bytes, |bytes, path| hide(&bytes, path).map_or(bytes, Cow::Owned))), decoding)
 }
@@ -218,16 +228,39 @@ pub struct Masked<'a> {
     pub key_decoding: Decoding,
     pub value_decoding: Decoding,
     headers: RecordHeaders<'a>,
-    hidden_headers: &'a [String],
+    /// By [`RecordPart`]: whether the stored bytes begin with a schema id.
+    starts_with_id: [bool; 2],
+    mask: &'a TopicMask,
     _memory: Option<MutexGuard<'a, ()>>,
 }
 
 impl Masked<'_> {
     pub fn headers(&self) -> impl Iterator<Item = RecordHeader<'_>> {
         self.headers.iter().map(|header| {
-            let is_hidden = self.hidden_headers.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(header.key));
+            let is_hidden = self.mask.headers.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(header.key));
             RecordHeader { key: header.key, value: header.value.map(|value| if is_hidden { HIDDEN } else { value }) }
         })
+    }
+
+    pub(super) fn part(&self, part: RecordPart) -> (Option<&[u8]>, &Decoding) {
+        match part {
+            RecordPart::Key => (self.key.as_deref(), &self.key_decoding),
+            RecordPart::Value => (self.value.as_deref(), &self.value_decoding),
+        }
+    }
+
+    /// Whether this part names a schema that was not looked up because there is no decoder. A reader that has asked for
+    /// the stored bytes misses the schema only if it `needs_fields`.
+    pub(super) fn lacks_lookup(&self, part: RecordPart, needs_fields: bool) -> bool {
+        if self.mask.decoder.is_some() || !(needs_fields || self.mask.expects_decoder) {
+            return false;
+        }
+        let bytes = self.part(part).0.unwrap_or_default();
+        // With the id in a header, a value of JSON Schema is plain JSON. The first test spares most records the other two.
+        self.starts_with_id[part as usize]
+            || (!bytes.starts_with(b"{\"")
+                && self.headers.iter().any(|header| header.key == part.header())
+                && !json::find(bytes, &[], |_, _| {}))
     }
 
     /// Number of headers.

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::backward::Backward;
 use super::columns::Columns;
-use super::filter::Filter;
+use super::filter::{Filter, Verdict};
 use super::mask::TopicMask;
 use super::newest::Newest;
 use super::ranges::Ranges;
@@ -93,6 +93,8 @@ pub struct Progress {
     pub waiting_for_memory: bool,
     /// Whether a key or a value with a schema was not decoded, so that the filter could not read its fields.
     pub undecoded: bool,
+    /// Number of records that may match, but were left out because they cannot be decoded.
+    pub unchecked: u64,
 }
 
 /// What a search or a tail reports.
@@ -217,7 +219,14 @@ impl Reader {
         let fraction =
             if self.is_tail { 0.0 } else { 1.0 - self.unread().offsets() as f64 / self.offsets.max(1) as f64 };
         let read = self.backward.as_ref().map_or(self.progress.read, Backward::read);
-        Progress { read, fraction, skipped: self.progress.skipped.saturating_add(self.scan.skipped()), ..self.progress }
+        let unchecked = self.backward.as_ref().map_or(self.progress.unchecked, Backward::unchecked);
+        Progress {
+            read,
+            unchecked,
+            fraction,
+            skipped: self.progress.skipped.saturating_add(self.scan.skipped()),
+            ..self.progress
+        }
     }
 
     /// The newest `limit` records, the newest first. Ignores the filter. The caller limits the time.
@@ -298,8 +307,8 @@ impl Reader {
     /// After that, after an error and after a cancellation, [`Self::unread`] is exactly the rest.
     ///
     /// # Errors
-    /// Fails if the records cannot be fetched, or if a batch is unreadable. Except in a tail, also fails if the leaders
-    /// stop returning records before the end of the range.
+    /// Fails if the records cannot be fetched, if a batch is unreadable, or if the filter needs a schema that is
+    /// unavailable. Except in a tail, also fails if the leaders stop returning records before the end of the range.
     pub async fn search(&mut self, mut report: impl FnMut(Event<'_>) -> ControlFlow<()>) -> Result<(), Error> {
         let (mut moved, mut listed) = (Instant::now(), Instant::now());
         while self.is_tail || !self.unread().is_empty() {
@@ -378,17 +387,39 @@ impl Reader {
         let partition = fetched.partition.clone();
         loop {
             let (mut wish, mut first_record) = (ControlFlow::Continue(()), None);
-            let (before, mut too_large) = (self.scan.unread().get(partition.partition), None);
+            let (before, mut failure) = (self.scan.unread().get(partition.partition), None);
             let read = self.scan.read(&mut fetched, &self.query.mask, |record| {
                 // After each pause the batch is decompressed again, which may itself take longer than the interval.
                 let begun = *first_record.get_or_insert_with(Instant::now);
+                let offset = record.offset;
                 if self.query.filter.exceeds_budget(&record) {
-                    too_large = Some(record.offset);
+                    let message = format!(
+                        "the regular expression could take too long for the large record at offset {offset} of \
+                         partition {partition}; use fewer repetitions, or search with `odradek consume --filter`"
+                    );
+                    failure = Some((offset, Error::invalid("filter", message)));
                     return ControlFlow::Break(());
                 }
+                let is_match = match self.query.filter.evaluate(&record) {
+                    Verdict::Match => true,
+                    Verdict::Mismatch => false,
+                    Verdict::Retry(reason) => {
+                        failure =
+                            Some((offset, Error::SchemaUnavailable { partition: partition.clone(), offset, reason }));
+                        return ControlFlow::Break(());
+                    }
+                    Verdict::Undecodable(_) => {
+                        self.progress.undecoded = true;
+                        match &mut self.backward {
+                            Some(backward) => backward.count_unchecked(partition.partition),
+                            None => self.progress.unchecked += 1,
+                        }
+                        false
+                    }
+                };
                 self.progress.read += 1;
                 self.progress.undecoded |= record.key_decoding.iter().chain(&record.value_decoding).any(Result::is_err);
-                let found = self.query.filter.matches(&record).then(|| Record {
+                let found = is_match.then(|| Record {
                     fields: self.columns.cells(&record),
                     ..Record::new(&partition, &record, self.query.preview_bytes)
                 });
@@ -403,15 +434,11 @@ impl Reader {
                 if begun.elapsed() >= PROGRESS_INTERVAL { ControlFlow::Break(()) } else { wish }
             });
             let flow = read.await?;
-            if let Some((offset, before)) = too_large.zip(before) {
+            if let Some(((offset, error), before)) = failure.zip(before) {
                 let mut unread = self.scan.unread().clone();
                 unread.set(partition.partition, offset..before.end);
                 self.scan.assign(unread);
-                let message = format!(
-                    "the regular expression could take too long for the large record at offset {offset} of partition \
-                     {partition}; use fewer repetitions, or search with `odradek consume --filter`"
-                );
-                return Err(Error::invalid("filter", message));
+                return Err(error);
             }
             if wish.is_continue() && Instant::now() >= self.next_report {
                 self.next_report = Instant::now() + PROGRESS_INTERVAL;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Filters, masks and previews, with records in real batches.
 
+use std::sync::Arc;
+
 use odradek_client::ConsumedRecord;
 use odradek_model::{TopicName, TopicPartition};
 use odradek_records::{Batch, BatchBuilder, BatchOptions, RecordHeader};
@@ -13,20 +15,23 @@ const ORDER: &str = r#"{"customer":{"id":9007199254740993,"name":"Zo\u00eb Ray"}
 
 /// Calls `read` with a record of the topic `orders`, which has the headers `trace.id` and `empty`.
 fn with_record<T>(masks: &[&str], key: Option<&[u8]>, value: Option<&[u8]>, read: impl FnOnce(&Masked<'_>) -> T) -> T {
+    let masks: Vec<Mask> = masks.iter().map(|mask| mask.parse().unwrap()).collect();
+    with_mask(&TopicMask::new(&masks, &TopicName::new("orders").unwrap()), key, value, read)
+}
+
+fn with_mask<T>(mask: &TopicMask, key: Option<&[u8]>, value: Option<&[u8]>, read: impl FnOnce(&Masked<'_>) -> T) -> T {
     let headers = [RecordHeader { key: b"trace.id", value: Some(b"abc") }, RecordHeader { key: b"empty", value: None }];
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.append(7, key, value, &headers);
     let bytes = builder.build();
     let records = Batch::parse(&bytes).unwrap().records().unwrap();
     let stored = records.iter().next().unwrap().unwrap();
-    let masks: Vec<Mask> = masks.iter().map(|mask| mask.parse().unwrap()).collect();
-    let mask = TopicMask::new(&masks, &TopicName::new("orders").unwrap());
     read(&mask.apply(ConsumedRecord { offset: i64::MAX, timestamp: 7, key, value, headers: stored.headers }))
 }
 
 fn matches(filter: &str, masks: &[&str], value: Option<&[u8]>) -> bool {
     let filter: Filter = filter.parse().unwrap_or_else(|error| panic!("{error}"));
-    with_record(masks, Some(b"alice"), value, |record| filter.matches(record))
+    with_record(masks, Some(b"alice"), value, |record| filter.evaluate(record) == Verdict::Match)
 }
 
 fn preview(masks: &[&str], key: Option<&[u8]>, value: Option<&[u8]>, bytes: usize) -> Record {
@@ -195,4 +200,53 @@ fn the_budget_of_a_record_is_for_all_regular_expressions_together() {
     assert!(exceeds("value~[ab]*a[ab]{3000}[cd]", 90_000) && !exceeds("value~[ab]*a[ab]{3000}[cd]", 1000));
     assert!(exceeds("value~(a{50}){60}", 90_000) && !exceeds("key~(a{50}){60}", 90_000));
     assert!(exceeds("value~a{40} value~b{40}", 1 << 20) && !exceeds(r"value~\w+@\w+ word", 1 << 20));
+}
+
+/// Decodes no value.
+#[derive(Debug)]
+struct FailingDecoder {
+    is_retriable: bool,
+}
+
+impl Decoder for FailingDecoder {
+    fn load_schemas(&self, _: &ConsumedRecord<'_>) -> Option<Lookup> {
+        None
+    }
+
+    fn decode(&self, _: &ConsumedRecord<'_>) -> DecodedRecord<'_> {
+        let error = DecodeError { reason: String::new(), is_retriable: self.is_retriable };
+        DecodedRecord { key: None, value: Some(Err(error)), memory: None }
+    }
+
+    fn may_decode_keys(&self) -> Lookup<bool> {
+        Box::pin(async { false })
+    }
+}
+
+#[test]
+fn a_lookup_that_failed_or_was_not_made_is_no_mismatch() {
+    let failing = |is_retriable| TopicMask::default().with_decoder(Some(Arc::new(FailingDecoder { is_retriable })));
+    // The registry is down, does not know the id, is not configured, or is not wanted.
+    let masks = [failing(true), failing(false), TopicMask::default().with_decoder(None), TopicMask::default()];
+    for (text, expected) in [
+        ("value.total>1", ["retry", "report", "report", "report"]),
+        ("value.total!=1", ["retry", "report", "report", "report"]),
+        ("PAID", ["retry", "report", "report", "no"]),
+        ("-PAID", ["retry", "report", "report", "yes"]),
+        ("value:Brno", ["retry", "yes", "yes", "yes"]),
+        ("value.total>1 key=bob", ["no"; 4]),
+        ("value=null", ["no"; 4]),
+        ("alice abc header.empty=null", ["yes"; 4]),
+    ] {
+        let filter: Filter = text.parse().unwrap();
+        let verdicts = masks.each_ref().map(|mask| {
+            match with_mask(mask, Some(b"alice"), Some(b"\0\0\0\0\x01\x08Brno"), |record| filter.evaluate(record)) {
+                Verdict::Match => "yes",
+                Verdict::Mismatch => "no",
+                Verdict::Retry(_) => "retry",
+                Verdict::Undecodable(_) => "report",
+            }
+        });
+        assert_eq!(verdicts, expected, "{text}");
+    }
 }

@@ -278,6 +278,7 @@ async fn submit(
     let progress = apply(console, &reads, caller, LetterSelection { name, filter }).await?;
     let notes = [
         (progress.of_other_topics, "Kept", "for partitions that the queue does not read."),
+        (progress.unchecked, "Kept", "that cannot be decoded for the filter."),
         (progress.too_large, "Kept", "beyond the limits of the console; use the command line."),
         (progress.without_content, "Skipped", "without content."),
         (progress.aborted, "Skipped", "from aborted transactions."),

@@ -52,7 +52,15 @@ pub(super) async fn download(
         if let Some(index) = reader.scope().leaderless.first().filter(|_| !is_continued) {
             return Err(Problem::unavailable(format!("nothing was exported: partition {index} has no leader")));
         }
-        Ok(Download::new(write_lines(&mut reader).await?, memory))
+        let lines = write_lines(&mut reader).await?;
+        // With `unread`, the file contains the rows of a page, and that page has reported the records that it left out.
+        if reader.progress().unchecked > 0 && !is_continued {
+            return Err(Problem::bad_request(format!(
+                "nothing was exported: {} cannot be decoded for the filter; use `odradek consume --output json`",
+                format::count(reader.progress().unchecked, "record")
+            )));
+        }
+        Ok(Download::new(lines, memory))
     });
     Ok(worker::read(&console, &caller, permit, work).await?.into_attachment(&format!("{topic}.jsonl")))
 }

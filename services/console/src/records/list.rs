@@ -314,11 +314,14 @@ impl View<'_> {
             .records
             .iter()
             .find_map(|record| Some((record.id(), record.value_error.as_ref().or(record.key_error.as_ref())?)));
+        let unchecked = self.found.progress.unchecked;
         let text = match example {
+            _ if unchecked > 0 => format!(
+                "the search has left out {} that cannot be decoded for the filter; `odradek consume --filter` lists \
+                 the offsets and the reasons",
+                format::count(unchecked, "record")
+            ),
             Some((id, reason)) => format!("record {id} is not decoded: {reason}"),
-            None if self.found.progress.undecoded => {
-                "some records are not decoded, so the filter cannot read their fields".to_owned()
-            }
             None => return Markup::default(),
         };
         notice(Tone::Warning, message(&text))

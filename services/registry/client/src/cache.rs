@@ -21,6 +21,8 @@ pub(crate) struct Key {
     pub(crate) caller: Option<Arc<str>>,
     /// Selects the context of the id.
     pub(crate) subject: Arc<str>,
+    /// The index of the `RecordPart` that names the schema.
+    pub(crate) part: usize,
     pub(crate) id: SchemaId,
 }
 
@@ -80,7 +82,7 @@ mod tests {
 
     #[test]
     fn unknown_ids_fill_neither_the_memory_nor_the_place_of_a_schema_in_use() {
-        let key = |id| Key { caller: None, subject: "t-value".into(), id: SchemaId::Number(id) };
+        let key = |id| Key { caller: None, subject: "t-value".into(), part: 1, id: SchemaId::Number(id) };
         let mut cache: Cache = Cache::default();
         for id in 1..100 {
             cache.insert(

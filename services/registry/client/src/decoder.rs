@@ -1,17 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Decodes the records of a topic. If a schema lookup fails, the data stays undecoded and is returned with the reason,
-//! so the failure never stops the reader.
+//! and with whether a retry may help.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_admin::records::{Decoded, DecodedRecord, Decoder, Lookup, WriterSchema};
+use odradek_admin::records::{DecodeError, Decoded, DecodedRecord, Decoder, Lookup, WriterSchema};
 use odradek_client::ConsumedRecord;
 use odradek_model::TopicName;
 use odradek_records::{RecordPart, SchemaId};
 use odradek_registry_formats::{Budget, Format, Notation, Schema};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::cache::{Entry, Key};
@@ -37,8 +36,8 @@ pub struct TopicDecoder {
     caller: Option<Arc<str>>,
     /// By [`RecordPart`].
     subjects: [Arc<str>; 2],
-    /// By subject.
-    failures: Arc<Mutex<BTreeMap<Arc<str>, Failures>>>,
+    /// By [`RecordPart`].
+    failures: Arc<Mutex<[Option<Failures>; 2]>>,
 }
 
 #[derive(Debug)]
@@ -81,22 +80,18 @@ impl TopicDecoder {
         RecordPart::ALL.map(|part| {
             let frame = Frame::find(record, part)?;
             let subject = Arc::clone(&self.subjects[part as usize]);
-            Some((Key { caller: self.caller.clone(), subject, id: frame.id }, frame))
+            Some((Key { caller: self.caller.clone(), subject, part: part as usize, id: frame.id }, frame))
         })
     }
 
-    fn failures(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Failures>> {
-        self.failures.lock()
+    /// Why this schema is not looked up at present.
+    fn pause(&self, key: &Key) -> Option<Error> {
+        self.failures.lock()[key.part].as_ref().filter(|failures| failures.expires > Instant::now())?.pause.clone()
     }
 
     fn needs_lookup(&self, key: &Key) -> bool {
-        let now = Instant::now();
-        let is_fresh = self.loader.cache().get(key).is_some_and(|entry| entry.expires > now);
-        !is_fresh
-            && self
-                .failures()
-                .get(&key.subject)
-                .is_none_or(|failures| failures.pause.is_none() || failures.expires <= now)
+        let is_fresh = self.loader.cache().get(key).is_some_and(|entry| entry.expires > Instant::now());
+        !is_fresh && self.pause(key).is_none()
     }
 
     async fn look_up(&self, key: Key) {
@@ -121,32 +116,37 @@ impl TopicDecoder {
     }
 
     fn count_failure(&self, key: &Key, error: &Error) {
-        let (now, mut failures) = (Instant::now(), self.failures());
+        let (now, mut failures) = (Instant::now(), self.failures.lock());
         let begin = |pause| Failures { count: 0, expires: now + FAILURE_LIFETIME, pause };
         if error.affects_all_requests() {
-            failures.extend(self.subjects.clone().map(|subject| (subject, begin(Some(error.clone().shortened())))));
+            failures.fill_with(|| Some(begin(Some(error.clone().shortened()))));
             return;
         }
-        failures.retain(|_, failures| failures.expires > now);
-        let failures = failures.entry(Arc::clone(&key.subject)).or_insert_with(|| begin(None));
+        let recent = failures[key.part].take().filter(|failures| failures.expires > now);
+        let failures = failures[key.part].insert(recent.unwrap_or_else(|| begin(None)));
         failures.count += 1;
         if failures.count >= MAX_FAILURES {
-            failures.pause =
-                Some(Error::Invalid(format!("not looked up, since {MAX_FAILURES} other lookups have just failed")));
+            let reason = format!("not looked up, since {MAX_FAILURES} other lookups have just failed");
+            // A filter waits for a value. Binary keys are common, and would slow it down to ten records a second.
+            let is_key = key.part == RecordPart::Key as usize;
+            failures.pause = Some(if is_key { Error::Invalid(reason) } else { Error::Unavailable(reason) });
         }
     }
 
     fn loaded_schema(&self, key: &Key) -> Result<Arc<Schema>, Error> {
-        let cached = self.loader.cache().get(key).map(|entry| entry.schema.clone());
-        cached.ok_or_else(|| {
-            let pause = self.failures().get(&key.subject).and_then(|failures| failures.pause.clone());
-            pause.unwrap_or_else(|| Error::Unavailable("too many schemas are in use at the same time".to_owned()))
-        })?
+        let cached = self.loader.cache().get(key).map(|entry| (entry.schema.clone(), entry.expires));
+        let evicted = || Error::Unavailable("too many schemas are in use at the same time".to_owned());
+        match cached {
+            // An id that was unknown may have been registered since then.
+            Some((Err(error), expires)) if expires <= Instant::now() => Err(self.pause(key).unwrap_or(error)),
+            Some((schema, _)) => schema,
+            None => Err(self.pause(key).unwrap_or_else(evicted)),
+        }
     }
 
-    fn decode_frame(&self, key: &Key, frame: &Frame<'_>, budget: &mut Budget) -> Result<Decoded, String> {
-        let schema = self.loaded_schema(key).map_err(|error| error.brief())?;
-        let value = schema.decode(&frame.payload(), budget).map_err(|error| Error::from(error).brief())?;
+    fn decode_frame(&self, key: &Key, frame: &Frame<'_>, budget: &mut Budget) -> Result<Decoded, Error> {
+        let schema = self.loaded_schema(key)?;
+        let value = schema.decode(&frame.payload(), budget)?;
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let id = if let SchemaId::Number(id) = frame.id { Some(id) } else { None };
         Ok(Decoded { text, schema: WriterSchema { id, format: schema.format().name() } })
@@ -173,7 +173,10 @@ impl Decoder for TopicDecoder {
         let decode_both = |budget: &mut Budget| {
             frames.each_ref().map(|frame| {
                 let (key, frame) = frame.as_ref()?;
-                Some(self.decode_frame(key, frame, budget).map_err(|reason| format!("schema {}: {reason}", key.id)))
+                Some(self.decode_frame(key, frame, budget).map_err(|error| DecodeError {
+                    reason: format!("schema {}: {}", key.id, error.brief()),
+                    is_retriable: error.affects_all_requests(),
+                }))
             })
         };
         let mut budget = Budget::new(SMALL_RECORD_STEPS);

@@ -119,7 +119,7 @@ impl Page {
         Ok(self)
     }
 
-    /// The records between two texts, which together have at most [`FRAME_BYTES`].
+    /// The records between two short texts, for which [`FRAME_BYTES`] are charged.
     pub(crate) fn finish(mut self, before: &str, after: &str) -> Bytes {
         self.bytes.splice(..0, before.bytes());
         self.bytes.extend_from_slice(after.as_bytes());

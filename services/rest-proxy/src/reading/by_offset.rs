@@ -3,28 +3,33 @@
 //! API.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use odradek_admin::records::Record;
-use odradek_client::{Isolation, Position};
+use odradek_admin::records::{Lookup, Record, Unchecked};
+use odradek_client::{ConsumedRecord, Isolation, Position};
 use odradek_model::{Offset, TopicPartition};
 use odradek_service::Operation;
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use tokio::time::Instant;
 
-use super::selection::{Selection, parse_position, resolve_one};
+use super::selection::{Selected, Selection, parse_position, resolve_one};
 use crate::call::{self, Call, Outcome};
 use crate::error::{ApiError, JSON};
-use crate::fetch::{self, MAX_FETCH_BYTES, Next, Page, Polled, Reader, SKIP_TIMEOUT};
+use crate::fetch::{self, Encoder, MAX_FETCH_BYTES, Next, Page, Polled, Reader, SKIP_TIMEOUT};
 use crate::formats::{Format, RenderedRecord};
 use crate::limits::Budget;
 use crate::routes::Table;
 
 /// Longer waits are shortened to this. Load balancers commonly end a silent request after 30 or 60 s.
 const MAX_WAIT_MS: u64 = 25_000;
+/// Ranges in `skipped` of one page. Each takes under 1.5 KB, so together they are too small to be charged to a budget.
+const MAX_SKIPPED_RANGES: usize = 16;
 
 pub(super) fn routes(table: &mut Table) {
     let v2 =
@@ -68,6 +73,39 @@ struct RecordPage {
     records: Vec<Record>,
     /// The value of `from` for the next page.
     next: Offset,
+    /// Records before `next` that may match the filter, but cannot be decoded. Present only if there are any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    skipped: Vec<Unchecked>,
+}
+
+/// Writes the records of a [`RecordPage`], and collects the skipped ones.
+#[derive(Clone)]
+struct PageEncoder {
+    selection: Selection,
+    skipped: Arc<Mutex<Vec<Unchecked>>>,
+}
+
+impl Encoder for PageEncoder {
+    fn load_schemas(&mut self, _: &TopicPartition, record: &ConsumedRecord<'_>) -> Option<Lookup> {
+        self.selection.load_schemas(record)
+    }
+
+    fn encode(
+        &mut self,
+        partition: &TopicPartition,
+        record: ConsumedRecord<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ApiError> {
+        if let Selected::Skipped(range) = self.selection.encode(partition, record, out)? {
+            let mut skipped = self.skipped.lock();
+            if skipped.len() == MAX_SKIPPED_RANGES {
+                // The position has moved, so this error only ends the page before the record.
+                return Err(ApiError::unavailable("the page cannot list more skipped records"));
+            }
+            range.add_to(&mut skipped);
+        }
+        Ok(())
+    }
 }
 
 fn deadline(wait_ms: u64) -> Instant {
@@ -112,6 +150,7 @@ async fn read_records(call: Call) -> Outcome {
     let from = parse_position(from.as_deref(), Position::Beginning)?;
     let _permit = call.account.try_acquire(Budget::Polls, 1)?;
     let selection = Selection::new(&call, &partition.topic, filter).await?;
+    let encoder = PageEncoder { selection, skipped: Arc::default() };
     let mut next = match from {
         Position::Offset(offset) => offset,
         position => resolve_one(&call, &partition, position).await?,
@@ -127,16 +166,18 @@ async fn read_records(call: Call) -> Outcome {
         };
         let batches = match fetched {
             Next::Records(batches) => batches,
-            Next::Empty => return call.reply(&RecordPage { records: Vec::new(), next }),
+            Next::Empty => return call.reply(&RecordPage { records: Vec::new(), next, skipped: Vec::new() }),
             Next::OutOfRange(_) => return Err(out_of_range(&call, &partition, next).await?),
             Next::Deleted(_) => return Err(missing(&call, &partition).await),
             Next::Recreated => continue,
         };
-        let page = Page::new(&call, Budget::Responses, Box::new(selection.clone()), usize::MAX);
+        let page = Page::new(&call, Budget::Responses, Box::new(encoder.clone()), usize::MAX);
         let page = page.with_max_records(limit.map_or(100, usize::from)).fill(&call, batches).await?;
         next = page.next.get(&partition).copied().unwrap_or(next);
-        if page.count > 0 || Instant::now() >= skip_deadline {
-            let body = page.finish("{\"records\":[", &format!("],\"next\":{next}}}"));
+        let skipped = std::mem::take(&mut *encoder.skipped.lock());
+        if page.count > 0 || !skipped.is_empty() || Instant::now() >= skip_deadline {
+            let skipped = if skipped.is_empty() { String::new() } else { format!(",\"skipped\":{}", json!(skipped)) };
+            let body = page.finish("{\"records\":[", &format!("],\"next\":{next}{skipped}}}"));
             return Ok(call::respond_attached(StatusCode::OK, JSON, body));
         }
     }

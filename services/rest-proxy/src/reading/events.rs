@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep};
 
 use super::by_offset::missing;
 use super::event_id::{EventId, MAX_PARTITIONS, fingerprint};
-use super::selection::{Selection, parse_position, resolve, resolve_one};
+use super::selection::{Selected, Selection, parse_position, resolve, resolve_one};
 use crate::call::{self, Call, Outcome};
 use crate::error::{Api, ApiError};
 use crate::fetch::{self, Encoder, MAX_FETCH_BYTES, Next, Page, Reader};
@@ -46,7 +46,7 @@ const MAX_PARTITIONS_WITH_IDS: usize = 32;
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
 /// Silence until a comment, which keeps load balancers from closing the connection.
 const COMMENT_INTERVAL: Duration = Duration::from_secs(15);
-/// How long a stream waits for brokers or memory. Then it ends, so that the caller can try another replica.
+/// How long a stream waits for brokers, schemas or memory. Then it ends, so that the caller can try another replica.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after such a failure.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -378,8 +378,8 @@ impl Encoder for RecordEvents {
         ""
     }
 
-    fn load_schemas(&mut self, partition: &TopicPartition, record: &ConsumedRecord<'_>) -> Option<Lookup> {
-        self.selection.load_schemas(partition, record)
+    fn load_schemas(&mut self, _: &TopicPartition, record: &ConsumedRecord<'_>) -> Option<Lookup> {
+        self.selection.load_schemas(record)
     }
 
     fn encode(
@@ -388,14 +388,19 @@ impl Encoder for RecordEvents {
         record: ConsumedRecord<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), ApiError> {
-        self.selection.encode(partition, record, out)?;
+        let selected = self.selection.encode(partition, record, out)?;
         if let Some(id) = &mut self.id {
             id.set(partition, record.offset + 1);
         }
-        if !out.is_empty() {
-            out.splice(..0, *b"data: ");
-            out.extend(self.id.as_ref().map(|id| format!("\nid: {id}")).unwrap_or_default().as_bytes());
-            out.extend(b"\n\n");
+        match selected {
+            Selected::Written => {
+                out.splice(..0, *b"data: ");
+                out.extend(self.id.as_ref().map(|id| format!("\nid: {id}")).unwrap_or_default().as_bytes());
+                out.extend(b"\n\n");
+            }
+            Selected::Excluded => {}
+            // The event takes the place of the record, so that no earlier id points beyond it.
+            Selected::Skipped(range) => out.extend(event("skipped", self.id.as_ref(), &json!(range)).as_bytes()),
         }
         Ok(())
     }

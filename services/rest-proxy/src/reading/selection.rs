@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use odradek_admin::position;
-use odradek_admin::records::{Filter, Lookup, Record, TopicMask};
+use odradek_admin::records::{Filter, Lookup, Record, TopicMask, Unchecked, Verdict};
 use odradek_client::{ConsumedRecord, Isolation, Position};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_service::Permit;
@@ -14,7 +14,6 @@ use tokio::sync::Mutex;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::fetch::Encoder;
 use crate::formats::{Converter, Output};
 use crate::limits::{Budget, MAX_RESPONSE_BYTES};
 
@@ -82,6 +81,15 @@ async fn compile(call: &Call, text: String) -> Result<Arc<CountedFilter>, ApiErr
     Ok(filter)
 }
 
+/// What [`Selection::encode`] has done with a record.
+#[must_use]
+pub(super) enum Selected {
+    Written,
+    Excluded,
+    /// The filter cannot read the record, which the response must say.
+    Skipped(Unchecked),
+}
+
 /// Writes each record that matches as a [`Record`], on one line.
 #[derive(Clone)]
 pub(super) struct Selection {
@@ -101,19 +109,18 @@ impl Selection {
     pub(super) fn has_filter(&self) -> bool {
         self.filter.is_some()
     }
-}
 
-impl Encoder for Selection {
-    fn load_schemas(&mut self, _: &TopicPartition, record: &ConsumedRecord<'_>) -> Option<Lookup> {
+    pub(super) fn load_schemas(&self, record: &ConsumedRecord<'_>) -> Option<Lookup> {
         self.mask.load_schemas(record)
     }
 
-    fn encode(
-        &mut self,
+    /// Writes the record into the empty `out` if it matches. Fails with status 503 while the filter lacks a schema.
+    pub(super) fn encode(
+        &self,
         partition: &TopicPartition,
         record: ConsumedRecord<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Selected, ApiError> {
         let record = self.mask.apply(record);
         let failure = |reason: &str| {
             ApiError::new(42203, format!("the record at offset {} of partition {partition} {reason}", record.offset))
@@ -122,8 +129,21 @@ impl Encoder for Selection {
             if filter.exceeds_budget(&record) {
                 return Err(failure("is too large for the regular expressions of the filter; use simpler ones"));
             }
-            if !filter.matches(&record) {
-                return Ok(());
+            let offset = record.offset;
+            match filter.evaluate(&record) {
+                Verdict::Match => {}
+                Verdict::Mismatch => return Ok(Selected::Excluded),
+                Verdict::Retry(reason) => {
+                    return Err(odradek_admin::Error::SchemaUnavailable {
+                        partition: partition.clone(),
+                        offset,
+                        reason,
+                    }
+                    .into());
+                }
+                Verdict::Undecodable(reason) => {
+                    return Ok(Selected::Skipped(Unchecked::new(partition.partition, offset, reason)));
+                }
             }
         }
         let mut write = |preview_bytes| {
@@ -135,6 +155,6 @@ impl Encoder for Selection {
             .is_ok()
         };
         let is_written = (record.header_count() <= MAX_HEADERS && write(usize::MAX)) || write(PREVIEW_BYTES);
-        if is_written { Ok(()) } else { Err(failure("is too large; read it with `odradek consume`")) }
+        if is_written { Ok(Selected::Written) } else { Err(failure("is too large; read it with `odradek consume`")) }
     }
 }

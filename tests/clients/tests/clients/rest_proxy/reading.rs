@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native;
-use odradek_harness::{DevCluster, HttpConnection, ProxyApi, ProxyProcess, TIMEOUT, ports};
+use odradek_harness::{DevCluster, HttpConnection, ProxyApi, ProxyProcess, RegistryProcess, TIMEOUT, ports};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use serde_json::{Value, json};
 
@@ -55,6 +55,27 @@ fn start(brokers: u16, partitions: u32) -> Result<(DevCluster, ProxyApi, String)
 
 fn values(records: &Value) -> Value {
     records.as_array().into_iter().flatten().map(|record| record["value"].clone()).collect()
+}
+
+#[test]
+fn a_filter_waits_for_the_registry_and_reports_what_it_cannot_decode() -> Result<()> {
+    let (_cluster, _, bootstrap) = start(1, 1)?;
+    let mut registry = RegistryProcess::start(&["-b", &bootstrap])?;
+    registry.api.register("t-value", "JSON", "{}")?;
+    registry.process.kill();
+    // The second record has an unknown id.
+    odradek(&bootstrap, "produce t", "\0\0\0\0\x01{\"n\":1}\n\0\0\0\0\x63{\"n\":2}\n\0\0\0\0\x01{\"n\":3}\n")?;
+    let proxy = ProxyProcess::start(&["-b", &bootstrap, "--registry", &registry.api.url()])?;
+    let path = "/api/v1/topics/t/partitions/0/records?waitMs=20000&filter=value.n%3E0";
+    let mut stream = Stream::open(&proxy.api, "from=beginning&filter=value.n%3E0")?;
+    assert_eq!(proxy.api.send(&format!("GET {path}"), "")?.status, 503);
+
+    registry.restart()?;
+    assert_eq!(stream.value()?, r#"{"n":1}"#);
+    let skipped = stream.expect("skipped")?;
+    assert_eq!(json!([skipped["from"], skipped["to"], stream.value()?]), json!([1, 2, r#"{"n":3}"#]));
+    assert_eq!(proxy.api.get(&format!("{path}&from=1"))?["skipped"], json!([skipped]));
+    Ok(())
 }
 
 #[test]
