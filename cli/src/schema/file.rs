@@ -51,7 +51,8 @@ impl SchemaFile {
             String::from_utf8(Files::default().read(&self.file)?).with_context(|| format!("cannot read {path}"))?;
         let mut references = self.references.clone();
         for reference in references.iter_mut().filter(|reference| reference.version == LATEST) {
-            reference.version = registry.version(&reference.qualified_subject(&self.subject), None).await?.version;
+            let referrer = registry.resolve_alias(&self.subject).await?;
+            reference.version = registry.version(&reference.qualified_subject(&referrer), None).await?.version;
         }
         let references = Some(references).filter(|all| !all.is_empty());
         Ok(Definition { schema, schema_type: Some(format.to_uppercase()), references, ..Definition::default() })

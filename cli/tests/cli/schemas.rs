@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
-use odradek_harness::{RegistryApi, RegistryProcess, wait_until};
+use odradek_harness::{ProxyApi, RegistryApi, RegistryProcess, wait_until};
 use serde_json::{Value, json};
 
 use crate::http::{Console, NOTHING};
@@ -28,6 +28,10 @@ impl Dev {
 
     fn call_registry(&self, request: &str, body: &Value) -> (u16, Value) {
         RegistryApi::of_dev(&self.ready).call(request, body).unwrap()
+    }
+
+    fn set_alias(&self, subject: &str, target: &str) {
+        assert_eq!(self.call_registry(&format!("PUT /config/{subject}"), &json!({"alias": target})).0, 200);
     }
 
     /// Makes the first records of `t` dead letters of the queue `q`.
@@ -195,6 +199,40 @@ fn masks_hold_for_decoded_records_also_without_the_registry() {
         assert_eq!(console.post("/topics/t/copy", NOTHING, "records=0:1&target=copies").status, 303);
     }
     assert_eq!(dev.ok(&words("consume copies -e --raw")), "***\n***\n");
+}
+
+#[test]
+fn references_belong_to_the_context_in_which_the_schema_was_found() {
+    const VALUE: &str = r#"{"answer":"YES"}"#;
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION, "--set=share.coordinator.state.topic.num.partitions=1"]);
+    let form = r#"{"type":"record","name":"Form","fields":[{"name":"answer","type":"Z"}]}"#;
+    // The form has id 2 and the same GUID in both contexts.
+    for (context, subject, symbols) in [("", "other", ["NO", "YES"]), (":.east:", "t-value", ["YES", "NO"])] {
+        dev.register(
+            &format!("{context}z"),
+            "avro",
+            &json!({"type": "enum", "name": "Z", "symbols": symbols}).to_string(),
+        );
+        dev.register(&format!("{context}{subject} -r Z=z"), "avro", form);
+    }
+    dev.set_alias("u-value", ":.east:t-value");
+    dev.register(":.east:later", "avro", r#"{"type":"enum","name":"Z","symbols":["MAYBE","YES"]}"#);
+    dev.set_alias(":.east:z", "later");
+
+    let api = RegistryApi::of_dev(&dev.ready).with_header("Confluent-Accept-Unknown-Properties: true");
+    let guid = api.get("/subjects/:.east:t-value/versions/1").unwrap()["guid"].as_str().unwrap().replace('-', "");
+    let with_guid = [&[1_u8][..], &u128::from_str_radix(&guid, 16).unwrap().to_be_bytes(), &[0]].concat();
+    for topic in ["t", "u"] {
+        for schema in ["id:2", "latest"] {
+            dev.ok(&["produce", topic, "--create", "--value-schema", schema, "--value", VALUE]);
+        }
+        assert_eq!(dev.ok(&["consume", topic, "-e", "--raw"]), "\0\0\0\0\x02\0\n".repeat(2));
+        let proxy = ProxyApi::of_dev(&dev.ready);
+        assert_eq!(proxy.send(&format!("POST /api/v1/topics/{topic}/records"), &with_guid).unwrap().status, 200);
+        assert_eq!(dev.ok(&["consume", topic, "-e"]), format!("{VALUE}\n").repeat(3));
+    }
+    dev.reject_jobs(1);
+    assert_eq!(dev.json(&words("queue peek q --dead"))["records"][0]["value"], VALUE);
 }
 
 #[test]

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_client::{Acks, Client, ConsumedRecord, NewRecord, Producer, ProducerOptions, Write};
-use odradek_model::{Offset, TopicName, TopicPartition};
+use odradek_model::{Offset, TopicPartition};
 use odradek_records::{BatchBuilder, BatchOptions, Compression, RecordHeader};
 use odradek_wire::ErrorCode;
 use schemars::JsonSchema;
@@ -34,7 +34,7 @@ use crate::letter_marks::{JobTransaction, TransactionLookup, key_of_job};
 use crate::overview::REDRIVE_SUFFIX;
 use crate::position::now_ms;
 use crate::records::{Cursor, Filter, RecordId, TopicMask, Verdict};
-pub use backlog::Backlog;
+pub use backlog::{Backlog, source_topic};
 pub(crate) use backlog::{HEADER_PREFIX, letter_header};
 
 /// After a crash, the letters of about this time are copied again.
@@ -370,7 +370,7 @@ fn parse(record: &ConsumedRecord<'_>, request: &RedriveRequest, targets: &BTreeS
         return Letter::WithoutContent;
     }
     let named = || {
-        let topic = TopicName::new(letter_header(record, b"topic")?).ok()?;
+        let topic = source_topic(record)?;
         Some(TopicPartition { topic, partition: letter_header(record, b"partition")?.parse().ok()? })
     };
     let Some(target) = named().filter(|target| targets.contains(target)) else { return Letter::OfOtherTopic };

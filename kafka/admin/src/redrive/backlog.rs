@@ -65,3 +65,8 @@ pub(crate) fn letter_header<'a>(record: &ConsumedRecord<'a>, name: &[u8]) -> Opt
     let last = record.headers.iter().filter(|one| one.key.strip_prefix(HEADER_PREFIX) == Some(name)).last()?;
     str::from_utf8(last.value?).ok()
 }
+
+/// The topic that the job of a dead letter came from. `None` for other records.
+pub fn source_topic(record: &ConsumedRecord<'_>) -> Option<TopicName> {
+    TopicName::new(letter_header(record, b"topic")?).ok()
+}

@@ -47,6 +47,8 @@ pub struct Registry {
     requires_login: Arc<AtomicBool>,
     http: HttpClient,
     login: Login,
+    /// Set by [`Self::get_with_new_fields`].
+    accepts_new_fields: bool,
     /// Set by [`Self::for_caller`].
     pub(crate) caller: Option<String>,
 }
@@ -85,6 +87,7 @@ impl Registry {
             requires_login: Arc::default(),
             http,
             login,
+            accepts_new_fields: false,
             caller: None,
         })
     }
@@ -116,6 +119,12 @@ impl Registry {
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
         self.call(Method::GET, path, &Value::Null).await
+    }
+
+    /// As [`Self::get`], with the fields that Confluent's version 8 has added to the response.
+    pub(crate) async fn get_with_new_fields<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        let registry = Box::new(Self { accepts_new_fields: true, ..self.clone() });
+        registry.get(path).await
     }
 
     /// Sends a request, whose repetition must do no harm. Null stands for no body.
@@ -158,6 +167,9 @@ impl Registry {
         let exchange = |authorization: Option<String>| async move {
             let mut request = Request::builder().method(method).uri(url);
             request = request.header(header::ACCEPT, MEDIA_TYPE).header(header::CONTENT_TYPE, MEDIA_TYPE);
+            if self.accepts_new_fields {
+                request = request.header("confluent-accept-unknown-properties", "true");
+            }
             if let Some(authorization) = authorization {
                 request = request.header(header::AUTHORIZATION, authorization);
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_admin::records::{DecodeError, Decoded, DecodedRecord, Decoder, Lookup, WriterSchema};
+use odradek_admin::redrive::source_topic;
 use odradek_client::ConsumedRecord;
 use odradek_model::TopicName;
 use odradek_records::{RecordPart, SchemaId};
@@ -27,6 +28,8 @@ const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
 /// Failed lookups for the keys, or the values, of a reader in [`FAILURE_LIFETIME`]. Other binary formats, such as a time
 /// in 8 bytes, can have another "id" in each record.
 const MAX_FAILURES: usize = 100;
+/// Confluent's `error_code`.
+const SUBJECT_NOT_FOUND: i64 = 40401;
 
 /// The decoder of one reader.
 #[derive(Clone, Debug)]
@@ -79,7 +82,11 @@ impl TopicDecoder {
     fn frames<'a>(&self, record: &ConsumedRecord<'a>) -> [Option<(Key, Frame<'a>)>; 2] {
         RecordPart::ALL.map(|part| {
             let frame = Frame::find(record, part)?;
-            let subject = Arc::clone(&self.subjects[part as usize]);
+            // A dead letter carries the ids of its job's topic, whose subjects may be in another context.
+            let subject = match source_topic(record) {
+                Some(topic) => Arc::from(subject_of(&topic, part)),
+                None => Arc::clone(&self.subjects[part as usize]),
+            };
             Some((Key { caller: self.caller.clone(), subject, part: part as usize, id: frame.id }, frame))
         })
     }
@@ -191,6 +198,11 @@ impl Decoder for TopicDecoder {
 
     fn may_decode_keys(&self) -> Lookup<bool> {
         let (registry, subject) = (self.registry.clone(), Arc::clone(&self.subjects[RecordPart::Key as usize]));
-        Box::pin(async move { !in_time(registry.stored_versions(&subject)).await.is_ok_and(|all| all.is_empty()) })
+        Box::pin(async move {
+            // Unlike the list of versions, the request for the latest version (-1) also searches the other contexts.
+            !in_time(registry.stored_version(&subject, -1))
+                .await
+                .is_err_and(|error| matches!(error, Error::Refused { code: SUBJECT_NOT_FOUND, .. }))
+        })
     }
 }

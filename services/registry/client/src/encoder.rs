@@ -59,8 +59,8 @@ impl Encoder {
         let (id, (schema, _)) = match choice {
             SchemaChoice::Id(id) => (id, in_time(loader.load(registry, subject, SchemaId::Number(id))).await?),
             SchemaChoice::Version(version) => {
-                let found = registry.version(subject, version).await?;
-                (found.id, in_time(loader.parse(registry, &found.subject, found.definition)).await?)
+                let found = Box::pin(registry.version_to_write(subject, version)).await?;
+                (found.id, in_time(loader.parse(registry, found.into())).await?)
             }
         };
         check_message(id, &schema, message.as_deref())?;

@@ -10,6 +10,7 @@
 
 mod cache;
 mod connection;
+mod contexts;
 mod decoder;
 mod encoder;
 mod error;

@@ -12,9 +12,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::cache::Cache;
-use crate::connection::{READ_TIMEOUT, Registry, percent_encode};
-use crate::error::{Error, if_found};
-use crate::subjects::Definition;
+use crate::connection::{READ_TIMEOUT, Registry};
+use crate::contexts::Located;
+use crate::error::Error;
+use crate::subjects::{Definition, SubjectVersion};
 
 /// The memory that a step of a [`Budget`] stands for.
 const STEP_BYTES: usize = 16;
@@ -70,7 +71,9 @@ impl Loader {
     /// # Errors
     /// Fails if the schema is invalid, or if a reference does not exist or cannot be fetched in time.
     pub async fn validate(&self, registry: &Registry, subject: &str, definition: Definition) -> Result<(), Error> {
-        in_time(self.parse(registry, subject, definition)).await.map(drop)
+        let subject =
+            if definition.has_references() { registry.resolve_alias(subject).await? } else { subject.to_owned() };
+        in_time(self.parse(registry, Located { subject, definition })).await.map(drop)
     }
 
     /// As [`Self::parse`], for the schema of an id. The subject selects the context.
@@ -80,29 +83,15 @@ impl Loader {
         subject: &str,
         id: SchemaId,
     ) -> Result<(Schema, usize), Error> {
-        let definition = match id {
-            SchemaId::Guid(_) => registry.get(&format!("/schemas/guids/{id}")).await?,
-            SchemaId::Number(id) => {
-                match if_found(registry.get(&format!("/schemas/ids/{id}?subject={}", percent_encode(subject))).await)? {
-                    Some(definition) => definition,
-                    // With another naming strategy the id belongs to another subject.
-                    None => registry.get(&format!("/schemas/ids/{id}")).await?,
-                }
-            }
-        };
-        self.parse(registry, subject, definition).await
+        self.parse(registry, registry.locate(subject, id).await?).await
     }
 
     /// Parses on a thread that may block. Also returns the estimated memory of the schema, in bytes.
-    pub(crate) async fn parse(
-        &self,
-        registry: &Registry,
-        subject: &str,
-        definition: Definition,
-    ) -> Result<(Schema, usize), Error> {
+    pub(crate) async fn parse(&self, registry: &Registry, located: Located) -> Result<(Schema, usize), Error> {
+        let Located { subject, definition } = located;
         let format = Format::from_name(definition.format())
             .ok_or_else(|| Error::Invalid(format!("the format {} is not supported", definition.format())))?;
-        let (texts, loader) = (dependencies(registry, subject, &definition).await?, self.clone());
+        let (texts, loader) = (dependencies(registry, &subject, &definition).await?, self.clone());
         let parsed = spawn_blocking(move || {
             let (_memory, mut budget) = loader.reserve();
             let dependencies: Vec<_> = texts.iter().map(|(name, text)| Dependency { name, text }).collect();
@@ -130,9 +119,9 @@ async fn dependencies(registry: &Registry, subject: &str, root: &Definition) -> 
             ordered.extend(path.pop().and_then(|(_, _, dependency)| dependency));
             continue;
         };
-        let subject = reference.qualified_subject(referrer);
-        let Definition { schema, references, .. } =
-            registry.stored_version(&subject, reference.version).await?.definition;
+        let named = reference.qualified_subject(referrer);
+        let SubjectVersion { subject, definition: Definition { schema, references, .. }, .. } =
+            registry.own_version(&named, reference.version).await?;
         let references = references.unwrap_or_default();
         bytes += schema.len() + references.iter().map(|one| one.name.len() + one.subject.len()).sum::<usize>();
         if names.len() > MAX_DEPENDENCIES || bytes > MAX_TOTAL_BYTES {

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::cache::{Cache, Entry};
 use crate::connection::Registry;
+use crate::contexts::{Located, name_of};
 use crate::encoder::{SchemaChoice, check_message};
 use crate::error::{Error, if_found};
 use crate::framing::with_id;
@@ -146,15 +147,16 @@ impl Resolver {
         let loader = self.loader.clone();
         let (id, version, (schema, bytes)) = match &selector.source {
             SchemaSource::Registered(SchemaChoice::Version(version)) => {
-                let found = registry.version(&selector.subject_for(None)?, *version).await?;
-                let parsed = loader.parse(registry, &found.subject, found.definition).await?;
-                (found.id, Some((found.subject, found.version)), parsed)
+                let found = registry.version_to_write(&selector.subject_for(None)?, *version).await?;
+                (found.id, Some((found.subject.clone(), found.version)), loader.parse(registry, found.into()).await?)
             }
             SchemaSource::Registered(SchemaChoice::Id(id)) => {
                 let parsed = loader.load(registry, context, SchemaId::Number(*id)).await?;
                 let subject = selector.subject_for(parsed.0.record_name())?;
                 let versions = if_found(registry.versions_of_id(*id, &subject).await)?.unwrap_or_default();
-                let version = versions.into_iter().find(|(name, _)| *name == subject);
+                let is_listed = versions.iter().any(|(name, _)| *name == subject);
+                let subject = if is_listed { subject } else { registry.preferred_subject(&subject).await? };
+                let version = versions.into_iter().find(|(name, _)| name_of(name) == name_of(&subject));
                 (*id, version.map(|(name, number)| (name, number as i32)), parsed)
             }
             SchemaSource::Text { format, text } => {
@@ -163,7 +165,9 @@ impl Resolver {
                     schema_type: Some((*format).to_owned()),
                     ..Definition::default()
                 };
-                let parsed = loader.parse(registry, context, definition.clone()).await?;
+                // The text has no references, so an alias makes no difference.
+                let located = Located { subject: context.clone(), definition: definition.clone() };
+                let parsed = loader.parse(registry, located).await?;
                 let subject = selector.subject_for(parsed.0.record_name())?;
                 let found = registry.find_or_register(&subject, &definition).await?;
                 (found.id, Some((subject, found.version)), parsed)

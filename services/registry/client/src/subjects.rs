@@ -39,6 +39,10 @@ impl Definition {
         self.schema_type.as_deref().unwrap_or(Format::Avro.name())
     }
 
+    pub(crate) fn has_references(&self) -> bool {
+        self.references.as_ref().is_some_and(|references| !references.is_empty())
+    }
+
     /// The text for people: JSON is indented, which rarely triples its size.
     pub fn indented(&self) -> String {
         odradek_admin::records::indent(&self.schema, 3 * MAX_SCHEMA_BYTES).unwrap_or_else(|| self.schema.clone())
@@ -59,10 +63,7 @@ pub struct Reference {
 impl Reference {
     /// The subject with its context, which by default is that of the referring subject (`:.CONTEXT:NAME`).
     pub fn qualified_subject(&self, referrer: &str) -> String {
-        match context_of(referrer) {
-            Some(context) if !self.subject.starts_with(":.") => format!(":.{context}:{}", self.subject),
-            _ => self.subject.strip_prefix(":.:").unwrap_or(&self.subject).to_owned(),
-        }
+        qualify(&self.subject, referrer)
     }
 }
 
@@ -111,7 +112,16 @@ pub struct Compatibility {
 
 /// `None` is the default context.
 pub(crate) fn context_of(subject: &str) -> Option<&str> {
-    Some(subject.strip_prefix(":.")?.split_once(':')?.0)
+    Some(subject.strip_prefix(":.")?.split_once(':')?.0).filter(|name| !name.is_empty())
+}
+
+/// The subject that a reference or an alias of `parent` means by `name`. Neither can lead back to the default context.
+pub(crate) fn qualify(name: &str, parent: &str) -> String {
+    let name = name.strip_prefix(":.:").unwrap_or(name);
+    match context_of(parent) {
+        Some(context) if !name.starts_with(":.") => format!(":.{context}:{name}"),
+        _ => name.to_owned(),
+    }
 }
 
 fn subject_path(subject: &str) -> String {
@@ -202,12 +212,15 @@ impl Registry {
     /// not exist.
     pub async fn describe(&self, subject: &str, version: Option<i32>) -> Result<SubjectDescription, Error> {
         let selected = self.version(subject, version).await?;
+        // The version may belong to the target of an alias, or to another context.
+        let subject = selected.subject.as_str();
+        let versions = self.versions(subject).await?;
         let config = match self.get(&format!("/config/{}?defaultToGlobal=true", subject_segment(subject))).await {
             Err(Error::Refused { status: 403 | 404, .. }) => Value::Null,
             config => config?,
         };
         let compatibility = config["compatibilityLevel"].as_str().map(str::to_owned);
-        Ok(SubjectDescription { selected, versions: self.versions(subject).await?, compatibility })
+        Ok(SubjectDescription { selected, versions, compatibility })
     }
 
     /// Adds a version unless the subject has this schema already. Returns its id and its version.
@@ -226,16 +239,9 @@ impl Registry {
         self.call(Method::POST, &format!("{path}?normalize={normalize}"), &body).await
     }
 
-    /// As [`Self::register`], but needs no permission to write if the subject has the schema.
-    pub(crate) async fn find_or_register(
-        &self,
-        subject: &str,
-        definition: &Definition,
-    ) -> Result<SubjectVersion, Error> {
-        match if_found(self.call(Method::POST, &subject_path(subject), &json!(definition)).await)? {
-            Some(found) => Ok(found),
-            None => self.register(subject, definition, false).await,
-        }
+    /// The version that has this schema and is not deleted.
+    pub(crate) async fn find(&self, subject: &str, definition: &Definition) -> Result<Option<SubjectVersion>, Error> {
+        if_found(self.call(Method::POST, &subject_path(subject), &json!(definition)).await)
     }
 
     /// The version of a subject that has this schema, also if it is soft-deleted.
