@@ -202,6 +202,27 @@ fn masks_hold_for_decoded_records_also_without_the_registry() {
 }
 
 #[test]
+fn another_context_cannot_rename_a_masked_field() {
+    let (dev, folder) = (Dev::start(&[]), tempfile::tempdir().unwrap());
+    let (renamed, masked) = (ORDER.replace("card", "note"), LARGE.replace("secret-card", "***"));
+    // Each of them gets id 1.
+    dev.register("shop.Order", "avro", ORDER);
+    dev.register(":.x:renamed-value", "avro", &renamed);
+    dev.set_alias("aliased-value", ":.x:renamed-value");
+    let config = folder.path().join("client.properties");
+    std::fs::write(
+        &config,
+        format!("bootstrap.servers={}\nschema.registry.url={}", dev.bootstrap(), dev.registry_url()),
+    )
+    .unwrap();
+    let console = Console::start(&config, &["--mask=*:value.payer.card"], Stdio::null());
+    for (topic, expected) in [("renamed", "***"), ("aliased", "***"), ("untouched", masked.as_str())] {
+        dev.ok(&["produce", topic, "--create", "--value-schema=1", "--value-subject=shop.Order", "--value", LARGE]);
+        assert_eq!(console.get(&format!("/topics/{topic}/records/0/0/value"), NOTHING).body, expected, "{topic}");
+    }
+}
+
+#[test]
 fn references_belong_to_the_context_in_which_the_schema_was_found() {
     const VALUE: &str = r#"{"answer":"YES"}"#;
     let dev = Dev::start(&[ONE_OFFSETS_PARTITION, "--set=share.coordinator.state.topic.num.partitions=1"]);

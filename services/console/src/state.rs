@@ -81,9 +81,11 @@ impl Console {
 
     /// Decodes the records of a topic for a visitor, and hides their masked fields.
     pub(crate) fn mask(&self, caller: &Caller, topic: &TopicName) -> TopicMask {
-        let decoder =
-            self.registry(caller).map(|registry| TopicDecoder::shared(registry, self.schemas().clone(), topic));
-        TopicMask::new(&self.options().masks, topic).with_decoder(decoder.ok())
+        let mask = TopicMask::new(&self.options().masks, topic);
+        let decoder = self
+            .registry(caller)
+            .map(|registry| TopicDecoder::for_mask(registry, self.schemas().clone(), topic, &mask));
+        mask.with_decoder(decoder.ok())
     }
 
     /// The memory for records, which all clients of the console share.

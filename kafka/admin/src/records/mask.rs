@@ -22,7 +22,7 @@ const HIDDEN: &[u8] = b"***";
 /// Replaces a hidden member of JSON.
 const HIDDEN_MEMBER: &[u8] = b"\"***\"";
 /// Replaces the reason for a masked part that is not decoded: reasons quote the bytes.
-const HIDDEN_REASON: &str = "the schema is not available or does not match; a mask hides the details";
+const HIDDEN_REASON: &str = "the schema is not available, is ambiguous or does not match; a mask hides the details";
 
 /// Fields to hide in the topics that match a pattern, written as `customers*:value.card,header.token`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -23,6 +23,8 @@ pub(crate) struct Key {
     pub(crate) subject: Arc<str>,
     /// The index of the `RecordPart` that names the schema.
     pub(crate) part: usize,
+    /// Whether a mask relies on the names of the fields.
+    pub(crate) is_masked: bool,
     pub(crate) id: SchemaId,
 }
 
@@ -82,7 +84,8 @@ mod tests {
 
     #[test]
     fn unknown_ids_fill_neither_the_memory_nor_the_place_of_a_schema_in_use() {
-        let key = |id| Key { caller: None, subject: "t-value".into(), part: 1, id: SchemaId::Number(id) };
+        let key =
+            |id| Key { caller: None, subject: "t-value".into(), part: 1, is_masked: false, id: SchemaId::Number(id) };
         let mut cache: Cache = Cache::default();
         for id in 1..100 {
             cache.insert(

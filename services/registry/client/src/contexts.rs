@@ -137,6 +137,41 @@ impl Registry {
         Ok(Located { subject: best.unwrap_or(own), definition })
     }
 
+    /// The ids in other contexts that a record with this id may have been written with, each with a subject for
+    /// [`Self::locate`]. `found` is the subject that the registry has chosen for `hint`.
+    pub(crate) async fn other_candidates(
+        &self,
+        hint: &str,
+        id: SchemaId,
+        found: &str,
+    ) -> Result<Vec<(String, SchemaId)>, Error> {
+        let places: Vec<Place> = match id {
+            SchemaId::Guid(_) => self.places_of_guid(id).await?,
+            SchemaId::Number(id) => {
+                let contexts = if_found(self.get::<Vec<String>>("/contexts").await)?.unwrap_or_default();
+                contexts.into_iter().map(|context| Place { context, id }).collect()
+            }
+        };
+        // A writer of the topic can create a context with any id, and lead readers there from any other context. Readers
+        // that stay in the default context could otherwise only have come to a subject with the name of the topic.
+        let (is_redirected, mut candidates) = (context_of(found).is_some(), Vec::new());
+        for place in places {
+            let scope = place.scope();
+            if scope == scope_of(found) {
+                continue;
+            }
+            let subjects = match self.subjects_of_id(place.id, &scope).await {
+                // An account that reads the topic may read such a subject in every context.
+                Err(Error::Refused { status: 403, .. }) if !is_redirected => continue,
+                subjects => subjects?,
+            };
+            if subjects.iter().any(|subject| is_redirected || name_of(subject) == name_of(hint)) {
+                candidates.push((scope, SchemaId::Number(place.id)));
+            }
+        }
+        Ok(candidates)
+    }
+
     /// Empty if the registry lacks this operation.
     async fn places_of_guid(&self, guid: SchemaId) -> Result<Vec<Place>, Error> {
         Ok(if_found(self.get::<Vec<Place>>(&format!("/schemas/guids/{guid}/ids")).await)?.unwrap_or_default())

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_admin::records::{DecodeError, Decoded, DecodedRecord, Decoder, Lookup, WriterSchema};
+use odradek_admin::records::{DecodeError, Decoded, DecodedRecord, Decoder, Lookup, TopicMask, WriterSchema};
 use odradek_admin::redrive::source_topic;
 use odradek_client::ConsumedRecord;
 use odradek_model::TopicName;
@@ -40,6 +40,8 @@ pub struct TopicDecoder {
     /// By [`RecordPart`].
     subjects: [Arc<str>; 2],
     /// By [`RecordPart`].
+    is_masked: [bool; 2],
+    /// By [`RecordPart`].
     failures: Arc<Mutex<[Option<Failures>; 2]>>,
 }
 
@@ -57,11 +59,20 @@ impl TopicDecoder {
         Arc::new(Self::new(registry, loader, topic))
     }
 
+    /// As [`Self::shared`], for a mask that may hide fields. A masked part is not decoded if its id is ambiguous, so
+    /// that the mask hides all of it.
+    pub fn for_mask(registry: Registry, loader: Loader, topic: &TopicName, mask: &TopicMask) -> Arc<dyn Decoder> {
+        Arc::new(Self {
+            is_masked: [mask.hides_in_keys(), mask.hides_in_values()],
+            ..Self::new(registry, loader, topic)
+        })
+    }
+
     /// Sends no request until a record names a schema.
     pub fn new(registry: Registry, loader: Loader, topic: &TopicName) -> Self {
         let subjects = RecordPart::ALL.map(|part| subject_of(topic, part).into());
         let caller = registry.caller.as_deref().map(Arc::from);
-        Self { registry, loader, caller, subjects, failures: Arc::default() }
+        Self { registry, loader, caller, subjects, is_masked: [false; 2], failures: Arc::default() }
     }
 
     /// A key or a value in [`Notation::Standard`], after [`Decoder::load_schemas`]; `None` if it names no schema. With JSON
@@ -87,7 +98,16 @@ impl TopicDecoder {
                 Some(topic) => Arc::from(subject_of(&topic, part)),
                 None => Arc::clone(&self.subjects[part as usize]),
             };
-            Some((Key { caller: self.caller.clone(), subject, part: part as usize, id: frame.id }, frame))
+            Some((
+                Key {
+                    caller: self.caller.clone(),
+                    subject,
+                    part: part as usize,
+                    is_masked: self.is_masked[part as usize],
+                    id: frame.id,
+                },
+                frame,
+            ))
         })
     }
 
@@ -102,7 +122,12 @@ impl TopicDecoder {
     }
 
     async fn look_up(&self, key: Key) {
-        let entry = match in_time(self.loader.load(&self.registry, &key.subject, key.id)).await {
+        let loaded = if key.is_masked {
+            in_time(self.loader.load_unambiguous(&self.registry, &key.subject, key.id)).await
+        } else {
+            in_time(self.loader.load(&self.registry, &key.subject, key.id)).await
+        };
+        let entry = match loaded {
             Ok((schema, bytes)) => {
                 Entry { schema: Ok(Arc::new(schema)), bytes, expires: Instant::now() + SCHEMA_LIFETIME }
             }
