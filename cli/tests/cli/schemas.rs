@@ -407,3 +407,22 @@ fn a_partly_refused_import_gives_no_id_another_meaning() {
         assert_eq!(meaning(&target, id), meaning(&source, id));
     }
 }
+
+#[test]
+fn an_import_copies_aliases_and_the_versions_that_they_hide() {
+    let (source, target) = (Dev::start(&[]), Dev::start(&[]));
+    source.register("old-value", "avro", "\"int\"");
+    source.register(":.east:shop", "avro", "\"string\"");
+    for alias in ["old-value", "new-value"] {
+        source.set_alias(alias, ":.east:shop");
+    }
+    for expected in ["2 versions imported", "2 already present"] {
+        let output = target.run_with(&["registry", "import", "--from", source.registry_url()], b"");
+        assert!(output.status.success(), "{output:?}");
+        assert_has(&String::from_utf8_lossy(&output.stdout), expected);
+    }
+    for (subject, schema) in [("", "\"int\""), ("old-value", "\"string\""), ("new-value", "\"string\"")] {
+        let (_, found) = target.call_registry(&format!("GET /schemas/ids/1?subject={subject}"), &Value::Null);
+        assert_eq!(found["schema"], schema, "{subject}");
+    }
+}

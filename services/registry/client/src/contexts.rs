@@ -50,7 +50,7 @@ impl Place {
 }
 
 /// The subject that stands for the whole context of this one: `:.east:`, or the empty name for the default context.
-fn scope_of(subject: &str) -> String {
+pub(crate) fn scope_of(subject: &str) -> String {
     context_of(subject).map(|name| format!(":.{name}:")).unwrap_or_default()
 }
 

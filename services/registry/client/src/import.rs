@@ -9,11 +9,14 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::connection::{Registry, percent_encode, subject_segment};
+use crate::contexts::{alias_in, scope_of};
 use crate::error::{Error, if_found};
 use crate::subjects::{Reference, SubjectVersion, context_of};
 
 /// The texts of the source, which are in memory to be ordered: 500,000 schemas of 2 KB.
 const MAX_SOURCE_BYTES: usize = 1 << 30;
+/// Subjects in one response during the search for aliases. Their latest schemas may have 160 KB on average.
+const ALIAS_PAGE_SUBJECTS: usize = 50;
 const IMPORT_MODE: &str = "IMPORT";
 /// Exists for a moment: the API has no other way to mark an id as used.
 const PLACEHOLDER_SUBJECT: &str = "_deleted_id";
@@ -43,6 +46,8 @@ pub struct Snapshot {
     configs: Vec<(String, Value)>,
     /// For each context whose highest id is permanently deleted: one of its versions, and that id.
     deleted_ids: Vec<(SubjectVersion, i64)>,
+    /// Why aliases without versions may be missing from `subjects`.
+    alias_error: Option<Error>,
 }
 
 #[derive(Debug)]
@@ -61,9 +66,14 @@ fn path(resource: &str, subject: &str) -> String {
 
 impl Subject {
     async fn read(registry: &Registry, name: &str) -> Result<Self, Error> {
+        let config: Option<Value> = if_found(registry.get(&path("config", name)).await)?;
         // In this order, a version that is registered meanwhile does not look deleted.
-        let (stored, live) = (registry.stored_versions(name).await?, registry.versions(name).await?);
-        let config = if_found(registry.get(&path("config", name)).await)?;
+        let (stored, live) = if config.as_ref().and_then(alias_in).is_some() {
+            let numbers = |all: Vec<SubjectVersion>| all.iter().map(|one| one.version).collect::<Vec<_>>();
+            (numbers(registry.own_versions(name, true).await?), numbers(registry.own_versions(name, false).await?))
+        } else {
+            (registry.stored_versions(name).await?, registry.versions(name).await?)
+        };
         let mode: Option<Value> = if_found(registry.get(&path("mode", name)).await)?;
         Ok(Self { live, stored, config, mode: mode.and_then(|body| Some(body["mode"].as_str()?.to_owned())) })
     }
@@ -87,11 +97,12 @@ impl Snapshot {
             let path = path("config", &prefix);
             configs.extend(if_found(source.get(&path).await)?.map(|config| (path, config)));
         }
+        let alias_error = add_aliases(source, &mut names).await.err();
         let (mut subjects, mut queues, mut bytes) = (BTreeMap::new(), Vec::new(), 0);
         for name in names {
             let (subject, mut queue) = (Subject::read(source, &name).await?, VecDeque::new());
             for number in &subject.stored {
-                let version = SubjectVersion { subject: name.clone(), ..source.stored_version(&name, *number).await? };
+                let version = SubjectVersion { subject: name.clone(), ..source.own_version(&name, *number).await? };
                 bytes += version.definition.schema.len();
                 if bytes > MAX_SOURCE_BYTES {
                     return Err(Error::Invalid(
@@ -105,7 +116,7 @@ impl Snapshot {
         }
         let versions = order(queues);
         let deleted_ids = deleted_ids(source, &versions).await?;
-        Ok(Self { versions, subjects, configs, deleted_ids })
+        Ok(Self { versions, subjects, configs, deleted_ids, alias_error })
     }
 
     /// Adds what the target lacks, with the same ids and versions. Replaces no schema, and goes on after a refused one.
@@ -116,6 +127,7 @@ impl Snapshot {
     pub async fn import(&self, target: &Registry) -> Result<ImportReport, Error> {
         let report = ImportReport { subjects: self.subjects.len(), ..ImportReport::default() };
         let mut import = Import { target, opened: BTreeSet::new(), report };
+        import.report.failures.extend(self.alias_error.as_ref().map(|error| format!("aliases of the source: {error}")));
         let mut before = BTreeMap::new();
         for name in self.subjects.keys() {
             before.insert(name, Subject::read(target, name).await?);
@@ -131,6 +143,10 @@ impl Snapshot {
             let outcome = if let Some(missing) = missing {
                 // The target may have another schema there, which would change the meaning of this id.
                 Err(Error::Invalid(format!("it refers to {}, which is not imported", describe(missing))))
+            } else if found.config.as_ref().and_then(alias_in).is_some() && (!is_stored || (is_live && !is_wanted)) {
+                Err(Error::Invalid(
+                    "the subject is an alias in the target, which would change another subject".to_owned(),
+                ))
             } else if !is_stored {
                 import.add(version).await
             } else if is_wanted && !is_live {
@@ -167,6 +183,25 @@ impl Snapshot {
     }
 }
 
+/// Adds the aliases of these subjects, which `/subjects` lists only if they have versions of their own. Without its
+/// alias, the ids in a topic could be resolved in another context.
+async fn add_aliases(source: &Registry, names: &mut BTreeSet<String>) -> Result<(), Error> {
+    let query = format!("aliases=true&latestOnly=true&deleted=true&subjectPrefix=:*:&limit={ALIAS_PAGE_SUBJECTS}");
+    for offset in (0..names.len()).step_by(ALIAS_PAGE_SUBJECTS) {
+        let page = match source.get::<Vec<Value>>(&format!("/schemas?{query}&offset={offset}")).await {
+            // A registry that does not know the request has no aliases.
+            Err(Error::Refused { status: 400 | 404 | 405 | 422, .. }) => break,
+            page => page?,
+        };
+        let aliases = page.iter().filter_map(|version| version["aliases"].as_array()).flatten();
+        names.extend(aliases.filter_map(Value::as_str).map(str::to_owned));
+        if page.len() != ALIAS_PAGE_SUBJECTS {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Merges the versions of the subjects. Ids give no order: a schema may be older than the version that it refers to.
 fn order(mut queues: Vec<VecDeque<SubjectVersion>>) -> Vec<SubjectVersion> {
     let mut waiting: BTreeSet<_> = queues.iter().flatten().map(|one| (one.subject.clone(), one.version)).collect();
@@ -193,7 +228,9 @@ fn order(mut queues: Vec<VecDeque<SubjectVersion>>) -> Vec<SubjectVersion> {
 
 /// The highest id that the context of a version has ever had, if the registry tells it.
 async fn max_id(registry: &Registry, version: &SubjectVersion) -> Result<Option<i64>, Error> {
-    let path = format!("/schemas/ids/{}?fetchMaxId=true&subject={}", version.id, percent_encode(&version.subject));
+    // The subject itself could lead to another context.
+    let path =
+        format!("/schemas/ids/{}?fetchMaxId=true&subject={}", version.id, percent_encode(&scope_of(&version.subject)));
     Ok(if_found(registry.get::<Value>(&path).await)?.and_then(|body| body["maxId"].as_i64()))
 }
 
@@ -217,8 +254,7 @@ async fn deleted_ids(source: &Registry, versions: &[SubjectVersion]) -> Result<V
 
 /// Lets the ids in the context of `version` continue behind `id`, which old records may still have.
 async fn reserve_id(target: &Registry, version: &SubjectVersion, id: i64) -> Result<(), Error> {
-    let subject =
-        context_of(&version.subject).map(|name| format!(":.{name}:")).unwrap_or_default() + PLACEHOLDER_SUBJECT;
+    let subject = scope_of(&version.subject) + PLACEHOLDER_SUBJECT;
     if max_id(target, version).await? < Some(id) && !has_id(target, context_of(&version.subject), id).await? {
         set_mode(target, &subject, Some(IMPORT_MODE)).await?;
         let schema = json!({"type": "fixed", "name": format!("DeletedId{id}"), "size": 0});
@@ -288,7 +324,7 @@ impl Import<'_> {
     }
 
     async fn read_with_same_id(&self, version: &SubjectVersion) -> Result<SubjectVersion, Error> {
-        let found = self.target.stored_version(&version.subject, version.version).await?;
+        let found = self.target.own_version(&version.subject, version.version).await?;
         if found.id != version.id {
             return Err(Error::Invalid(format!("the target has this version with id {}", found.id)));
         }
