@@ -70,6 +70,10 @@ impl SchemaIndex {
         self.ids.range((subject, id, i32::MIN)..=(subject, id, i32::MAX)).next().is_some()
     }
 
+    pub(super) fn version_count(&self) -> usize {
+        self.versions.len()
+    }
+
     /// Fails if an unknown id may be registered nevertheless.
     pub(crate) fn check_complete(&self) -> Result<(), String> {
         if self.has_dropped_versions { Err(format!("_schemas has more than {MAX_VERSIONS} versions")) } else { Ok(()) }

@@ -34,6 +34,9 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 const CREATION_WAIT: Duration = Duration::from_millis(500);
 /// An index that was full is rebuilt this often, since deletions and compaction may have made room.
 const FULL_INDEX_AGE: Duration = Duration::from_mins(10);
+/// How long a recreated topic with fewer versions than before counts as being restored. Copying it takes seconds, but a
+/// person may have to find the backup first.
+const RESTORE_TIMEOUT: Duration = Duration::from_hours(1);
 /// Some milliseconds of parsing. A larger batch is read as a whole.
 const READ_BYTES: i32 = 1 << 20;
 
@@ -46,16 +49,16 @@ pub(super) async fn run(schemas: Arc<SchemaValidation>) {
         }
         let (started, image) = (Instant::now(), schemas.replicas.image());
         let is_validated = || image.topics().any(|topic| TopicSettings::validates_schemas(&topic.overrides));
-        let exists = image.topic(TOPIC).is_some();
-        let result = if exists && (is_requested || is_validated()) {
-            read_to_end(&schemas, &image, &mut position).await
-        } else {
+        if !is_requested && !is_validated() {
             position = None;
             replace_index(&schemas, SchemaIndex::default());
-            if !is_requested {
-                continue;
-            }
-            Ok(())
+            continue;
+        }
+        let result = match image.topic(TOPIC) {
+            Some(_) => read_to_end(&schemas, &image, &mut position).await,
+            // The topic may be about to be restored, or the metadata may be old. The known ids therefore stay valid.
+            None if is_requested => Err("_schemas does not exist".to_owned()),
+            None => continue,
         };
         if let Err(error) = &result {
             schemas.metrics.schema_read_failures.inc();
@@ -79,6 +82,27 @@ struct Position {
     leader: Leader,
     next_offset: Offset,
     built_at: Instant,
+    restore: Option<Restore>,
+}
+
+/// `_schemas` was deleted and created again, and its records may still be on their way.
+#[derive(Clone, Copy)]
+struct Restore {
+    /// The number of versions in the deleted topic.
+    versions: usize,
+    begun: Instant,
+}
+
+impl Position {
+    /// The start of a new index. `versions` is the size of the index at `old`.
+    fn start(leader: Leader, old: Option<Self>, versions: usize) -> Self {
+        let mut restore = old.and_then(|old| old.restore);
+        if old.is_some_and(|old| old.leader.topic != leader.topic) {
+            let versions = restore.map_or(versions, |earlier| earlier.versions);
+            restore = Some(Restore { versions, begun: Instant::now() });
+        }
+        Self { leader, next_offset: 0, built_at: Instant::now(), restore }
+    }
 }
 
 async fn read_to_end(
@@ -89,12 +113,16 @@ async fn read_to_end(
     let leader = Leader::of(image)?;
     // Unlike a fetch, this fails until a new leader knows all that its predecessor has committed.
     let end = leader.list_offset(schemas, OffsetSpec::Latest).await?;
+    if end == 0 {
+        // As with a missing topic, the known ids stay valid.
+        return Err("_schemas is empty".to_owned());
+    }
     let is_complete = schemas.index().check_complete().is_ok();
     // After an unclean election the log may have other records at the same offsets.
     let kept = position.filter(|old| old.leader == leader && (is_complete || old.built_at.elapsed() < FULL_INDEX_AGE));
     // The old index answers until the new one is complete.
     let mut rebuilt = kept.is_none().then(SchemaIndex::default);
-    let mut reached = kept.unwrap_or(Position { leader, next_offset: 0, built_at: Instant::now() });
+    let mut reached = kept.unwrap_or_else(|| Position::start(leader, *position, schemas.index().version_count()));
     if reached.next_offset < end {
         reached.next_offset = reached.next_offset.max(leader.list_offset(schemas, OffsetSpec::Earliest).await?);
     }
@@ -116,7 +144,13 @@ async fn read_to_end(
     if let Some(index) = rebuilt {
         replace_index(schemas, index);
     }
+    let versions = schemas.index().version_count();
+    reached.restore =
+        reached.restore.filter(|restore| versions < restore.versions && restore.begun.elapsed() < RESTORE_TIMEOUT);
     *position = Some(reached);
+    if let Some(restore) = reached.restore {
+        return Err(format!("_schemas was created again, and contains {versions} of {} versions", restore.versions));
+    }
     schemas.index().check_complete()
 }
 

@@ -84,7 +84,8 @@ fn a_topic_takes_only_its_own_schemas_also_without_a_registry() -> Result<()> {
     let bootstrap = broker.bootstrap();
     native::create_topic(&bootstrap, "orders", 1, &[VALUES])?;
     let writer = Writer::new(&bootstrap, ("enable.idempotence", "true"))?;
-    writer.expect(order(&framed(1)), Some(InvalidRecord)).context("before _schemas exists")?;
+    let impatient = Writer::new(&bootstrap, ("retries", "0"))?;
+    impatient.expect(order(&framed(1)), Some(NotEnoughReplicas)).context("before _schemas exists")?;
 
     let mut registry = RegistryProcess::start(&["-b", &bootstrap])?;
     let register = |subject, schema| registry.api.register(subject, "AVRO", schema);
@@ -103,7 +104,7 @@ fn a_topic_takes_only_its_own_schemas_also_without_a_registry() -> Result<()> {
         writer.expect(order(b"\x02x").headers(headers), None)
     };
     check(&writer)?;
-    assert_eq!(broker.metric("odradek_schema_validation_refusals_total")? as i64, 3);
+    assert_eq!(broker.metric("odradek_schema_validation_refusals_total")? as i64, 2);
 
     registry.process.kill();
     broker.terminate()?;
@@ -153,8 +154,13 @@ fn all_brokers_follow_the_leader_of_the_schemas() -> Result<()> {
     expect(remote, 7, None)?;
 
     native::delete_topic(&bootstrap, "_schemas")?;
+    eventually(TIMEOUT, || expect(remote, 99, Some(NotEnoughReplicas))).context("without _schemas")?;
+    expect(remote, 2, None)?;
     native::create_topic(&bootstrap, "_schemas", 1, &[COMPACTED])?;
-    store(&Writer::new(&bootstrap, ("acks", "all"))?, 1, Some(99))?;
+    let registry = Writer::new(&bootstrap, ("acks", "all"))?;
+    store(&registry, 1, Some(99))?;
     eventually(TIMEOUT, || expect(remote, 99, None)).context("after _schemas was created again")?;
+    expect(remote, 2, Some(NotEnoughReplicas)).context("while _schemas has fewer versions than before")?;
+    (2..=6).try_for_each(|version| store(&registry, version, Some(100 + version)))?;
     expect(remote, 2, Some(InvalidRecord))
 }
