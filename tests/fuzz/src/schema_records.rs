@@ -72,7 +72,9 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
 }
 
 fn compare_ids(store: &Store, index: &SchemaIndex) {
-    let versions = store.schemas("a-value", Deleted::Include, false);
+    let own = odradek_registry::Subject::parse("a-value").expect("a valid name");
+    let (target, mut versions) = (store.resolve_alias(&own), store.schemas(":*:", Deleted::Include, false));
+    versions.retain(|version| version.subject == own || version.subject.name() == target.name());
     for id in [1, 2, 3, 11, 12, 13] {
         let is_registered = versions.iter().any(|version| version.id == id);
         assert_eq!(index.contains("a", RecordPart::Value, SchemaId::Number(id)), is_registered, "id {id}");

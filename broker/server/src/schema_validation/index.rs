@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The ids of the subjects `TOPIC-key` and `TOPIC-value`, from the records of `_schemas`. The fuzz target
-//! `schema_records` compares this replay with the registry's.
+//! The ids of all subjects, and the aliases that a topic's subjects may have, from the records of `_schemas`.
+//! The fuzz target `schema_records` compares this replay with the registry's.
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -9,8 +9,11 @@ use odradek_model::Offset;
 use odradek_records::{RecordPart, SchemaId};
 use serde::Deserialize;
 
-/// A version takes up to 220 bytes in half-full trees: 22 MB, and twice that while the index is rebuilt.
+/// A version takes up to 270 bytes in half-full trees: 27 MB, and twice that while the index is rebuilt. An alias is
+/// smaller, and counts as a version.
 const MAX_VERSIONS: usize = 100_000;
+/// In place of the hash of a context.
+const DEFAULT_CONTEXT: u64 = 0;
 
 /// The fields of a key or value in `_schemas` that a broker needs.
 #[derive(Deserialize)]
@@ -22,6 +25,7 @@ struct Fields {
     /// The GUID in base64.
     md5: Option<String>,
     deleted: Option<bool>,
+    alias: Option<String>,
     /// The offset that a writer of Redpanda has expected.
     seq: Option<Offset>,
 }
@@ -51,27 +55,42 @@ struct Version {
     is_soft_deleted: bool,
 }
 
-/// A subject is kept as a hash with a random key, so that the length of its name takes no memory.
+/// A subject is kept as hashes with a random key, so that the length of its name takes no memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Subject {
+    context: u64,
+    name: u64,
+}
+
+/// Answers whether a topic accepts a schema id.
 #[derive(Debug, Default)]
 pub struct SchemaIndex {
     hasher: RandomState,
-    versions: BTreeMap<(u64, i32), Version>,
-    /// Subject, id and version: several versions of a subject can have one id.
-    ids: BTreeSet<(u64, SchemaId, i32)>,
+    versions: BTreeMap<(Subject, i32), Version>,
+    /// Name, id, context and version: several versions of a subject can have one id.
+    ids: BTreeSet<(u64, SchemaId, u64, i32)>,
+    /// The targets of the aliases in the default context, by name.
+    aliases: BTreeMap<u64, Subject>,
     has_dropped_versions: bool,
     /// The highest `seq` so far.
     redpanda_sequence: Option<Offset>,
 }
 
 impl SchemaIndex {
-    /// Whether the schema is a version of the topic's subject, also a soft-deleted one.
+    /// Whether the schema is a version, even a soft-deleted one, of the topic's subject or of the target of its alias. As
+    /// in the registry, a target without a context also stands for the subjects of that name in other contexts.
     pub fn contains(&self, topic: &str, part: RecordPart, id: SchemaId) -> bool {
-        let subject = self.hasher.hash_one((topic, part.name()));
-        self.ids.range((subject, id, i32::MIN)..=(subject, id, i32::MAX)).next().is_some()
+        let has_id = |name: u64, first_context: u64, last_context: u64| {
+            self.ids.range((name, id, first_context, i32::MIN)..=(name, id, last_context, i32::MAX)).next().is_some()
+        };
+        let own = self.hasher.hash_one((topic, part.name()));
+        let Some(&Subject { context, name }) = self.aliases.get(&own) else { return has_id(own, 0, u64::MAX) };
+        has_id(name, context, if context == DEFAULT_CONTEXT { u64::MAX } else { context })
+            || has_id(own, DEFAULT_CONTEXT, DEFAULT_CONTEXT)
     }
 
     pub(super) fn version_count(&self) -> usize {
-        self.versions.len()
+        self.versions.len() + self.aliases.len()
     }
 
     /// Fails if an unknown id may be registered nevertheless.
@@ -88,50 +107,72 @@ impl SchemaIndex {
             }
             self.redpanda_sequence = self.redpanda_sequence.max(key.seq);
         }
-        let subject = match key.subject.as_deref().map(|subject| subject.rsplit_once('-')) {
-            None => None,
-            // A subject of another context begins with a colon.
-            Some(Some(name @ (topic, "key" | "value"))) if !topic.starts_with(':') => Some(self.hasher.hash_one(name)),
-            Some(_) => return,
-        };
-        match (key.keytype.as_deref(), subject, key.version, value) {
-            (Some("SCHEMA"), Some(subject), Some(version), None) => self.remove(subject, version),
-            (Some("SCHEMA"), Some(subject), Some(version), Some(value)) if value.id.is_some() => {
+        let (subject, is_context) = self.parse_subject(key.subject.as_deref().unwrap_or_default());
+        match (key.keytype.as_deref(), key.version, value) {
+            (Some("SCHEMA"), Some(version), None) => self.remove(subject, version),
+            (Some("SCHEMA"), Some(version), Some(value)) if value.id.is_some() => {
                 self.remove(subject, version);
                 self.insert(subject, version, value);
             }
-            (Some("DELETE_SUBJECT"), Some(subject), _, Some(Fields { version: Some(last), .. })) => {
+            (Some("DELETE_SUBJECT"), _, Some(Fields { version: Some(last), .. })) => {
                 for (_, version) in self.versions.range_mut((subject, i32::MIN)..=(subject, last)) {
                     version.is_soft_deleted = true;
                 }
             }
             // Precedes an import, which may give the ids of soft-deleted versions to other schemas.
-            (Some("CLEAR_SUBJECT"), _, _, Some(_)) => {
-                let all =
-                    self.versions.range((subject.unwrap_or(0), i32::MIN)..=(subject.unwrap_or(u64::MAX), i32::MAX));
+            (Some("CLEAR_SUBJECT"), _, Some(_)) => {
+                let names = if is_context { [0, u64::MAX] } else { [subject.name; 2] };
+                let [first, last] = names.map(|name| Subject { name, ..subject });
+                let all = self.versions.range((first, i32::MIN)..=(last, i32::MAX));
                 let cleared: Vec<_> = all.filter(|(_, version)| version.is_soft_deleted).map(|(key, _)| *key).collect();
                 for (subject, version) in cleared {
                     self.remove(subject, version);
                 }
             }
+            (Some("CONFIG"), _, value) if subject.context == DEFAULT_CONTEXT => {
+                self.set_alias(subject.name, value.and_then(|value| value.alias));
+            }
             _ => {}
         }
     }
 
-    fn insert(&mut self, subject: u64, version: i32, value: Fields) {
-        if self.versions.len() >= MAX_VERSIONS {
+    /// Parses `NAME` or `:.CONTEXT:NAME`. Also returns whether the name is empty, which stands for the whole context.
+    fn parse_subject(&self, text: &str) -> (Subject, bool) {
+        let (context, name) =
+            text.strip_prefix(":.").map_or(("", text), |rest| rest.split_once(':').unwrap_or((rest, "")));
+        let subject = Subject {
+            context: if context.is_empty() { DEFAULT_CONTEXT } else { self.hasher.hash_one(context) },
+            // In two parts, so that a Produce request need not build the name.
+            name: name.rsplit_once('-').map_or_else(|| self.hasher.hash_one(name), |parts| self.hasher.hash_one(parts)),
+        };
+        (subject, name.is_empty())
+    }
+
+    fn set_alias(&mut self, name: u64, target: Option<String>) {
+        self.aliases.remove(&name);
+        let Some(target) = target.filter(|target| !target.is_empty()) else { return };
+        if self.version_count() >= MAX_VERSIONS {
+            self.has_dropped_versions = true;
+            return;
+        }
+        let (target, _) = self.parse_subject(&target);
+        self.aliases.insert(name, target);
+    }
+
+    fn insert(&mut self, subject: Subject, version: i32, value: Fields) {
+        if self.version_count() >= MAX_VERSIONS {
             self.has_dropped_versions = true;
             return;
         }
         let guid = value.md5.and_then(|md5| BASE64_STANDARD.decode(md5).ok()?.try_into().ok());
         let ids = [value.id.map(SchemaId::Number), guid.map(SchemaId::Guid)];
-        self.ids.extend(ids.into_iter().flatten().map(|id| (subject, id, version)));
+        self.ids.extend(ids.into_iter().flatten().map(|id| (subject.name, id, subject.context, version)));
         self.versions.insert((subject, version), Version { ids, is_soft_deleted: value.deleted == Some(true) });
     }
 
-    fn remove(&mut self, subject: u64, version: i32) {
+    fn remove(&mut self, subject: Subject, version: i32) {
         for id in self.versions.remove(&(subject, version)).into_iter().flat_map(|removed| removed.ids).flatten() {
-            self.ids.remove(&(subject, id, version));
+            self.ids.remove(&(subject.name, id, subject.context, version));
         }
     }
 }
@@ -162,6 +203,25 @@ mod tests {
         assert!(!has(&index, 7) && has(&index, 8));
         apply(&mut index, "SCHEMA", 3, Some(""));
         assert!(!has(&index, 8));
+    }
+
+    #[test]
+    fn a_topic_accepts_the_ids_that_its_readers_find_through_contexts_and_aliases() {
+        let mut index = SchemaIndex::default();
+        for (subject, id) in ["a-b-value", ":.east:a-b-value", "shop", ":.east:shop"].into_iter().zip(1..) {
+            let key = format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1}}"#);
+            let value = format!(r#"{{"id":{id}}}"#);
+            index.apply(SchemaRecord::parse(0, Some(key.as_bytes()), Some(value.as_bytes())).unwrap());
+        }
+        for (config, expected) in [
+            (Some(r#"{"alias":":.east:shop"}"#), [true, false, false, true]),
+            (Some(r#"{"alias":""}"#), [true, true, false, false]),
+            (Some(r#"{"alias":"shop"}"#), [true, false, true, true]),
+            (None, [true, true, false, false]),
+        ] {
+            apply(&mut index, "CONFIG", 0, config);
+            assert_eq!([1, 2, 3, 4].map(|id| has(&index, id)), expected, "{config:?}");
+        }
     }
 
     #[test]
