@@ -18,6 +18,7 @@ use kube::{Resource, ResourceExt};
 use odradek_crds::User;
 use odradek_plan::cluster::build::{self, ServiceObjects};
 use odradek_plan::cluster::http_service::{HttpService, ServiceKind, ServiceListeners, condition};
+use odradek_plan::cluster::pod::is_ready;
 use odradek_plan::cluster::service_step::{self, Step};
 use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::conditions::NewCondition;
@@ -27,11 +28,14 @@ use serde::de::DeserializeOwned;
 
 use super::deletion::delete;
 use super::objects::Writer;
+use super::startup::get_from_pod;
 use crate::apply::{ApplyError, phase_failure};
 use crate::calls::{CallError, with_timeout};
 
 /// Maximum number of pods that are read to explain why a service is not ready. There are up to 17, beside evicted ones.
 const MAX_PODS: u32 = 40;
+/// Maximum size of the metrics of a registry: 50 routes with 80 series of 128 bytes each.
+const MAX_METRICS_BYTES: usize = 512 << 10;
 
 impl Writer<'_> {
     /// Brings the services in line with the spec. Returns the conditions of those that exist.
@@ -106,6 +110,9 @@ impl Writer<'_> {
         if available.is_some() || !kind.is_replicated() {
             Box::pin(self.delete_unused(kind, Some(&objects), service.has_tls)).await?;
         }
+        if kind == ServiceKind::SchemaRegistry && problem.is_none() && available.is_some() {
+            problem = Box::pin(self.check_registry_topic()).await?;
+        }
         match problem.or(available) {
             Some(condition) => Ok(condition),
             None => Ok(self.explain_unavailable(service, &live).await?),
@@ -149,10 +156,27 @@ impl Writer<'_> {
                 return Ok(missing);
             }
         }
+        Ok(condition::of_unavailable(service, live, &self.list_service_pods(kind).await?))
+    }
+
+    /// A registry that has lost its topic stays ready, because its memory may hold the last copy of the schemas that
+    /// consumers need. Only an instance that ran before the loss knows about it, so this asks the oldest one.
+    async fn check_registry_topic(&self) -> Result<Option<NewCondition>, CallError> {
+        let pods = self.list_service_pods(ServiceKind::SchemaRegistry).await?;
+        let serving = pods.into_iter().filter(|pod| is_ready(pod) && pod.metadata.deletion_timestamp.is_none());
+        let address = serving.min_by_key(ResourceExt::creation_timestamp).and_then(|pod| pod.status?.pod_ip);
+        let metrics = match address {
+            Some(address) => get_from_pod(&address, "/metrics", MAX_METRICS_BYTES).await,
+            None => None,
+        };
+        Ok(condition::of_registry_topic(self.cluster, metrics.as_deref()))
+    }
+
+    async fn list_service_pods(&self, kind: ServiceKind) -> Result<Vec<Pod>, CallError> {
         let selector = format!("{}={}", kind.label(), self.valid.name);
         let (pods, params) = (self.api::<Pod>(), ListParams::default().labels(&selector).limit(MAX_PODS));
         let pods = with_timeout(format!("list the pods of the {}", kind.title()), pods.list(&params)).await?;
-        Ok(condition::of_unavailable(service, live, &pods.items))
+        Ok(pods.items)
     }
 
     /// Garbage collection deletes the pods and the User's Secret. The Service is last, since it shows that others may be left.

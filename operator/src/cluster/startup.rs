@@ -27,15 +27,16 @@ pub(super) async fn read_progress(observed: &ObservedCluster) -> BTreeMap<i32, S
     let starting = observed.pods.iter().filter(|(_, pod)| is_starting(pod));
     let addresses = starting.filter_map(|(id, pod)| Some((*id, pod.status.as_ref()?.pod_ip.clone()?)));
     let questions = addresses.take(MAX_BROKERS).map(|(id, address)| async move {
-        let body = get_startup(&address).await?;
+        let body = get_from_pod(&address, "/startupz", MAX_ANSWER).await?;
         Some((id, describe_startup(&body)?))
     });
     join_all(questions).await.into_iter().flatten().collect()
 }
 
-async fn get_startup(pod_ip: &str) -> Option<String> {
+/// The body of a response on the port for probes and metrics, whatever its status.
+pub(super) async fn get_from_pod(pod_ip: &str, path: &str, max_bytes: usize) -> Option<String> {
     let address = SocketAddr::new(pod_ip.parse().ok()?, u16::try_from(names::HTTP_PORT).ok()?);
-    let request = Request::get(format!("http://{address}/startupz")).body(Bytes::new()).ok()?;
-    let answer = HttpClient::direct(None, ANSWER_TIMEOUT).send(request, MAX_ANSWER).await.ok()?;
+    let request = Request::get(format!("http://{address}{path}")).body(Bytes::new()).ok()?;
+    let answer = HttpClient::direct(None, ANSWER_TIMEOUT).send(request, max_bytes).await.ok()?;
     Some(String::from_utf8_lossy(answer.body()).into_owned())
 }

@@ -143,3 +143,20 @@ fn the_condition_names_the_instance_that_fails() {
     let expected = "False/PodNotReady: 1 of 2 instances are ready; pod old is Unschedulable: no node";
     assert_eq!(text(&condition::of_unavailable(&service, &live, &pods)), expected);
 }
+
+#[test]
+fn a_registry_that_cannot_use_its_topic_is_not_ready_until_it_says_otherwise() {
+    let mut cluster = running(&[SCRAM], "schemaRegistry: {}");
+    let [good, failed] = [0, 1]
+        .map(|value| format!("# HELP odradek_registry_store_failed 1 if\nodradek_registry_store_failed {value}\n"));
+    assert_eq!(condition::of_registry_topic(&cluster, None), None);
+    let reported = condition::of_registry_topic(&cluster, Some(&failed)).unwrap();
+    assert!(text(&reported).starts_with("False/TopicUnusable"));
+
+    cluster.status.as_mut().unwrap().conditions = yaml(
+        "[{type: SchemaRegistryReady, status: 'False', reason: TopicUnusable, message: lost,
+           lastTransitionTime: '2026-01-01T00:00:00Z'}]",
+    );
+    assert_eq!(condition::of_registry_topic(&cluster, None), Some(reported));
+    assert_eq!(condition::of_registry_topic(&cluster, Some(&good)), None);
+}

@@ -56,7 +56,12 @@ pub(super) fn of_service(
         let clients = valid.http_services.keys().copied().filter(is_client);
         from.extend(clients.map(|client| pods(service_selector(valid, client))));
     }
-    let ports = vec![(kind.port(), from), (names::HTTP_PORT, peers(&valid.metrics_peers))];
+    let mut http = peers(&valid.metrics_peers);
+    if !http.is_empty() && kind == ServiceKind::SchemaRegistry {
+        // The operator asks the registry whether it can use its topic.
+        http.push(operator(&valid.operator_namespace));
+    }
+    let ports = vec![(kind.port(), from), (names::HTTP_PORT, http)];
     policy(metadata, service_selector(valid, kind), ports)
 }
 

@@ -4,8 +4,8 @@
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube_core::ResourceExt;
-use odradek_crds::User;
 use odradek_crds::user::SecretKeyRef;
+use odradek_crds::{Cluster, User};
 
 use super::{HttpService, SecretFile, ServiceKind};
 use crate::cluster::pod;
@@ -18,6 +18,7 @@ pub const STARTING: &str = "Starting";
 pub(in crate::cluster) const PAUSED: &str = "Paused";
 pub(in crate::cluster) const WAITING_FOR_BROKERS: &str = "WaitingForBrokers";
 const WAITING_FOR_USER: &str = "WaitingForUser";
+const TOPIC_UNUSABLE: &str = "TopicUnusable";
 
 /// Whether conditions of this type belong to a service.
 pub fn is_of_service(type_: &str) -> bool {
@@ -76,6 +77,20 @@ pub fn of_available(service: &HttpService, live: &Deployment) -> Option<NewCondi
     let counts = [status.replicas, status.updated_replicas, status.available_replicas];
     (counts == [Some(service.replicas); 3])
         .then(|| new_condition(service.kind.condition(), true, "Available", service.usage.clone()))
+}
+
+/// The condition of a schema registry whose pods are ready, but reject all writes until a person repairs its topic.
+/// `metrics` is the response of an instance. Without one, the last result stays.
+pub fn of_registry_topic(cluster: &Cluster, metrics: Option<&str>) -> Option<NewCondition> {
+    let kind = ServiceKind::SchemaRegistry;
+    let previous = cluster.status.as_ref().and_then(|status| conditions::find(&status.conditions, kind.condition()));
+    let is_unusable = match metrics {
+        Some(text) => text.lines().any(|line| line == "odradek_registry_store_failed 1"),
+        None => previous.is_some_and(|previous| previous.reason == TOPIC_UNUSABLE),
+    };
+    let message = "the registry cannot use the topic _schemas, so it serves only the schemas in its memory and rejects new \
+                   ones; its log says why. If the topic has lost records, restore them before you restart the pods";
+    is_unusable.then(|| not_ready(kind, TOPIC_UNUSABLE, message))
 }
 
 /// The condition if the source of a file is missing, of which the status of a pod says nothing; `None` if it exists.
