@@ -50,6 +50,7 @@ use rest_proxy::RestProxyOptions;
 use security::SecurityOptions;
 
 use crate::connection::read_config;
+use crate::connection::registry::own_registry;
 use crate::output::{Output, UsageError};
 use crate::runtime;
 
@@ -120,7 +121,7 @@ enum DevCommand {
 
 #[derive(Debug, Args)]
 struct Options {
-    /// Run a demo shop: live orders, a compacted topic, a queue with dead letters, and groups that keep up, are stuck or have stopped.
+    /// Run a demo shop: live orders, a compacted topic, Avro records, a queue with dead letters, and groups that keep up, are stuck or have stopped.
     #[arg(long, conflicts_with_all = ["files", "data_dir"])]
     demo: bool,
     /// Number of brokers; by default 1, or the number in the Cluster resource of --file.
@@ -292,6 +293,7 @@ async fn serve(
     let registry =
         start_service("schema registry", registry, |bound| Registry::start(bound, &plan, clients, resources));
     let schemas = registry.as_ref();
+    Box::pin(populate_registry(options, &plan, properties.as_deref(), schemas)).await;
     let console = start_service("console", console, |bound| Console::start(bound, &plan, clients, resources, schemas));
     let proxy = start_service("REST proxy", proxy, |bound| bound.start(&plan, clients, resources, schemas));
     let ready = Ready {
@@ -371,11 +373,26 @@ async fn populate(
     if !options.demo {
         return Ok(None);
     }
-    let config = match properties {
-        Some(path) => read_config(path)?,
-        None => ClientConfig::plaintext(plan.brokers.iter().map(|broker| broker.advertised.clone()).collect()),
+    Demo::prepare(demo_config(plan, properties)?).await.map(Some).context("cannot start the demo")
+}
+
+/// Adds the part of the demo that needs the registry. Only reports a failure, as [`start_service`] does.
+async fn populate_registry(options: &Options, plan: &Plan, properties: Option<&Path>, registry: Option<&Registry>) {
+    let Some(registry) = registry.filter(|_| options.demo) else { return };
+    let written = async {
+        let client = own_registry(&registry.url, properties)?;
+        Box::pin(demo::write_reviews(demo_config(plan, properties)?, &client)).await
     };
-    Demo::prepare(config).await.map(Some).context("cannot start the demo")
+    if let Err(error) = written.await {
+        files::print(&format!("no reviews in the demo: {error:#}"));
+    }
+}
+
+fn demo_config(plan: &Plan, properties: Option<&Path>) -> anyhow::Result<ClientConfig> {
+    match properties {
+        Some(path) => read_config(path),
+        None => Ok(ClientConfig::plaintext(plan.brokers.iter().map(|broker| broker.advertised.clone()).collect())),
+    }
 }
 
 /// The exit code after a signal before the command of `--exec` was started.

@@ -3,6 +3,7 @@
 //!
 //! The demo is an ordinary client, and keeps running when brokers are killed and restarted.
 mod mailer;
+mod reviews;
 mod shop;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use odradek_model::{TopicName, TopicPartition};
 use tokio::time::sleep;
 
 use mailer::Mailer;
+pub(super) use reviews::write_reviews;
 
 const PARTITIONS: i32 = 3;
 /// Orders of the hour before the start: about 400 KB.

@@ -69,3 +69,17 @@ pub(super) fn emails(timestamp: i64) -> Vec<NewRecord> {
     };
     CUSTOMERS.into_iter().map(email).collect()
 }
+
+/// A review by each customer, as JSON that still has to be encoded.
+pub(super) fn reviews(timestamp: i64, has_comments: bool) -> Vec<NewRecord> {
+    const COMMENTS: [&str; 5] =
+        ["Arrived broken", "Took three weeks", "Does its job", "Good value", "I use it every day"];
+    let review = |(index, (name, _)): (usize, (&'static str, &str))| {
+        let number = index + usize::from(has_comments);
+        let (product, stars) = (PRODUCTS[number % PRODUCTS.len()].0, 1 + number % COMMENTS.len());
+        let comment = if has_comments { format!(r#","comment":"{}""#, COMMENTS[stars - 1]) } else { String::new() };
+        let value = format!(r#"{{"customer":"{name}","product":"{product}","stars":{stars}{comment}}}"#);
+        NewRecord { key: Some(name.into()), value: Some(value.into()), headers: Vec::new(), timestamp }
+    };
+    CUSTOMERS.into_iter().enumerate().map(review).collect()
+}

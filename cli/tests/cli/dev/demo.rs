@@ -13,6 +13,8 @@ fn the_shop_is_there_when_the_cluster_is_ready_and_goes_on_after_a_restart() {
     let console = Console::of(&dev);
     let cancelled = dev.ok(&["consume", "orders", "-e", "--filter", "value.status=CANCELLED value.total>500"]);
     assert!(cancelled.lines().count() > 5, "{cancelled}");
+    let reviews = dev.records("reviews", &["--filter", "value.customer=franz"]);
+    assert_eq!(reviews.iter().map(|review| review["valueSchema"]["id"].clone()).collect::<Vec<_>>(), [1, 2]);
     wait_until("the summary", || console.get("/topics/customers", NOTHING).body.contains("compacted"));
     assert!(!console.get("/", NOTHING).body.contains("No topics yet"));
     wait_until("the dead letters", || dev.json(&["queue", "describe", "mailers"])["deadLetters"] == 3);
