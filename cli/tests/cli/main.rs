@@ -19,6 +19,7 @@ mod guards;
 mod help;
 mod http;
 mod http_server;
+mod hung_broker;
 mod lag;
 mod login;
 mod options;

@@ -2,9 +2,13 @@
 //! Connections to the brokers of a cluster: sends a request to any broker, to a given one, or to the coordinator of a
 //! group or of a transactional id.
 
+mod failover;
 mod short_calls;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +36,9 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// have 5 minutes (`max.poll.interval.ms`).
 pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(310);
 
+/// Keeps a large future that is rarely needed out of the futures of all callers.
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 /// A client of one cluster. Has at most one connection to each address; each request has a timeout.
 #[derive(Debug)]
 pub struct Client {
@@ -41,6 +48,8 @@ pub struct Client {
     brokers: BTreeMap<i32, String>,
     /// Idle connections by address.
     connections: BTreeMap<String, Connection>,
+    /// Addresses whose last request has not been answered: it has failed, was cancelled, or is still running.
+    unanswered: BTreeSet<String>,
     /// The group or transactional id that was used last, and the broker that coordinates it.
     coordinator: Option<(Coordinated, i32)>,
     isolation: Isolation,
@@ -104,8 +113,12 @@ impl Route {
     async fn connect(&mut self) -> Result<Connection, Error> {
         match self.connection.take() {
             Some(connection) => Ok(connection),
-            None => Connection::open(&self.address, &self.config, self.options.clone()).await,
+            None => self.new_connection().await,
         }
+    }
+
+    fn new_connection(&self) -> BoxFuture<'_, Result<Connection, Error>> {
+        Box::pin(Connection::open(&self.address, &self.config, self.options.clone()))
     }
 
     /// Returns the address, the connection, and the version of an API to use on it.
@@ -138,7 +151,16 @@ impl Client {
         // Each call has its own timeout, see `Route::call`.
         let options = ClientOptions { request_timeout: JOIN_TIMEOUT, ..ClientOptions::default() };
         let (config, isolation, memory) = (Arc::new(config), Isolation::default(), RecordMemory::default());
-        Self { config, options, brokers, connections, coordinator: None, isolation, memory }
+        Self {
+            config,
+            options,
+            brokers,
+            connections,
+            unanswered: BTreeSet::new(),
+            coordinator: None,
+            isolation,
+            memory,
+        }
     }
 
     /// Connects to the first bootstrap address that responds, and requests the addresses of all brokers.
@@ -220,37 +242,30 @@ impl Client {
             response.brokers.iter().map(|broker| (broker.node_id, address(&broker.host, broker.port))).collect();
         // Connections to removed brokers are of no use any more.
         let (brokers, bootstrap) = (&self.brokers, &self.config.bootstrap);
-        self.connections.retain(|address, _| bootstrap.contains(address) || brokers.values().any(|a| a == address));
+        let is_known = |address: &String| bootstrap.contains(address) || brokers.values().any(|a| a == address);
+        self.connections.retain(|address, _| is_known(address));
+        self.unanswered.retain(is_known);
     }
 
-    /// Sends a request to any broker. If a broker does not respond, tries the next one, unless the request changes
-    /// something: then it may have been executed.
+    /// Sends a request to any broker. A read also goes to the next broker if the first one fails or is late. A request
+    /// that changes something is sent only once, to a broker that has just responded to a read.
     ///
     /// # Errors
     /// Returns [`Error::Unreachable`] if no broker that was tried responds, [`Error::Security`] if TLS or the login
     /// fails, and [`Error::Unsupported`] if the broker does not support the request. Error codes in the response are
     /// not checked.
     pub async fn call<R: Request>(&mut self, request: impl Fn(i16) -> R) -> Result<R::Response, Error> {
-        let mut addresses: Vec<String> = self.connections.keys().cloned().collect();
-        for address in self.brokers.values().chain(&self.config.bootstrap) {
-            if !addresses.contains(address) {
-                addresses.push(address.clone());
-            }
+        let addresses = self.addresses();
+        if R::KEY.effect() == RequestEffect::Reads {
+            let (_, response) = self.call_hedged(addresses, REQUEST_TIMEOUT, &mut Vec::new(), &request).await?;
+            return Ok(response);
         }
-        let mut failure = None;
-        for address in addresses {
-            let outcome = self.call_address(address, REQUEST_TIMEOUT, &request).await;
-            match outcome {
-                Err(error @ Error::Unreachable { .. }) if may_repeat(&error, R::KEY) => {
-                    failure.get_or_insert(error);
-                }
-                outcome => return outcome,
-            }
-        }
-        Err(failure.unwrap_or_else(|| self.config.no_address()))
+        let (address, metadata) = self.probe(addresses).await?;
+        self.set_brokers(&metadata);
+        self.call_address(address, REQUEST_TIMEOUT, &request).await
     }
 
-    /// Sends a request to one broker.
+    /// Sends a request to one broker. Stops waiting if the broker is late and has been fenced.
     ///
     /// # Errors
     /// Fails if the broker is unknown, does not respond within `limit` or does not support the request, or if TLS or
@@ -265,32 +280,42 @@ impl Client {
         self.call_address(address, limit, &request).await
     }
 
-    /// Sends requests to several brokers at the same time.
+    /// Sends requests to several brokers at the same time. Stops waiting for late brokers that have been fenced.
     pub(crate) async fn call_brokers<R: Request>(
         &mut self,
         requests: BTreeMap<i32, R>,
     ) -> BTreeMap<i32, Result<R::Response, Error>> {
         let limit = REQUEST_TIMEOUT;
         let mut responses = BTreeMap::new();
-        let mut calls = JoinSet::new();
+        let (mut calls, mut awaited) = (JoinSet::new(), BTreeMap::new());
         for (broker, request) in requests {
             match self.route(broker) {
                 Ok(route) => {
                     let address = route.address.clone();
+                    awaited.insert(broker, address.clone());
                     calls.spawn(async move { (broker, address, route.call(limit, |_| request.clone()).await) });
                 }
                 Err(error) => drop(responses.insert(broker, Err(error))),
             }
         }
-        while let Some(done) = calls.join_next().await {
+        loop {
+            let brokers: Vec<i32> = awaited.keys().copied().collect();
+            let done = tokio::select! {
+                biased;
+                done = calls.join_next() => done,
+                () = self.await_fencing(&brokers) => None,
+            };
+            let Some(done) = done else { break };
             // A task ends early only if it panics.
             let Ok((broker, address, outcome)) = done else { continue };
+            awaited.remove(&broker);
             let response = outcome.map(|(response, connection)| {
-                self.connections.insert(address, connection);
+                self.keep_connection(address, connection);
                 response
             });
             responses.insert(broker, response);
         }
+        responses.extend(awaited.into_iter().map(|(broker, address)| (broker, Err(Error::fenced(address)))));
         responses
     }
 
@@ -390,6 +415,7 @@ impl Client {
 
     /// Keeps an idle connection for the next request to its address.
     pub(crate) fn keep_connection(&mut self, address: String, connection: Connection) {
+        self.unanswered.remove(&address);
         self.connections.insert(address, connection);
     }
 
@@ -399,6 +425,7 @@ impl Client {
     }
 
     fn route_to(&mut self, address: String) -> Route {
+        self.unanswered.insert(address.clone());
         let connection = self.connections.remove(&address).and_then(|mut open| open.is_open().then_some(open));
         Route { address, connection, config: Arc::clone(&self.config), options: self.options.clone() }
     }
@@ -418,17 +445,18 @@ impl Client {
         limit: Duration,
         request: &impl Fn(i16) -> R,
     ) -> Result<R::Response, Error> {
-        let route = self.route_to(address.clone());
-        let (response, connection) = route.call(limit, request).await?;
-        self.connections.insert(address, connection);
+        let (broker, route) = (self.broker_at(&address), self.route_to(address.clone()));
+        let (response, connection) = tokio::select! {
+            biased;
+            outcome = route.call(limit, request) => outcome?,
+            () = self.await_fencing(broker.as_slice()) => return Err(Error::fenced(address)),
+        };
+        self.keep_connection(address, connection);
         Ok(response)
     }
 }
 
-/// Whether a request can be sent to another broker after this error.
-fn may_repeat(error: &Error, api: ApiKey) -> bool {
-    let unsent = matches!(error, Error::Unreachable { cause: ClientError::TimedOut { step: "connection", .. }, .. })
-        || matches!(error, Error::Unreachable { cause: ClientError::Io(cause), .. }
-            if cause.kind() == std::io::ErrorKind::ConnectionRefused);
-    unsent || api.effect() == RequestEffect::Reads
+async fn within<T>(limit: Duration, address: String, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let late = || Error::Unreachable { address, cause: ClientError::TimedOut { step: "response", limit } };
+    timeout(limit, call).await.unwrap_or_else(|_| Err(late()))
 }

@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::error::Error;
+use crate::hedging::first_response;
 use crate::sasl::{self, ConnectError, Sasl};
 use crate::security_failure::SecurityFailure;
 use crate::tls::{Tls, tls_error};
@@ -48,15 +49,13 @@ impl ClientConfig {
     /// # Errors
     /// Fails if no bootstrap address responds, or if the TLS handshake fails.
     pub async fn offered_mechanisms(&self, expected: Option<&str>) -> Result<Vec<String>, Error> {
-        let mut failure = None;
-        for address in &self.bootstrap {
-            match offered_mechanisms(address, self.tls.as_ref(), expected).await.map_err(|error| named(address, error))
-            {
-                Err(error @ Error::Unreachable { .. }) => drop(failure.get_or_insert(error)),
-                outcome => return outcome,
-            }
-        }
-        Err(failure.unwrap_or_else(|| self.no_address()))
+        let tls = self.tls.as_ref();
+        let attempt = move |address: String| async move {
+            offered_mechanisms(&address, tls, expected).await.map_err(|error| named(&address, error))
+        };
+        let outcome = first_response(self.bootstrap.clone(), &mut Vec::new(), attempt).await;
+        let (_, offered) = outcome.ok_or_else(|| self.no_address())??;
+        Ok(offered)
     }
 
     /// The error of a client that knows no broker.

@@ -152,7 +152,10 @@ impl Consumer {
 
     /// Whether a partition has had no working leader for two seconds, or a leader has not responded for as long.
     pub fn is_waiting(&self) -> bool {
-        self.failing.values().chain(self.busy.values()).any(|since| since.elapsed() > LATE_AFTER)
+        let is_late = |since: &Instant| since.elapsed() > LATE_AFTER;
+        // The request to a hung broker goes on after other brokers have taken its partitions over.
+        let is_leader = |id: i32| self.leaders.values().any(|leader| leader.id == id);
+        self.failing.values().any(is_late) || self.busy.iter().any(|(id, since)| is_late(since) && is_leader(*id))
     }
 
     /// Waits for the next response of any leader. The result may be empty. Can be cancelled without losing records:

@@ -118,6 +118,20 @@ impl Error {
         Self::Refused { subject, code: code.code(), message: None }
     }
 
+    /// The error of a request that was abandoned because its broker is fenced. The request may have been executed.
+    pub(crate) fn fenced(address: String) -> Self {
+        let cause = io::Error::new(io::ErrorKind::ConnectionAborted, "the broker does not respond and has been fenced");
+        Self::Unreachable { address, cause: cause.into() }
+    }
+
+    /// Whether the error is [`Self::fenced`], or comes from a coordinator that is still loading.
+    pub(crate) fn is_failover(&self) -> bool {
+        match self {
+            Self::Unreachable { cause: ClientError::Io(cause), .. } => cause.kind() == io::ErrorKind::ConnectionAborted,
+            _ => self.code() == Some(ErrorCode::CoordinatorLoadInProgress),
+        }
+    }
+
     /// Kafka's error code, if a broker returned one that this client knows.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

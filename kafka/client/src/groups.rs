@@ -15,6 +15,7 @@ use odradek_wire::{ErrorCode, Request, Text};
 
 use crate::cluster::{Client, REQUEST_TIMEOUT};
 use crate::error::{Error, Subject, check};
+use crate::retry::Retry;
 
 /// The group generation and member that commit offsets.
 #[derive(Clone, Debug)]
@@ -112,8 +113,18 @@ impl Client {
     /// All groups with the ids of their coordinators, ordered by name.
     ///
     /// # Errors
-    /// Fails if any broker cannot be reached or returns an error, for example because a coordinator is still loading.
+    /// Fails if any broker cannot be reached or returns an error. Waits for the successors of a fenced broker.
     pub async fn groups(&mut self) -> Result<Vec<(ListedGroup, i32)>, Error> {
+        let mut retry = Retry::within(REQUEST_TIMEOUT);
+        loop {
+            match self.try_list_groups().await {
+                Err(error) if error.is_failover() && retry.pause().await => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn try_list_groups(&mut self) -> Result<Vec<(ListedGroup, i32)>, Error> {
         self.metadata(Some(&[])).await?;
         let requests = self.brokers().map(|broker| (broker, ListGroupsRequest::default())).collect();
         let mut groups = Vec::new();

@@ -7,7 +7,8 @@
 //!
 //! The client routes each request to the right broker: any broker, the leader of a partition, or the coordinator of a
 //! group or a transactional id. A request that fails for a transient reason, such as a leader election, is retried for
-//! a limited time. Every request has a timeout, and every buffer is bounded.
+//! a limited time. Every request has a timeout, and every buffer is bounded. A hung broker delays a request by
+//! seconds, not by its timeout: `docs/design/hung-brokers.md` explains how.
 //!
 //! The crate uses only Kafka's protocol, plus HTTP for OAuth tokens. It must not depend on a command line, on files,
 //! or on how a broker works internally.
@@ -19,6 +20,7 @@ mod consumer;
 mod error;
 mod group_member;
 mod groups;
+mod hedging;
 mod isolation;
 mod membership;
 mod memory;

@@ -44,31 +44,29 @@ impl Client {
         &mut self,
         request: &ListTransactionsRequest,
     ) -> Result<Vec<(ListedTransaction, i32)>, Error> {
-        self.metadata(Some(&[])).await?;
         let mut retry = Retry::within(REQUEST_TIMEOUT);
-        let mut brokers: BTreeSet<i32> = self.brokers().collect();
+        loop {
+            match self.try_list_transactions(request).await {
+                Err(error)
+                    if (error.is_failover() || error.code().is_some_and(ErrorCode::is_retriable))
+                        && retry.pause().await => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn try_list_transactions(
+        &mut self,
+        request: &ListTransactionsRequest,
+    ) -> Result<Vec<(ListedTransaction, i32)>, Error> {
+        self.metadata(Some(&[])).await?;
+        let requests = self.brokers().map(|broker| (broker, request.clone())).collect();
         let mut transactions = Vec::new();
         // Each broker lists the ids that it coordinates. Without one of the responses the list would be incomplete.
-        while !brokers.is_empty() {
-            let requests = brokers.iter().map(|broker| (*broker, request.clone())).collect();
-            let mut failure = None;
-            for (broker, response) in self.call_brokers(requests).await {
-                let response = response?;
-                match check(|| Subject::Cluster, response.error_code, None) {
-                    Ok(()) => {
-                        brokers.remove(&broker);
-                        transactions.extend(response.transaction_states.into_iter().map(|listed| (listed, broker)));
-                    }
-                    // The coordinator is loading.
-                    Err(error) if error.is_retriable() => failure = Some(error),
-                    Err(error) => return Err(error),
-                }
-            }
-            if let Some(failure) = failure
-                && !retry.pause().await
-            {
-                return Err(failure);
-            }
+        for (broker, response) in self.call_brokers(requests).await {
+            let response = response?;
+            check(|| Subject::Cluster, response.error_code, None)?;
+            transactions.extend(response.transaction_states.into_iter().map(|listed| (listed, broker)));
         }
         transactions.sort_by(|(one, _), (other, _)| one.transactional_id.cmp(&other.transactional_id));
         Ok(transactions)
@@ -141,6 +139,16 @@ impl Client {
 
     /// The producers with an open transaction in the partitions of a topic.
     async fn open_producers(&mut self, topic: &TopicName) -> Result<Vec<(TopicPartition, ProducerState)>, Error> {
+        let mut retry = Retry::within(REQUEST_TIMEOUT);
+        loop {
+            match self.try_open_producers(topic).await {
+                Err(error) if error.is_failover() && retry.pause().await => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn try_open_producers(&mut self, topic: &TopicName) -> Result<Vec<(TopicPartition, ProducerState)>, Error> {
         let mut requests: BTreeMap<i32, DescribeProducersRequest> = BTreeMap::new();
         for (partition, leader) in self.leaders(std::slice::from_ref(topic)).await? {
             let request = requests.entry(leader).or_insert_with(|| {

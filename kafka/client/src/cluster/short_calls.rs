@@ -6,17 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use odradek_wire::Request;
-use odradek_wire::client::ClientError;
 use odradek_wire::messages::MetadataRequest;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
-use super::Client;
+use super::{Client, within};
 use crate::error::Error;
 
 impl Client {
-    /// Sends a request to any broker, and to the next one if that does not respond within `limit`. Adds the brokers
-    /// that fail to `silent`, and tries those in it last.
+    /// Sends a request that is safe to repeat to any broker, and also to the next one if that is late. Each broker has
+    /// `limit` to respond. Adds the brokers that fail to `silent`, and tries those in it last.
     ///
     /// # Errors
     /// Returns [`Error::Unreachable`] if no broker responds within `limit`, [`Error::Security`] if TLS or the login
@@ -28,24 +26,11 @@ impl Client {
         silent: &mut BTreeSet<i32>,
         request: impl Fn(i16) -> R,
     ) -> Result<R::Response, Error> {
-        let mut addresses: Vec<(Option<i32>, String)> =
-            self.brokers.iter().map(|(id, address)| (Some(*id), address.clone())).collect();
-        let unlisted = |address: &&String| !self.brokers.values().any(|listed| listed == *address);
-        addresses.extend(self.config.bootstrap.iter().filter(unlisted).map(|address| (None, address.clone())));
-        addresses.sort_by_key(|(id, address)| {
-            (id.is_some_and(|id| silent.contains(&id)), !self.connections.contains_key(address))
-        });
-        let mut failure = None;
-        for (id, address) in addresses {
-            match within(limit, address.clone(), self.call_address(address, limit, &request)).await {
-                Err(error @ Error::Unreachable { .. }) => {
-                    silent.extend(id);
-                    failure.get_or_insert(error);
-                }
-                outcome => return outcome,
-            }
-        }
-        Err(failure.unwrap_or_else(|| self.config.no_address()))
+        let (mut addresses, mut failed) = (self.addresses(), Vec::new());
+        addresses.sort_by_key(|address| silent.iter().any(|id| self.brokers.get(id) == Some(address)));
+        let outcome = self.call_hedged(addresses, limit, &mut failed, &request).await;
+        silent.extend(failed.iter().filter_map(|address| self.broker_at(address)));
+        outcome.map(|(_, response)| response)
     }
 
     /// Replaces all connections by one to a broker that responds within `limit`, and forgets the coordinator. For
@@ -101,16 +86,11 @@ impl Client {
             // A task ends early only if it panics.
             let Ok((broker, address, outcome)) = done else { continue };
             let response = outcome.map(|(response, connection)| {
-                self.connections.insert(address, connection);
+                self.keep_connection(address, connection);
                 response
             });
             responses.insert(broker, response);
         }
         responses
     }
-}
-
-async fn within<T>(limit: Duration, address: String, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let late = || Error::Unreachable { address, cause: ClientError::TimedOut { step: "response", limit } };
-    timeout(limit, call).await.unwrap_or_else(|_| Err(late()))
 }

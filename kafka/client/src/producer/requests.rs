@@ -13,6 +13,7 @@ use odradek_wire::messages::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
 };
 use odradek_wire::{ErrorCode, Request};
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
@@ -21,6 +22,7 @@ use super::write::{Acks, ProducerOptions};
 use crate::cluster::Client;
 use crate::connection::{ClientConfig, Connection};
 use crate::error::{Error, Subject, check};
+use crate::hedging::LATE_AFTER;
 
 /// Asks any broker for metadata and producer ids, on a connection without Produce requests.
 pub(super) struct Lookups {
@@ -84,6 +86,8 @@ pub(super) type Found = Result<MetadataResponseTopic, Error>;
 pub(super) struct Produce {
     pub(super) address: String,
     pub(super) connection: Option<Connection>,
+    /// Is notified after each lookup that finds the leader fenced.
+    pub(super) fenced: Arc<Notify>,
     /// The id of each topic, and its batches.
     pub(super) topics: BTreeMap<TopicName, (Uuid, Vec<(i32, Bytes)>)>,
     /// Size of the batches.
@@ -103,7 +107,16 @@ pub(super) struct Produced {
 
 impl Produce {
     pub(super) async fn send(mut self, config: &ClientConfig, options: ProducerOptions) -> Produced {
-        let response = self.exchange(config, options).await;
+        let (fenced, mut is_sent) = (Arc::clone(&self.fenced), false);
+        let ended = tokio::select! {
+            biased;
+            response = self.exchange(config, options, &mut is_sent) => Some(response),
+            () = await_fencing(&fenced) => None,
+        };
+        let response = ended.unwrap_or_else(|| {
+            let cause = Error::fenced(self.address.clone());
+            Err(if is_sent { failed(cause) } else { Outcome::Unsent(Arc::new(cause)) })
+        });
         let mut outcomes = Vec::new();
         for (name, (id, batches)) in &self.topics {
             let topics = response.iter().flat_map(|response| &response.responses);
@@ -125,7 +138,12 @@ impl Produce {
         Produced { connection: self.connection, throttle, outcomes }
     }
 
-    async fn exchange(&mut self, config: &ClientConfig, options: ProducerOptions) -> Result<ProduceResponse, Outcome> {
+    async fn exchange(
+        &mut self,
+        config: &ClientConfig,
+        options: ProducerOptions,
+        is_sent: &mut bool,
+    ) -> Result<ProduceResponse, Outcome> {
         let (limit, deadline) = (self.timeout, Instant::now() + self.timeout);
         let unreachable = |cause| Error::Unreachable { address: self.address.clone(), cause };
         let mut connection = if let Some(connection) = self.connection.take() {
@@ -139,6 +157,7 @@ impl Produce {
                 .map_err(|error| Outcome::Unsent(Arc::new(error)))?
         };
         let request = self.request(options.acks);
+        *is_sent = true;
         let call = async {
             if options.acks == Acks::None {
                 return connection.send(request).await.map(|()| ProduceResponse::default());
@@ -172,6 +191,17 @@ impl Produce {
             // The leader stops waiting for its followers in time to report the other partitions.
             timeout_ms: i32::try_from(self.timeout.as_millis() / 2).unwrap_or(i32::MAX),
             topic_data: topics.collect(),
+        }
+    }
+}
+
+/// Ignores notifications until the request is late. A broker that shuts down is fenced too, but it still responds.
+async fn await_fencing(fenced: &Notify) {
+    let begun = Instant::now();
+    loop {
+        fenced.notified().await;
+        if begun.elapsed() >= LATE_AFTER {
+            return;
         }
     }
 }

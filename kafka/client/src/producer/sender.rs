@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use odradek_model::{TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -20,6 +20,7 @@ use super::topic::{CountReply, Topic, refuse};
 use super::write::{Acks, ProducerOptions, Write, WriteError, WriteResults, Written, encode_batch};
 use crate::connection::{ClientConfig, Connection};
 use crate::error::{Error, Subject};
+use crate::hedging::LATE_AFTER;
 use crate::retry::FIRST_PAUSE;
 
 /// Topics with cached metadata and sequences. One with a few partitions takes about 4 KB.
@@ -75,6 +76,8 @@ struct Broker {
     /// When each request in flight began.
     requests: Vec<Instant>,
     throttled_until: Option<Instant>,
+    /// Ends the requests in flight that are late.
+    fenced: Arc<Notify>,
 }
 
 impl Broker {
@@ -95,7 +98,8 @@ impl Broker {
         let connection =
             std::iter::from_fn(|| self.idle.pop()).find_map(|(mut idle, _)| idle.is_open().then_some(idle));
         let address = self.address.clone().unwrap_or_default();
-        Produce { address, connection, topics: BTreeMap::new(), bytes: 0, timeout: MIN_REQUEST_TIMEOUT }
+        let fenced = Arc::clone(&self.fenced);
+        Produce { address, connection, fenced, topics: BTreeMap::new(), bytes: 0, timeout: MIN_REQUEST_TIMEOUT }
     }
 }
 
@@ -230,7 +234,7 @@ impl Sender {
         self.busy.retain(|name| {
             let topic = topics.get_mut(name).expect("a busy topic is not evicted");
             topic.place(now, options.delivery_timeout, ledger);
-            let mut is_stale = false;
+            let (mut is_stale, mut is_delayed) = (false, false);
             for (partition, leader, queue) in topic.busy_queues() {
                 let partition = || TopicPartition { topic: name.clone(), partition };
                 let broker = leader.and_then(|leader| brokers.get(&leader)).filter(|broker| broker.address.is_some());
@@ -242,6 +246,7 @@ impl Sender {
                     };
                     queue.expire(is_late, &Arc::new(Error::refused(Subject::Partition(partition()), code)), ledger);
                 }
+                is_delayed |= queue.oldest().is_some_and(|arrived| now - arrived >= LATE_AFTER);
                 is_stale |= broker.is_none() || queue.is_retrying() && !queue.is_in_flight();
                 if let (Some(leader), Some(broker), Some(oldest)) = (leader, broker, queue.oldest())
                     && queue.is_ready(now)
@@ -254,6 +259,9 @@ impl Sender {
                 }
             }
             topic.is_stale |= is_stale;
+            if is_delayed {
+                topic.suspect_leaders(now);
+            }
             !topic.is_idle()
         });
         (ready, needs_id)
@@ -336,6 +344,7 @@ impl Sender {
                         }
                     }
                 }
+                self.abandon_fenced_brokers();
             }
             Completion::ProducerId { lookups, id } => {
                 (self.lookups, self.next_id_request) = (Some(lookups), now + FIRST_PAUSE);
@@ -364,6 +373,19 @@ impl Sender {
             }
             broker.address.is_some() || !broker.requests.is_empty()
         });
+    }
+
+    /// Ends the late requests to brokers that the metadata no longer lists, so that the new leaders get their batches.
+    fn abandon_fenced_brokers(&mut self) {
+        // A partition without a new leader returns to the same broker. Without idempotence, that broker could append
+        // both the abandoned batch and its retry.
+        let mut queues = self.topics.values_mut().flat_map(Topic::busy_queues);
+        if self.options.acks != Acks::All && queues.any(|(_, leader, queue)| leader.is_none() && queue.is_in_flight()) {
+            return;
+        }
+        for broker in self.brokers.values().filter(|broker| broker.address.is_none()) {
+            broker.fenced.notify_waiters();
+        }
     }
 
     fn refuse_without_id(&mut self, cause: &Arc<Error>) {

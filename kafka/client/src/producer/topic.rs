@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::queue::{Ledger, Pending, Queue};
 use super::write::WriteError;
 use crate::error::{Error, Subject};
+use crate::hedging::LATE_AFTER;
 use crate::partitioner::partition_of;
 use crate::retry::FIRST_PAUSE;
 
@@ -102,6 +103,11 @@ impl Topic {
         self.queues.iter_mut().filter(|(_, queue)| queue.oldest().is_some()).map(move |(partition, queue)| {
             (*partition, leaders.get(*partition as usize).copied().filter(|leader| *leader >= 0), queue)
         })
+    }
+
+    /// Requests a lookup because records are late, but only once in [`LATE_AFTER`]: the leader may merely be slow.
+    pub(super) fn suspect_leaders(&mut self, now: Instant) {
+        self.is_stale |= self.looked_up.is_none_or(|ended| now - ended >= LATE_AFTER);
     }
 
     pub(super) fn needs_lookup(&self, now: Instant) -> bool {

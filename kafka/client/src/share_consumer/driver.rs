@@ -13,6 +13,7 @@ use std::{mem, slice};
 use odradek_model::{TopicName, TopicPartition};
 use odradek_wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
 use odradek_wire::{ApiKey, ErrorCode, Records, Text};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -25,6 +26,7 @@ use crate::cluster::{Client, REQUEST_TIMEOUT};
 use crate::connection::ClientConfig;
 use crate::consumer::{LOOKUP_INTERVAL, LeaderConnection};
 use crate::error::{Error, Subject, check};
+use crate::hedging::LATE_AFTER;
 use crate::memory::RecordMemory;
 
 /// The consumer leaves the group after this time without callers and locks. Each join changes the assignment of all
@@ -97,6 +99,43 @@ struct Leaders {
     addresses: BTreeMap<i32, String>,
 }
 
+/// Lets the requests to leaders ask for lookups, and learn from them whether a leader has been fenced.
+#[derive(Default)]
+struct BrokerWatch {
+    lookup_wanted: Notify,
+    /// The brokers that the last lookup has listed.
+    listed: Mutex<BTreeSet<i32>>,
+}
+
+impl BrokerWatch {
+    fn is_listed(&self, broker: i32) -> bool {
+        self.listed.lock().contains(&broker)
+    }
+
+    /// Waits for a request until it times out, or until it is late and its leader has been fenced. A fenced broker has
+    /// lost its partitions, and with them all locks.
+    async fn await_response<T>(
+        &self,
+        leader: i32,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let fenced = async {
+            sleep(LATE_AFTER).await;
+            while self.is_listed(leader) {
+                self.lookup_wanted.notify_one();
+                sleep(IDLE_TICK).await;
+            }
+        };
+        let code = tokio::select! {
+            biased;
+            outcome = request => return outcome,
+            () = fenced => ErrorCode::NotLeaderOrFollower,
+            () = sleep(REQUEST_TIMEOUT) => ErrorCode::RequestTimedOut,
+        };
+        Err(Error::refused(Subject::Broker(leader), code))
+    }
+}
+
 pub(super) async fn run(shared: Arc<Shared>, mut commands: mpsc::UnboundedReceiver<Command>) {
     let mut request_count = 0;
     while let Some(command) = commands.recv().await {
@@ -124,10 +163,10 @@ async fn serve(
 ) -> bool {
     // Has at most the jobs that are locked.
     let (unclaimed, mut returned) = mpsc::unbounded_channel();
-    let ((found, mut lookups), lookup_wanted) = (mpsc::channel(1), Arc::new(Notify::new()));
+    let ((found, mut lookups), brokers) = (mpsc::channel(1), Arc::new(BrokerWatch::default()));
     let member = Member::new(shared.options.group.clone(), shared.options.topic.clone());
     let member_id = member.id.clone();
-    let mut membership = tokio::spawn(keep_membership(Arc::clone(shared), member, found, Arc::clone(&lookup_wanted)));
+    let mut membership = tokio::spawn(keep_membership(Arc::clone(shared), member, found, Arc::clone(&brokers)));
     let (mut calls, mut connections, mut addresses) = (JoinSet::new(), BTreeMap::new(), BTreeMap::new());
     let (mut last_use, mut close_deadline) = (Instant::now(), None);
     let mut dispatcher = Dispatcher::new(shared.group(), unclaimed, last_use);
@@ -152,15 +191,14 @@ async fn serve(
                 address: addresses.get(&leader).cloned().unwrap_or_default(),
                 number: *request_count,
             };
-            let sent = timeout(REQUEST_TIMEOUT, Box::pin(call.send(connections.remove(&leader), request)));
-            let late = move |_| Err(Error::refused(Subject::Broker(leader), ErrorCode::RequestTimedOut));
-            calls.spawn(async move { (leader, sent.await.unwrap_or_else(late)) });
+            let (sent, brokers) = (Box::pin(call.send(connections.remove(&leader), request)), Arc::clone(&brokers));
+            calls.spawn(async move { (leader, brokers.await_response(leader, sent).await) });
         }
         if let Some(deadline) = close_deadline.filter(|deadline| calls.is_empty() || now >= *deadline) {
             break deadline;
         }
         if mem::take(&mut dispatcher.needs_lookup) {
-            lookup_wanted.notify_one();
+            brokers.lookup_wanted.notify_one();
         }
         let tick = if dispatcher.has_waiters() && calls.is_empty() { SHORT_WAIT } else { IDLE_TICK };
         tokio::select! {
@@ -200,13 +238,14 @@ async fn keep_membership(
     shared: Arc<Shared>,
     mut member: Member,
     found: mpsc::Sender<Result<Leaders, Error>>,
-    lookup_wanted: Arc<Notify>,
+    brokers: Arc<BrokerWatch>,
 ) {
     let mut client = Client::unconnected(shared.config());
     let steps = async {
         loop {
             client.set_config(shared.config());
-            let Ok(refreshed) = timeout(REFRESH_TIMEOUT, refresh(&mut client, &mut member, &found)).await else {
+            let Ok(refreshed) = timeout(REFRESH_TIMEOUT, refresh(&mut client, &mut member, &found, &brokers)).await
+            else {
                 if let Err(error) = client.reconnect_within(RECONNECT_TIMEOUT).await {
                     _ = found.send(Err(error)).await;
                 }
@@ -217,7 +256,7 @@ async fn keep_membership(
                 Ok(is_complete) => {
                     sleep(LOOKUP_INTERVAL).await;
                     if is_complete {
-                        _ = timeout_at(member.next_heartbeat, lookup_wanted.notified()).await;
+                        _ = timeout_at(member.next_heartbeat, brokers.lookup_wanted.notified()).await;
                     }
                 }
                 Err(error) => {
@@ -240,6 +279,7 @@ async fn refresh(
     client: &mut Client,
     member: &mut Member,
     found: &mpsc::Sender<Result<Leaders, Error>>,
+    brokers: &BrokerWatch,
 ) -> Result<bool, Error> {
     let (mut leaders, mut is_complete) = (Leaders::default(), true);
     for topic in client.topics(Some(slice::from_ref(&member.topic))).await? {
@@ -256,6 +296,7 @@ async fn refresh(
                 .insert((topic.topic_id, partition.partition_index));
         }
     }
+    *brokers.listed.lock() = client.brokers().collect();
     if !member.has_started {
         member.heartbeat(client).await?;
     }

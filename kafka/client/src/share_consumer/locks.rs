@@ -32,7 +32,8 @@ pub(super) const LATE_OUTCOME_TIME: Duration = Duration::from_mins(1);
 /// Why an acknowledgement is not confirmed.
 #[derive(Clone, Debug, Error)]
 pub enum AcknowledgeError {
-    /// It has had no effect. The record is delivered again, unless it is finished or out of attempts.
+    /// It has had no effect, unless the leader stored it just before it was replaced. The record is delivered again,
+    /// unless it is finished or out of attempts.
     #[error("the job is no longer locked: it is acknowledged, its lock has expired, or a broker has failed")]
     LockLost,
     /// It may have taken effect.
