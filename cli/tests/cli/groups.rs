@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 
+use odradek_client::{Client, ClientConfig, Membership};
 use odradek_harness::wait_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -142,4 +143,18 @@ fn lag_is_shown_for_all_groups_or_for_those_of_a_topic() {
         r#""host":null,"lag":0,"partition":0,"topic":"b","lagAccuracy":"exact"}],"state":"Empty","verdicts":"#,
     );
     crate::assert_has(&dev.ok(&["group", "describe", "done", "-o", "json"]), expected);
+}
+
+#[tokio::test]
+async fn leaving_fails_for_a_replaced_member_but_not_for_one_that_is_gone() {
+    let dev = Dev::start(&[crate::ONE_OFFSETS_PARTITION, "--set=group.initial.rebalance.delay.ms=0"]);
+    let client = &mut Client::connect(ClientConfig::plaintext(vec![dev.bootstrap().to_owned()])).await.unwrap();
+    let member = || Membership::new_static("g".to_owned(), "instance");
+    let (mut replaced, mut successor) = (member(), member());
+    replaced.join(client).await.unwrap();
+    successor.join(client).await.unwrap();
+    let error = replaced.leave(client).await.unwrap_err();
+    assert!(error.to_string().contains("FENCED_INSTANCE_ID"), "{error}");
+    successor.leave(client).await.unwrap();
+    successor.leave(client).await.unwrap();
 }

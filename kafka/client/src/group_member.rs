@@ -127,7 +127,8 @@ impl GroupMember {
     /// Leaves the group, so that it rebalances at once. A static member that has not joined removes its predecessor.
     ///
     /// # Errors
-    /// Fails if the coordinator is unavailable or rejects the request as a whole.
+    /// Fails if the coordinator is unavailable or does not remove the member, for example because another member has
+    /// taken over its instance id. A member that is already gone is no error.
     pub async fn leave(&mut self, client: &mut Client) -> Result<(), Error> {
         if self.committer.member_id.is_empty() && self.committer.instance_id.is_none() {
             return Ok(());
@@ -147,7 +148,10 @@ impl GroupMember {
         };
         let response =
             client.call_coordinator(&self.group, REQUEST_TIMEOUT, request, |response| response.error_code).await?;
-        check(|| self.subject(), response.error_code, None)
+        // From version 3 on, each member has its own error code.
+        let mut codes = response.members.iter().map(|member| member.error_code).chain([response.error_code]);
+        let code = codes.find(|code| *code != 0 && *code != ErrorCode::UnknownMemberId.code());
+        check(|| self.subject(), code.unwrap_or(0), None)
     }
 
     pub(crate) fn subject(&self) -> Subject {

@@ -143,7 +143,7 @@ impl Membership {
     /// Leaves the group, so that its other members get the partitions at once.
     ///
     /// # Errors
-    /// Fails if the coordinator is unavailable or rejects the request as a whole.
+    /// Fails if the coordinator is unavailable or does not remove the member. It succeeds if the member is gone.
     pub async fn leave(&mut self, client: &mut Client) -> Result<(), Error> {
         self.member.leave(client).await
     }
