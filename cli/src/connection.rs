@@ -8,6 +8,7 @@ mod profile;
 mod properties;
 pub(crate) mod registry;
 mod registry_settings;
+pub(crate) mod retry;
 mod stores;
 
 use std::ffi::OsString;
@@ -62,6 +63,11 @@ pub(crate) struct ClusterOptions {
     #[arg(long, value_name = "NAME", value_parser = profile::find, env = PROFILE_VARIABLE, global = true)]
     #[arg(help_heading = HELP_HEADING)]
     profile: Option<PathBuf>,
+    /// How long to keep trying while no broker can be reached; by default 15s. With 0s, each address is tried once. The
+    /// console, the registry and the REST proxy never stop trying.
+    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse_ms, global = true)]
+    #[arg(env = "ODRADEK_CONNECT_TIMEOUT", help_heading = HELP_HEADING)]
+    connect_timeout: Option<i64>,
     /// The file is read once, since it may be a pipe.
     #[arg(skip)]
     file: OnceLock<CommandConfig>,
@@ -69,7 +75,8 @@ pub(crate) struct ClusterOptions {
 
 impl ClusterOptions {
     pub(crate) async fn connect(&self) -> Result<Client> {
-        Ok(Client::connect(self.config()?).await?)
+        let limit = self.connect_timeout.map_or(retry::CONNECT_TIMEOUT, |ms| Duration::from_millis(ms.unsigned_abs()));
+        Ok(retry::connect(self.config()?, limit).await?)
     }
 
     /// The addresses and the security settings.
@@ -93,7 +100,13 @@ impl ClusterOptions {
 
     /// As if only `--command-config` was given.
     pub(crate) fn of_file(path: &Path) -> Self {
-        Self { bootstrap_server: Vec::new(), command_config: Some(path.into()), profile: None, file: OnceLock::new() }
+        Self {
+            bootstrap_server: Vec::new(),
+            command_config: Some(path.into()),
+            profile: None,
+            connect_timeout: None,
+            file: OnceLock::new(),
+        }
     }
 
     /// These options as the arguments of another command.
@@ -132,7 +145,8 @@ impl ClusterOptions {
 /// Moves the name of the command before connection options that precede it. They cannot be options of the whole
 /// program: `dev` has its own `--brokers`, and the commands for Kubernetes have none of them.
 pub(crate) fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
-    const OPTIONS: [&str; 5] = ["-b", "--bootstrap-server", "--brokers", "--command-config", "--profile"];
+    const OPTIONS: [&str; 6] =
+        ["-b", "--bootstrap-server", "--brokers", "--command-config", "--profile", "--connect-timeout"];
     let mut index = 1;
     while let Some(word) = words.get(index).and_then(|word| word.to_str()) {
         if !OPTIONS.iter().any(|option| word.starts_with(option)) {

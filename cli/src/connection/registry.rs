@@ -101,7 +101,8 @@ fn watch_client(
 /// The ids of another cluster's registry would name other schemas. Sends no credentials to the port.
 async fn discover(cluster: &ClusterOptions) -> Option<String> {
     let served = build(LOCAL_URL, None).ok()?.cluster_id().await?;
-    let own = cluster.connect().await.ok()?.metadata(Some(&[])).await.ok()?.cluster_id?;
+    let mut client = odradek_client::Client::connect(cluster.config().ok()?).await.ok()?;
+    let own = client.metadata(Some(&[])).await.ok()?.cluster_id?;
     (own.as_str() == served).then(|| LOCAL_URL.to_owned())
 }
 

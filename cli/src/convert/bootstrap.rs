@@ -7,12 +7,12 @@ use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use odradek_admin::settings::{self, Setting};
 use odradek_admin::{Error, acl, quota, topic, topic_name, user};
-use odradek_client::{Client, ClientConfig};
+use odradek_client::ClientConfig;
 use odradek_convert::Conversion;
 use odradek_convert::kafka::{self, Options, Source, SourceTopic};
 use odradek_convert::resource::Target;
 
-use crate::connection::{self, BOOTSTRAP_VARIABLE};
+use crate::connection::{self, BOOTSTRAP_VARIABLE, retry};
 
 #[derive(Debug, Args)]
 #[group(id = "bootstrap", conflicts_with_all = ["paths", "new_credentials"])]
@@ -66,7 +66,7 @@ fn password_files(folder: &Path) -> Result<BTreeMap<String, String>> {
 }
 
 async fn read(config: ClientConfig) -> Result<Source, Error> {
-    let client = &mut Client::connect(config).await?;
+    let client = &mut retry::connect(config, retry::CONNECT_TIMEOUT).await?;
     let mut topics = Vec::new();
     for listed in topic::list(client, false).await? {
         let settings = match settings::topic_settings(client, &topic_name(&listed.name)?).await {

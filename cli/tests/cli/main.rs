@@ -123,7 +123,7 @@ fn signal(child: &Child, signal: rustix::process::Signal) {
 }
 
 #[test]
-fn an_unreachable_broker_is_named_at_once() {
+fn an_unreachable_broker_is_named_at_once_without_retries() {
     let [port] = ports::free().unwrap();
     let address = format!("127.0.0.1:{port}");
     let begun = Instant::now();
@@ -135,12 +135,12 @@ fn an_unreachable_broker_is_named_at_once() {
         &["consume", "t"],
         &["topic", "delete", "t", "--yes"],
     ] {
-        let output = run(&[command, &["--bootstrap-server", &address]].concat());
+        let output = run(&[command, &["--bootstrap-server", &address, "--connect-timeout=0s"]].concat());
         assert_eq!(output.status.code(), Some(1), "{command:?}");
         let line = error_line(&output);
         assert!(line.contains(&address) && line.contains("--bootstrap-server"), "{line}");
     }
-    assert!(begun.elapsed() < TIMEOUT, "the commands have retried, for 30 s each");
+    assert!(begun.elapsed() < TIMEOUT, "the commands have retried, for 15 s each");
 }
 
 #[test]

@@ -36,6 +36,19 @@ fn an_option_or_a_profile_chooses_the_cluster() {
 }
 
 #[test]
+fn a_command_waits_for_its_cluster_until_the_connect_timeout() {
+    let dev = Dev::start(&[]);
+    dev.brokers(&["kill", "0"]);
+    assert_eq!(dev.run_with(&["--connect-timeout", "300ms", "topic", "list"], b"").status.code(), Some(1));
+
+    let mut command = dev.command(&["topic", "list", "--connect-timeout=1m"]).spawn().unwrap();
+    let mut progress = BufReader::new(command.stderr.take().unwrap()).lines();
+    assert_has(&progress.next().unwrap().unwrap(), "Waiting up to 60s for the cluster");
+    dev.brokers(&["restart", "0"]);
+    assert!(command.wait_with_output().unwrap().status.success(), "{:?}", progress.next());
+}
+
+#[test]
 fn produce_reads_the_json_of_consume_and_a_format_shows_each_field() {
     let dev = Dev::start(&[]);
     let headers = json!([{"key": "h", "value": "1"}, {"key": "h", "value": null}]);
