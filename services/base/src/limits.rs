@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::refusal::Refusal;
@@ -43,12 +43,14 @@ pub struct Peer {
     pub address: IpAddr,
     /// The sender of the last request, and its time. A proxy sends the requests of many accounts on one connection.
     last: Arc<Mutex<(LimitKey, Instant)>>,
+    /// Reports the end of the session of the current request, if that has one.
+    session: Arc<Mutex<Option<watch::Receiver<bool>>>>,
 }
 
 impl Peer {
     pub(crate) fn new(address: IpAddr) -> Self {
         let last = Arc::new(Mutex::new((LimitKey::of_address(address), Instant::now())));
-        Self { address: address.to_canonical(), last }
+        Self { address: address.to_canonical(), last, session: Arc::default() }
     }
 
     /// The sender of a request that may have passed `trusted` proxies. Precedes the login.
@@ -66,10 +68,18 @@ impl Peer {
     }
 
     /// Notes a request. It has no account until the login has found its session.
-    pub fn note_request(&self, account: Option<&str>) {
+    pub(crate) fn note_request(&self, account: Option<&str>) {
         let limit_key =
             account.map_or_else(|| LimitKey::of_address(self.address), |name| LimitKey::Account(name.into()));
         *self.last() = (limit_key, Instant::now());
+    }
+
+    pub(crate) fn set_session(&self, has_ended: watch::Receiver<bool>) {
+        *self.session.lock() = Some(has_ended);
+    }
+
+    pub(crate) fn take_session(&self) -> Option<watch::Receiver<bool>> {
+        self.session.lock().take()
     }
 
     /// The sender of the last request.

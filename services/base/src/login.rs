@@ -15,12 +15,12 @@ use base64::engine::general_purpose::STANDARD;
 use odradek_client::oauth::{remaining_lifetime, unverified_claims};
 use odradek_client::{Client, Error, Sasl, ScramMechanism, SecurityFailure};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::cached::Cached;
 use crate::limits::{Limit, LimitKey, Peer, Permit, Size};
 use crate::refusal::Refusal;
-use crate::session::{Account, Caller, SessionKey, Sessions, Use};
+use crate::session::{Account, Caller, RECHECK_INTERVAL, SessionKey, Sessions, Use};
 use attempts::Attempts;
 
 /// How often expired sessions are ended. Their streams go on for at most this time.
@@ -53,7 +53,7 @@ pub struct Accepted {
     lifetime: Option<Duration>,
 }
 
-/// Logs callers in. A service has no accounts of its own.
+/// Logs callers in, and checks their logins again every [`RECHECK_INTERVAL`]. A service has no accounts of its own.
 #[derive(Debug)]
 pub struct Accounts {
     sessions: Sessions,
@@ -81,6 +81,7 @@ impl Accounts {
             mechanisms: Cached::default(),
         });
         tokio::spawn(remove_expired(Arc::downgrade(&accounts)));
+        tokio::spawn(recheck(Arc::downgrade(&accounts)));
         accounts
     }
 
@@ -244,7 +245,7 @@ impl Accounts {
             Some(caller) => caller,
             None => Box::pin(self.log_in(key, peer, header)).await?,
         };
-        peer.note_request(caller.account());
+        caller.attach_to(peer);
         Ok(caller)
     }
 
@@ -295,6 +296,17 @@ async fn remove_expired(accounts: Weak<Accounts>) {
         tokio::time::sleep(EXPIRY_INTERVAL).await;
         let Some(accounts) = accounts.upgrade() else { return };
         accounts.sessions.remove_expired();
+    }
+}
+
+/// A task of its own, so that sessions expire on time even while the brokers are slow.
+async fn recheck(accounts: Weak<Accounts>) {
+    let mut rounds = interval(RECHECK_INTERVAL);
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        rounds.tick().await;
+        let Some(accounts) = accounts.upgrade() else { return };
+        accounts.sessions.recheck().await;
     }
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The HTTP server: its threads, its two ports, the probes, and the shutdown sequence.
 mod connections;
+mod streams;
 #[cfg(test)]
 mod tests;
 

@@ -3,6 +3,7 @@
 //! callers log in.
 
 mod pool;
+mod recheck;
 mod table;
 
 use std::net::Ipv4Addr;
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 use crate::limits::{LimitKey, Peer};
 use pool::Pool;
 pub use pool::PooledClient;
+pub use recheck::RECHECK_INTERVAL;
 pub use table::{SessionKey, Sessions};
 
 /// The account of a login.
@@ -96,11 +98,16 @@ impl Session {
         self.has_ended.send_replace(true);
     }
 
-    /// Also if the password has changed, the user is deleted, or the token cannot be renewed.
-    fn has_ended(&self) -> bool {
+    /// Ends the session if a connection has found that the password has changed, that the user is deleted, or that the
+    /// token cannot be renewed.
+    fn end_if_rejected(&self) {
         if self.account.as_ref().is_some_and(|account| account.sasl.is_refused()) {
             self.end();
         }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.end_if_rejected();
         *self.has_ended.borrow()
     }
 
@@ -152,6 +159,13 @@ impl Caller {
             None => LimitKey::Address(Ipv4Addr::UNSPECIFIED.into()),
         };
         Self { session, limit_key, _activity: activity }
+    }
+
+    /// Makes this caller the sender of the peer's current request. The request then counts for the account, and the
+    /// server does not let a streamed response outlive the session.
+    pub fn attach_to(&self, peer: &Peer) {
+        peer.note_request(self.account());
+        peer.set_session(self.session.has_ended.subscribe());
     }
 
     /// Whose share of the service's limits the request uses.
@@ -207,7 +221,7 @@ impl Caller {
         self.session.has_ended()
     }
 
-    /// Completes when the caller has logged out or the session has expired. Cancel safe.
+    /// Completes when the caller has logged out, the session has expired, or the brokers reject its login. Cancel safe.
     pub async fn ended(&self) {
         // The session has the sender, so the channel is open.
         let _ = self.session.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;

@@ -103,7 +103,7 @@ async fn require_session(
         Ok(None) => return not_logged_in(),
         Err(problem) => return problem.into_response(),
     };
-    peer.note_request(caller.account());
+    caller.attach_to(&peer);
     request.extensions_mut().insert(caller.clone());
     let response = next.run(request).await;
     // The brokers have refused the account during this request.

@@ -30,8 +30,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(35);
 /// Longer than the 60 s for which nginx and AWS's load balancers reuse an idle connection. They answer 502 if it closes
 /// while they send a write.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
-/// How long a revoked password goes on working. A full table of sessions causes 33 connections a second.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Delays the response to a refused login. A loop with wrong passwords then spends its time here, where it uses neither the
 /// processor nor the logins of its address, which take a tenth of this time.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
@@ -79,15 +77,7 @@ impl Login {
             return Self::Anonymous(sessions.anonymous());
         }
         let needs_passwords = registry.as_ref().is_some_and(|registry| registry.borrow().uses_cluster_accounts());
-        let accounts = Accounts::start(sessions.keep_passwords(needs_passwords), None);
-        let checked = Arc::clone(&accounts);
-        tokio::spawn(async move {
-            loop {
-                sleep(RECHECK_INTERVAL).await;
-                checked.sessions().recheck().await;
-            }
-        });
-        Self::Required(accounts)
+        Self::Required(Accounts::start(sessions.keep_passwords(needs_passwords), None))
     }
 
     async fn caller(&self, peer: &Peer, authorization: &[u8]) -> Result<Caller, ApiError> {

@@ -209,6 +209,21 @@ fn a_restricted_user_has_the_permissions_of_its_topics_with_a_password_and_with_
 }
 
 #[test]
+#[ignore = "long: make check-registry"]
+fn an_old_password_stops_working_even_if_its_requests_reach_no_broker() {
+    let provider = TokenProvider::start(SigningKey::ed25519("only").unwrap()).unwrap();
+    let (_broker, [root, own]) = start_broker(&provider);
+    succeed(&root, &["user", "create", "alice"], PASSWORD);
+    let arguments = ["--command-config", root.to_str().unwrap(), "--login-config", own.to_str().unwrap()];
+    let registry = RegistryProcess::start(&arguments).unwrap();
+    let alice = registry.api.with_password("alice", PASSWORD);
+    run_script(&alice, "GET /schemas/types -> ok");
+    succeed(&root, &["user", "password", "alice"], "another-long-password");
+    wait_until("the end of the session", || alice.get("/schemas/types").is_err());
+    run_script(&alice, "GET /schemas/types -> !401");
+}
+
+#[test]
 fn the_users_of_files_log_in_at_the_registry_of_dev() {
     let cluster = Secured::start();
     let api = RegistryApi::of_dev(&cluster.dev.ready);

@@ -23,6 +23,7 @@ use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::streams::limit_to_session;
 use crate::bodies::MAX_HEAD;
 use crate::limits::{LimitKey, Peer};
 use crate::tls::ServerCertificate;
@@ -117,7 +118,9 @@ async fn serve(stream: TcpStream, peer: Peer, port: Arc<Port>) {
         let length = request.body().size_hint().exact();
         has_long_body.store(length.is_none_or(|length| length > MAX_HEAD as u64), Ordering::Relaxed);
         request.extensions_mut().insert(peer.clone());
-        (port.respond)(request.map(Body::new)).map(Ok::<_, Infallible>)
+        let peer = peer.clone();
+        (port.respond)(request.map(Body::new))
+            .map(move |response| Ok::<_, Infallible>(limit_to_session(&peer, response)))
     });
     let limits = HeadLimits { timeout: port.head_timeout, max_bytes: MAX_HEAD };
     let mut connection = serve_connection(stream, limits, service);

@@ -20,8 +20,7 @@ pub(super) const MAX_SESSION_CLIENTS: usize = 4;
 pub(super) const MAX_SHARED_CLIENTS: usize = 16;
 /// Idle clients of all sessions. With three brokers they have 512 sockets, half of the usual limit of a process.
 pub(super) const MAX_IDLE_CLIENTS: usize = 128;
-/// How long a client is reused. Brokers check a password only for new connections, so a session outlives its password
-/// by at most this time.
+/// How long a client is reused: half of the time after which brokers close an idle connection by default.
 const MAX_AGE: Duration = Duration::from_mins(5);
 /// How long a request waits for a client: the timeout of the request that holds one.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);

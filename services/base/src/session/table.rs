@@ -9,12 +9,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use odradek_client::{Client, ClientConfig, RecordMemory, Sasl};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::recheck::Recheck;
 use super::{Account, Caller, Session, Shared, Use};
 use crate::refusal::Refusal;
 
@@ -26,8 +26,6 @@ const MAX_ACCOUNT_SESSIONS: usize = 20;
 const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 /// A session ends this long after the login: a working day.
 const LIFETIME: Duration = Duration::from_hours(8);
-/// Connections of [`Sessions::recheck`] at a time. With 20 ms for each, a full table takes 2.5 s.
-const MAX_RECHECKS: usize = 8;
 
 /// Identifies a session: a keyed hash of its cookie or its `Authorization` header. The table has neither of them, and
 /// the time of a lookup reveals nothing about them.
@@ -63,13 +61,14 @@ pub struct Sessions {
     pub(crate) keeps_passwords: bool,
     shared: Arc<Shared>,
     entries: Mutex<HashMap<SessionKey, Entry>>,
+    recheck: Recheck,
 }
 
 impl Sessions {
     /// Messages name the `service`. Callers log in at the listener of `cluster`. All clients share `memory`.
     pub fn new(service: &'static str, cluster: watch::Receiver<ClientConfig>, memory: RecordMemory) -> Self {
         let shared = Arc::new(Shared::new(cluster, memory));
-        Self { service, keeps_passwords: false, shared, entries: Mutex::default() }
+        Self { service, keeps_passwords: false, shared, entries: Mutex::default(), recheck: Recheck::default() }
     }
 
     /// Whether sessions with SCRAM keep the password, for a login at another service. By default they keep only the keys
@@ -154,14 +153,10 @@ impl Sessions {
         }
     }
 
-    /// Logs each session in again, without deriving keys, and ends those that the brokers refuse. Brokers check a password
-    /// only for new connections, so a service that keeps connections open calls this regularly.
-    pub async fn recheck(&self) {
+    /// Logs each session in again, and ends those that the brokers reject.
+    pub(crate) async fn recheck(&self) {
         let sessions: Vec<_> = self.entries().values().map(|entry| Arc::clone(&entry.session)).collect();
-        // The credential remembers a refusal. Other failures say nothing about it.
-        let check = |session: Arc<Session>| async move { drop(Box::pin(session.connect()).await) };
-        futures::stream::iter(sessions).for_each_concurrent(MAX_RECHECKS, check).await;
-        self.remove_expired();
+        self.recheck.check_all(sessions).await;
     }
 
     /// Ends the sessions whose time is over, and closes old connections of the others.

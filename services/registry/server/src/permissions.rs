@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use odradek_model::TopicName;
 use odradek_registry::{ErrorCode, Subject};
 use odradek_security::acl::Operation;
-use odradek_service::Caller;
+use odradek_service::{Caller, RECHECK_INTERVAL};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use crate::brokers::{REQUEST_TIMEOUT, within};
 use crate::error::ApiError;
 
 /// How long a permission outlasts its ACL.
-const GRANT_LIFETIME: Duration = Duration::from_mins(1);
+const GRANT_LIFETIME: Duration = RECHECK_INTERVAL;
 /// How long a refusal outlasts a new ACL. It limits the requests to the brokers that a retrying client causes.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(1);
 /// Topics that a session remembers, in at most 80 KB. An application uses fewer.
