@@ -172,7 +172,7 @@ mod tests {
         let respond = |limit_key, size| count_response(&limit, limit_key, Response::new(vec![0_u8; size].into()));
         let waiting = respond(&slow, 2 * LARGE_RESPONSE).await.unwrap();
         assert!(respond(&slow, 2 * LARGE_RESPONSE).await.is_err());
-        assert!(respond(&other, 2 * LARGE_RESPONSE).await.is_ok());
+        assert!(respond(&other, LARGE_RESPONSE + 1).await.is_ok());
         assert!(respond(&slow, LARGE_RESPONSE).await.is_ok());
         assert_eq!(to_bytes(waiting.into_body(), usize::MAX).await.unwrap().len(), 2 * LARGE_RESPONSE);
         assert!(respond(&slow, 2 * LARGE_RESPONSE).await.is_ok());

@@ -1,29 +1,41 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Limits on the resources that callers share. One caller can take at most half of a limit, so that the service can
-//! still serve the others.
-use std::collections::HashMap;
+//! Limits on the resources that callers share. As at the brokers, a caller may use half of what the other callers leave.
+//! `docs/design/service-limits.md` lists the limits.
+
+mod queue;
+
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
 use bytes::Bytes;
+use odradek_model::ShareHolder;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
 use crate::refusal::Refusal;
 use crate::trusted_proxies::{Network, caller_address};
+use queue::Queue;
 
 /// What counts as one caller: an account with all its sessions, or without one an address. A header such as
 /// `X-Forwarded-For` counts only by [`Peer::behind`], since each peer can forge it.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LimitKey {
     /// The user name, or the subject of a token.
     Account(Arc<str>),
     /// An address of IPv4, or a network of IPv6.
     Address(IpAddr),
+    /// All callers of a service that does not tell them apart. They may use the whole of a limit.
+    Common,
+}
+
+impl ShareHolder for LimitKey {
+    fn may_use_whole_limit(&self) -> bool {
+        matches!(self, Self::Common)
+    }
 }
 
 impl LimitKey {
@@ -98,7 +110,7 @@ impl Peer {
 pub enum Size {
     /// Things at the same time, at least 2.
     Count(usize),
-    /// Bytes at the same time, less than 4 GiB.
+    /// Bytes at the same time.
     Bytes(usize),
 }
 
@@ -109,10 +121,10 @@ impl Size {
         permits
     }
 
-    fn half(self) -> Self {
+    fn with_permits(self, permits: usize) -> Self {
         match self {
-            Self::Count(count) => Self::Count(count / 2),
-            Self::Bytes(bytes) => Self::Bytes(bytes / 2),
+            Self::Count(_) => Self::Count(permits),
+            Self::Bytes(_) => Self::Bytes(permits),
         }
     }
 }
@@ -121,50 +133,55 @@ impl fmt::Display for Size {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Count(count) => write!(formatter, "{count} at a time"),
+            Self::Bytes(bytes) if *bytes < (1 << 20) => write!(formatter, "{} KiB", bytes >> 10),
             Self::Bytes(bytes) => write!(formatter, "{} MiB", bytes >> 20),
         }
     }
 }
 
-/// A limit of the service, of which each [`LimitKey`] can have half.
+/// A limit of the service, of which each [`LimitKey`] has a share.
 #[derive(Debug)]
 pub struct Limit {
     service: &'static str,
     what: &'static str,
     size: Size,
-    /// What one key can have.
-    share: Size,
-    all: Arc<Semaphore>,
-    /// Of those that have a permit or wait for one, which needs a connection or a thread.
-    shares: Mutex<HashMap<LimitKey, Weak<Semaphore>>>,
+    queue: Arc<Mutex<Queue<LimitKey>>>,
 }
 
 /// Counts in a [`Limit`] until it is dropped.
 #[derive(Debug)]
 pub struct Permit {
-    /// Of the key's share, and of the whole limit.
-    permits: [OwnedSemaphorePermit; 2],
+    queue: Arc<Mutex<Queue<LimitKey>>>,
+    limit_key: LimitKey,
+    amount: usize,
+    /// Set while [`Limit::acquire`] waits, so that a cancelled request leaves the queue.
+    ticket: Option<u64>,
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
 }
 
 impl Permit {
     /// The number of things or bytes.
     pub fn amount(&self) -> usize {
-        self.permits[0].num_permits()
+        self.amount
     }
 
     /// Releases what exceeds `amount`.
     pub fn shrink_to(&mut self, amount: usize) {
-        let excess = self.amount().saturating_sub(amount);
-        for permit in &mut self.permits {
-            drop(permit.split(excess));
+        if amount < self.amount {
+            self.queue.lock().release(&self.limit_key, self.amount - amount, self.ticket);
+            self.amount = amount;
         }
     }
 
     /// Adds a permit, which must be of the same limit and key.
-    pub fn merge(&mut self, other: Self) {
-        for (own, other) in self.permits.iter_mut().zip(other.permits) {
-            own.merge(other);
-        }
+    pub fn merge(&mut self, mut other: Self) {
+        assert!(Arc::ptr_eq(&self.queue, &other.queue) && self.limit_key == other.limit_key, "the permits differ");
+        self.amount += std::mem::take(&mut other.amount);
     }
 
     /// The same bytes, which keep the permit until their last slice is dropped.
@@ -187,35 +204,12 @@ impl AsRef<[u8]> for Counted {
 impl Limit {
     /// Messages name the `service`, and `what` is limited: a noun in the plural.
     pub fn new(service: &'static str, what: &'static str, size: Size) -> Self {
-        Self {
-            service,
-            what,
-            size,
-            share: size.half(),
-            all: Arc::new(Semaphore::new(size.permits())),
-            shares: Mutex::default(),
-        }
-    }
-
-    /// Lets one key have all, for a service whose callers are one account.
-    #[must_use]
-    pub fn undivided(self) -> Self {
-        Self { share: self.size, ..self }
+        Self { service, what, size, queue: Arc::new(Mutex::new(Queue::new(size.permits()))) }
     }
 
     /// The sum of all permits.
     pub fn used(&self) -> usize {
-        self.size.permits() - self.all.available_permits()
-    }
-
-    fn share(&self, limit_key: &LimitKey) -> Arc<Semaphore> {
-        let mut shares = self.shares.lock();
-        shares.get(limit_key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            shares.retain(|_, share| share.strong_count() > 0);
-            let share = Arc::new(Semaphore::new(self.share.permits()));
-            shares.insert(limit_key.clone(), Arc::downgrade(&share));
-            share
-        })
+        self.queue.lock().shares().used()
     }
 
     /// Acquires `amount` without waiting.
@@ -224,68 +218,116 @@ impl Limit {
     /// Fails with 429 if `amount` exceeds what is left of the key's share or of the total. The error says which limit
     /// is reached.
     pub fn try_acquire(&self, limit_key: &LimitKey, amount: usize) -> Result<Permit, Refusal> {
-        let amount = u32::try_from(amount).unwrap_or(u32::MAX);
-        let own = self.share(limit_key).try_acquire_many_owned(amount).map_err(|_| self.share_is_used(limit_key))?;
-        let all = Arc::clone(&self.all).try_acquire_many_owned(amount).map_err(|_| self.all_is_used())?;
-        Ok(Permit { permits: [own, all] })
+        let is_taken = self.queue.lock().try_take(limit_key, amount);
+        if is_taken { Ok(self.permit(limit_key, amount, None)) } else { Err(self.refusal(limit_key)) }
     }
 
     /// Waits for at most `wait`. The requests that exceed a key's share wait behind none but its own.
     ///
     /// # Errors
-    /// Fails with 429 if `amount` exceeds a key's whole share, or does not become free within `wait`.
+    /// Fails with 429 if `amount` exceeds the largest possible share, or does not become free within `wait`.
     pub async fn acquire(&self, limit_key: &LimitKey, amount: usize, wait: Duration) -> Result<Permit, Refusal> {
-        // An amount that never fits must not hold up the queue.
-        if amount > self.share.permits() {
-            return Err(self.share_is_used(limit_key));
-        }
-        let (amount, deadline) = (u32::try_from(amount).unwrap_or(u32::MAX), Instant::now() + wait);
-        let own = timeout_at(deadline, self.share(limit_key).acquire_many_owned(amount)).await;
-        let Ok(Ok(own)) = own else { return Err(self.share_is_used(limit_key)) };
-        let all = timeout_at(deadline, Arc::clone(&self.all).acquire_many_owned(amount)).await;
-        let Ok(Ok(all)) = all else { return Err(self.all_is_used()) };
-        Ok(Permit { permits: [own, all] })
+        let queued = {
+            let mut queue = self.queue.lock();
+            if queue.try_take(limit_key, amount) {
+                return Ok(self.permit(limit_key, amount, None));
+            }
+            // An amount that never fits must not hold up the queue.
+            (amount <= queue.largest_share(limit_key)).then(|| queue.push(limit_key, amount))
+        };
+        let (ticket, granted) = queued.ok_or_else(|| self.refusal(limit_key))?;
+        let mut permit = self.permit(limit_key, amount, Some(ticket));
+        let Ok(Ok(())) = timeout(wait, granted).await else { return Err(self.refusal(limit_key)) };
+        permit.ticket = None;
+        Ok(permit)
     }
 
-    fn share_is_used(&self, limit_key: &LimitKey) -> Refusal {
-        if self.share.permits() == self.size.permits() {
-            return self.all_is_used();
+    fn permit(&self, limit_key: &LimitKey, amount: usize, ticket: Option<u64>) -> Permit {
+        Permit { queue: Arc::clone(&self.queue), limit_key: limit_key.clone(), amount, ticket }
+    }
+
+    fn refusal(&self, limit_key: &LimitKey) -> Refusal {
+        let (service, what, size) = (self.service, self.what, self.size);
+        let share = self.queue.lock().shares().share_of(limit_key);
+        if share == 0 || limit_key.may_use_whole_limit() {
+            return Refusal::too_many(format!(
+                "the {service} has reached its limit for {what} ({size}); try again later"
+            ));
         }
         let kind = if matches!(limit_key, LimitKey::Account(_)) { "account" } else { "address" };
-        let (what, share) = (self.what, self.share);
-        Refusal::too_many(format!("your {kind} has reached its limit for {what} ({share}); try again when one ends"))
-    }
-
-    fn all_is_used(&self) -> Refusal {
         Refusal::too_many(format!(
-            "the {} has reached its limit for {} ({}); try again later",
-            self.service, self.what, self.size
+            "your {kind} has reached its limit for {what} ({}), which is half of what other callers leave; try again \
+             when one ends",
+            size.with_permits(share)
         ))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
+    const WAIT: Duration = Duration::from_mins(1);
+
+    fn keys<const N: usize>() -> [LimitKey; N] {
+        std::array::from_fn(|number| LimitKey::Account(number.to_string().into()))
+    }
+
     #[tokio::test]
-    async fn a_key_gets_half_and_the_error_says_which_limit_is_reached() {
-        let limit = Limit::new("console", "downloads", Size::Bytes(4 << 20));
-        let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| LimitKey::Account(name.into()));
-        let first = limit.try_acquire(&alice, 2 << 20).unwrap();
-        let own = limit.acquire(&alice, 1, Duration::ZERO).await.unwrap_err().detail;
-        assert!(own.starts_with("your account has reached its limit for downloads (2 MiB)"), "{own}");
-        let second = limit.acquire(&bob, 2 << 20, Duration::ZERO).await.unwrap();
-        let all = limit.try_acquire(&carol, 1).unwrap_err().detail;
-        assert!(all.starts_with("the console has reached its limit for downloads (4 MiB)"), "{all}");
-        drop((first, second));
-        assert!(limit.try_acquire(&carol, 2 << 20).is_ok());
-        assert_eq!(limit.shares.lock().len(), 1);
+    async fn a_key_gets_half_of_what_the_others_leave_and_the_error_says_which_limit_is_reached() {
+        let (limit, keys) = (Limit::new("console", "tails", Size::Count(8)), keys::<5>());
+        let take_all = |key: &LimitKey| std::iter::from_fn(|| limit.try_acquire(key, 1).ok()).collect::<Vec<_>>();
+        let permits = keys.each_ref().map(take_all);
+        assert_eq!(permits.each_ref().map(Vec::len), [4, 2, 1, 1, 0]);
+        let own = limit.acquire(&keys[0], 1, Duration::ZERO).await.unwrap_err().detail;
+        assert!(own.starts_with("your account has reached its limit for tails (2 at a time)"), "{own}");
+        let all = limit.try_acquire(&keys[4], 1).unwrap_err().detail;
+        assert!(all.starts_with("the console has reached its limit for tails (8 at a time)"), "{all}");
+        drop(permits);
+        assert_eq!(limit.used(), 0);
+    }
+
+    #[test]
+    fn a_single_large_request_may_exceed_the_share_but_leaves_a_reserve() {
+        let (limit, [alice, bob, carol]) = (Limit::new("console", "copies", Size::Bytes(64)), keys());
+        assert!(limit.try_acquire(&alice, 33).is_err());
+        let _permits = [limit.try_acquire(&alice, 4).unwrap(), limit.try_acquire(&bob, 32).unwrap()];
+        assert!(limit.try_acquire(&bob, 1).is_err() && limit.try_acquire(&carol, 25).is_err());
+        assert!(limit.try_acquire(&carol, 24).is_ok());
+    }
+
+    #[tokio::test]
+    async fn waiting_keys_take_turns_and_cancelled_requests_keep_nothing() {
+        let (limit, [alice, bob, carol]) = (Limit::new("registry", "checks", Size::Count(2)), keys());
+        let [running, _other] = [&alice, &bob].map(|key| limit.try_acquire(key, 1).unwrap());
+        let mut waiting = [&alice, &alice, &bob, &carol].map(|key| Box::pin(limit.acquire(key, 1, WAIT)));
+        assert!(waiting.iter_mut().all(|request| request.now_or_never().is_none()));
+        let [first, second, of_bob, of_carol] = waiting;
+        drop(running);
+        drop(first.now_or_never().unwrap().unwrap());
+        drop(of_carol.now_or_never().unwrap().unwrap());
+        assert_eq!(limit.used(), 2, "the second request of alice is granted, but does not know it yet");
+        drop((second, of_bob));
+        assert_eq!(limit.used(), 1);
+    }
+
+    #[tokio::test]
+    async fn small_requests_do_not_overtake_a_large_one_of_their_key() {
+        let (limit, [alice, bob]) = (Limit::new("proxy", "bodies", Size::Bytes(64)), keys());
+        let _held = limit.try_acquire(&alice, 8).unwrap();
+        let mut waiting = [32, 1].map(|amount| Box::pin(limit.acquire(&alice, amount, WAIT)));
+        assert!(waiting.iter_mut().all(|request| request.now_or_never().is_none()));
+        assert!(limit.try_acquire(&bob, 1).is_ok());
+        let [large, small] = waiting;
+        drop(large);
+        assert!(small.now_or_never().unwrap().is_ok());
     }
 
     #[test]
     fn a_permit_grows_and_shrinks_and_lasts_as_long_as_a_slice_of_its_bytes() {
-        let (limit, key) = (Limit::new("test", "bodies", Size::Bytes(10)).undivided(), LimitKey::Account("a".into()));
+        let (limit, key) = (Limit::new("test", "bodies", Size::Bytes(10)), LimitKey::Common);
         let mut permit = limit.try_acquire(&key, 6).unwrap();
         permit.merge(limit.try_acquire(&key, 4).unwrap());
         assert!(limit.try_acquire(&key, 1).is_err());

@@ -6,7 +6,6 @@ mod pool;
 mod recheck;
 mod table;
 
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
@@ -14,10 +13,10 @@ use axum::http::request::Parts;
 use axum::http::{Extensions, StatusCode};
 use odradek_client::{Client, ClientConfig, Error, RecordMemory, Sasl, Tls};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::limits::{LimitKey, Peer};
+use crate::limits::{Limit, LimitKey, Peer, Size};
 use pool::Pool;
 pub use pool::PooledClient;
 pub use recheck::RECHECK_INTERVAL;
@@ -38,13 +37,14 @@ pub struct Account {
 #[derive(Debug)]
 struct Shared {
     cluster: watch::Receiver<ClientConfig>,
-    idle_clients: Arc<Semaphore>,
+    idle_clients: Arc<Limit>,
     memory: RecordMemory,
 }
 
 impl Shared {
     fn new(cluster: watch::Receiver<ClientConfig>, memory: RecordMemory) -> Self {
-        Self { cluster, idle_clients: permits(pool::MAX_IDLE_CLIENTS), memory }
+        let idle_clients = Arc::new(Limit::new("service", "idle clients", Size::Count(pool::MAX_IDLE_CLIENTS)));
+        Self { cluster, idle_clients, memory }
     }
 
     /// The brokers and the authorities of the service, without its own account and its client certificate.
@@ -54,15 +54,12 @@ impl Shared {
     }
 }
 
-fn permits(count: usize) -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(count))
-}
-
 #[derive(Debug)]
 struct Session {
     shared: Arc<Shared>,
     /// `None` in a service without login, where all callers have one session.
     account: Option<Account>,
+    limit_key: LimitKey,
     pool: Pool,
     /// The values of [`Caller::state`].
     state: Mutex<Extensions>,
@@ -74,9 +71,13 @@ struct Session {
 
 impl Session {
     fn new(shared: Arc<Shared>, account: Option<Account>) -> Self {
-        let clients = if account.is_some() { pool::MAX_SESSION_CLIENTS } else { pool::MAX_SHARED_CLIENTS };
+        let (clients, limit_key) = match &account {
+            Some(account) => (pool::MAX_SESSION_CLIENTS, LimitKey::Account(account.name.as_str().into())),
+            None => (pool::MAX_SHARED_CLIENTS, LimitKey::Common),
+        };
         Self {
-            pool: Pool::new(clients, Arc::clone(&shared.idle_clients)),
+            pool: Pool::new(clients, Arc::clone(&shared.idle_clients), limit_key.clone()),
+            limit_key,
             shared,
             account,
             state: Mutex::default(),
@@ -154,10 +155,7 @@ impl Caller {
             Arc::clone(&session.activity)
         });
         // Only the request tells the address.
-        let limit_key = match &session.account {
-            Some(account) => LimitKey::Account(account.name.as_str().into()),
-            None => LimitKey::Address(Ipv4Addr::UNSPECIFIED.into()),
-        };
+        let limit_key = session.limit_key.clone();
         Self { session, limit_key, _activity: activity }
     }
 

@@ -125,7 +125,7 @@ mod tests {
     #[tokio::test]
     async fn a_session_has_one_search_an_account_two_and_the_console_four() {
         let sessions = sessions();
-        let names = ["alice", "alice", "bob", "bob", "alice", "carol"];
+        let names = ["alice", "alice", "bob", "dave", "alice", "carol"];
         let visitors: Vec<_> = (0..).zip(names).map(|(number, name)| log_in(&sessions, number, name)).collect();
         let mut permits = Vec::new();
         for caller in &visitors[..4] {
@@ -145,6 +145,9 @@ mod tests {
         let all: Vec<_> = (1..=20).map(|n| log_in(&sessions, n, "mallory")).collect();
         let tails: Vec<_> = all.iter().flat_map(|caller| std::iter::from_fn(|| caller.tail_permit().ok())).collect();
         assert_eq!(tails.len(), 32);
+        let all: Vec<_> = (21..=40).map(|n| log_in(&sessions, n, "eve")).collect();
+        let more: Vec<_> = all.iter().flat_map(|caller| std::iter::from_fn(|| caller.tail_permit().ok())).collect();
+        assert_eq!(more.len(), 16);
         assert!(log_in(&sessions, 0, "alice").tail_permit().is_ok());
     }
 }

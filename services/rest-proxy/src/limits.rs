@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The limits of the proxy, and the check that their sum fits its memory. An account gets half of each limit.
+//! The limits of the proxy, and the check that their sum fits its memory. An account has a share of each limit.
 use std::time::Duration;
 
 use odradek_client::RecordMemory;
@@ -93,7 +93,7 @@ impl Budget {
         Self::Computations,
     ];
 
-    /// The name in messages, and the size. An account can hold four of the largest bodies, and 1,000 streams.
+    /// The name in messages, and the size. A lone account can hold four of the largest bodies, and 1,000 streams.
     const fn definition(self) -> (&'static str, Size) {
         let bytes = Size::Bytes(8 * MAX_BODY_BYTES);
         match self {
@@ -121,11 +121,10 @@ pub(crate) struct Limits([Limit; Budget::ALL.len()]);
 
 impl Limits {
     /// Without a login all callers are one account, which may use the totals.
-    pub(crate) fn new(has_login: bool) -> Self {
+    pub(crate) fn new() -> Self {
         Self(Budget::ALL.map(|budget| {
             let (what, size) = budget.definition();
-            let limit = Limit::new(SERVICE, what, size);
-            if has_login { limit } else { limit.undivided() }
+            Limit::new(SERVICE, what, size)
         }))
     }
 

@@ -50,7 +50,7 @@ pub fn start(endpoints: Endpoints, options: Options) -> Result<Server, StartErro
         Settings { name: "rest_proxy", threads, max_connections: MAX_CONNECTIONS, stop_timeout: STOP_TIMEOUT };
     let scheme = endpoints.scheme();
     Server::start(settings, endpoints, move |stopping| {
-        let limits = Arc::new(Limits::new(options.login.is_some()));
+        let limits = Arc::new(Limits::new());
         let proxy = Arc::new(Proxy::new(options, scheme, stopping));
         let (metrics, shutdown) = (proxy.metrics.registry(Arc::clone(&limits)), Box::pin(Arc::clone(&proxy).close()));
         let (login, accounts) = (Login::start(&proxy), AccountTable::new(limits));

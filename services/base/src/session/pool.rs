@@ -12,7 +12,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use super::{Session, permits};
+use super::Session;
+use crate::limits::{Limit, LimitKey, Permit};
 
 /// Clients of a session: for a page of the console, its live parts, and a second tab.
 pub(super) const MAX_SESSION_CLIENTS: usize = 4;
@@ -30,19 +31,20 @@ struct IdleClient {
     client: Client,
     connected: Instant,
     /// Counts it in [`MAX_IDLE_CLIENTS`].
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 #[derive(Debug)]
 pub(super) struct Pool {
     in_use: Arc<Semaphore>,
     idle: Mutex<Vec<IdleClient>>,
-    idle_permits: Arc<Semaphore>,
+    idle_limit: Arc<Limit>,
+    limit_key: LimitKey,
 }
 
 impl Pool {
-    pub(super) fn new(size: usize, idle_permits: Arc<Semaphore>) -> Self {
-        Self { in_use: permits(size), idle: Mutex::default(), idle_permits }
+    pub(super) fn new(size: usize, idle_limit: Arc<Limit>, limit_key: LimitKey) -> Self {
+        Self { in_use: Arc::new(Semaphore::new(size)), idle: Mutex::default(), idle_limit, limit_key }
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<IdleClient>> {
@@ -53,9 +55,9 @@ impl Pool {
         self.idle().retain(|idle| idle.connected.elapsed() < MAX_AGE);
     }
 
-    /// Keeps a client for the next request, unless the service has too many idle ones.
+    /// Keeps a client for the next request, unless the account has used up its share of the idle ones.
     pub(super) fn put(&self, mut client: Client, connected: Instant) {
-        if let Ok(permit) = Arc::clone(&self.idle_permits).try_acquire_owned() {
+        if let Ok(permit) = self.idle_limit.try_acquire(&self.limit_key, 1) {
             client.set_isolation(Isolation::default());
             self.idle().push(IdleClient { client, connected, _permit: permit });
         }

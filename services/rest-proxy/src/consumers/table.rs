@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_model::{Offset, Timestamp};
+use odradek_model::{Account, Offset, Shares, Timestamp};
 
 use super::record::{InstanceKey, InstanceRecord, MAX_RECORD_BYTES};
 use crate::limits::INSTANCE_TABLE_BYTES;
@@ -20,7 +20,7 @@ use crate::limits::INSTANCE_TABLE_BYTES;
 /// A record does not count if its writer has missed more records. So a reader can forget older deletions. Each replica
 /// writes one record at a time, and usually misses one of each other replica.
 const MAX_MISSED_RECORDS: Offset = 1024;
-/// Encoded size of the records of all replicas, of which an account gets half. Decoded they are about 4 times as large.
+/// Encoded size of the records of all replicas, of which an account has a share. Decoded they are about 4 times as large.
 const MAX_BYTES: usize = 6 << 20;
 /// Writers do not see the records in flight of other replicas, so readers allow more.
 const MAX_READ_BYTES: usize = MAX_BYTES + 4 * MAX_RECORD_BYTES;
@@ -90,8 +90,12 @@ impl InstanceTable {
         let current = self.instances.get(key).map_or(0, |stored| stored.bytes);
         let growth = bytes.max(MIN_RECORD_BYTES).saturating_sub(current);
         let own = self.instances.iter().filter(|(other, _)| other.account == key.account).map(|(_, one)| one.bytes);
-        let share = if key.account.is_empty() { MAX_BYTES } else { MAX_BYTES / 2 };
-        growth == 0 || (self.bytes + growth <= MAX_BYTES && own.sum::<usize>() + growth <= share)
+        let own: usize = own.sum();
+        let account = if key.account.is_empty() { Account::COMMON } else { Account::user(&key.account) };
+        let mut shares = Shares::new(MAX_BYTES);
+        shares.add(&account, own);
+        shares.add(&Account::COMMON, self.bytes - own);
+        shares.check(&account, growth).is_ok()
     }
 }
 
@@ -164,5 +168,6 @@ mod tests {
         }
         let keys = [key("a", usize::MAX), key("a", 0), key("b", 0)];
         assert_eq!(keys.map(|key| table.has_space(&key, 300)), [false, true, true]);
+        assert_eq!([0, 1].map(|excess| table.has_space(&key("b", 0), MAX_BYTES / 4 + excess)), [true, false]);
     }
 }
