@@ -23,6 +23,7 @@ mod limits;
 mod metadata;
 mod metrics;
 mod options;
+mod permissions;
 mod planted;
 mod produce;
 mod proxy;

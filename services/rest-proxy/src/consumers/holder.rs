@@ -20,6 +20,7 @@ use super::requests::Command;
 use super::store::{Store, now_ms};
 use crate::call::{Call, Outcome, no_content, relay};
 use crate::error::ApiError;
+use crate::permissions::Permission;
 use crate::replicas::{ForwardError, ReplicaId};
 
 /// Rounds of one request. Each further one follows a write of another replica.
@@ -114,7 +115,7 @@ async fn route(call: &Call, store: &Store, key: &InstanceKey, command: &Command)
     let own = call.proxy.replicas.own;
     // The holder that did not respond, and the last answer 503 with its replica.
     let (mut silent, mut unavailable) = (None, None);
-    for _ in 0..MAX_ROUNDS {
+    for round in 0..MAX_ROUNDS {
         store.catch_up().await?;
         let holder = match (store.cached(key), command) {
             (None, Command::Create(_)) => own,
@@ -130,6 +131,11 @@ async fn route(call: &Call, store: &Store, key: &InstanceKey, command: &Command)
             }
             (Some(stored), _) => ReplicaId(stored.record.holder),
         };
+        // An account that has lost the permission can still delete its instance, but cannot keep it alive. A later round
+        // must not fail here, because it has to take the instance over from a holder whose response is lost.
+        if round == 0 && !matches!(command, Command::Delete) {
+            Permission::ReadGroup(key.group.clone()).require(&call.caller).await?;
+        }
         if let Some((_, outcome)) = unavailable.take().filter(|(replica, _)| *replica == holder) {
             return outcome;
         }

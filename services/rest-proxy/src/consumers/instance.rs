@@ -21,7 +21,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
 use super::member::Member;
-use super::record::{InstanceKey, InstanceRecord, Settings};
+use super::record::{InstanceKey, InstanceRecord, Settings, Source};
 use super::requests::{Command, CreatedConsumer};
 use super::store::{MAX_RENEWAL_INTERVAL, Replaced, Store, now_ms};
 use super::table::Stored;
@@ -83,8 +83,10 @@ fn isolation(settings: Settings) -> Isolation {
     if settings.reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
 }
 
-fn idle_timeout(store: &Store, settings: Settings) -> Duration {
-    let further = if settings.is_strimzi { STRIMZI_IDLE_TIMEOUT } else { Duration::ZERO };
+/// An instance without a subscription or assignments gets no further time, since it has no position to lose.
+fn idle_timeout(store: &Store, record: &InstanceRecord) -> Duration {
+    let is_kept = record.settings.is_strimzi && record.source != Source::Nothing;
+    let further = if is_kept { STRIMZI_IDLE_TIMEOUT } else { Duration::ZERO };
     store.proxy.options.instance_timeout.saturating_add(further)
 }
 
@@ -103,7 +105,7 @@ async fn write(
     let turn = account.part::<WriteTurn>();
     let _turn = turn.0.lock().await;
     // The last request may begin just before the next renewal, and a poll takes at most as long again.
-    let lifetime = idle_timeout(store, record.settings).saturating_add(2 * renewal_interval(store));
+    let lifetime = idle_timeout(store, &record).saturating_add(2 * renewal_interval(store));
     record.expires = now_ms().saturating_add(lifetime.as_millis().try_into().unwrap_or(i64::MAX));
     record.holder = store.proxy.replicas.own.0;
     Ok(match store.replace(key, expected, Some(&record)).await? {
@@ -176,7 +178,7 @@ impl Instance {
     /// Renews the record, or ends an idle instance. That commits nothing: the last response may have been lost.
     pub(super) async fn maintain(&mut self) -> Result<(), ApiError> {
         let idle = self.last_use.elapsed();
-        if idle > idle_timeout(&self.store, self.settings()) {
+        if idle > idle_timeout(&self.store, &self.stored.record) {
             tracing::info!(group = self.key.group, instance = self.key.name, "deleting an idle consumer instance");
             return timeout(COMMAND_TIMEOUT, self.delete()).await.unwrap_or(Ok(()));
         }

@@ -26,6 +26,7 @@ use crate::call::{Call, Outcome, respond};
 use crate::error::{ApiError, JSON};
 use crate::formats::check_json;
 use crate::limits::{Budget, MAX_BODY_BYTES};
+use crate::permissions::Permission;
 
 /// Records of a stream whose reply is not sent yet: 4 MiB of replies, and enough to fill the producer's batches.
 const MAX_PENDING: usize = 4096;
@@ -77,6 +78,7 @@ fn has_several_records(body: &[u8]) -> bool {
 }
 
 async fn start(call: Arc<Call>, target: Target, mut input: Input, has_length: bool) -> Outcome {
+    Permission::WriteTopic(target.topic.clone()).require(&call.caller).await?;
     let (stream_permit, cluster_id) = (call.account.try_acquire(Budget::Streams, 1)?, call.cluster_id().await?);
     // One record that is too large gets its status. And `100 Continue` is sent only before the response.
     let first = if has_length || call.header("expect").is_some() { input.next(&call).await? } else { None };

@@ -21,6 +21,7 @@ use crate::call::{Call, Outcome, respond_counted};
 use crate::error::{ApiError, JSON};
 use crate::formats::{Converter, Output};
 use crate::limits::{Budget, MAX_BODY_BYTES, MAX_RESPONSE_BYTES};
+use crate::permissions::Permission;
 use crate::replicas::ReplicaId;
 
 /// With the default of 2,000 locks, 20 such callers can share a partition.
@@ -72,6 +73,8 @@ struct ReceivedJob {
 
 pub(super) async fn handle(call: Call) -> Outcome {
     let (topic, demand) = validate(&call)?;
+    Permission::ReadGroup(call.param("group").to_owned()).require(&call.caller).await?;
+    Permission::ReadTopic(topic.clone()).require(&call.caller).await?;
     let _poll = call.account.try_acquire(Budget::Polls, 1)?;
     let queue = table::open(&call, &topic)?;
     // The callers of an account share the consumer, and the token of a later one may expire during this wait.

@@ -124,6 +124,29 @@ fn the_session_of_a_deleted_user_ends_also_if_no_broker_closes_a_connection() ->
 }
 
 #[test]
+fn instances_queues_and_streams_need_their_permission_before_they_count() -> Result<()> {
+    let cluster = SecuredCluster::start(&["alice"])?;
+    cluster.allow("alice", "describe --group g")?;
+    cluster.allow("alice", "describe --topic t")?;
+    let proxy = cluster.start_proxy(&[])?;
+    let alice = proxy.api.with_password("alice", PASSWORD);
+    let open_stream = || {
+        let mut stream = alice.connect()?;
+        stream.write_head("POST /v3/clusters/rest-proxy/topics/t/records", "Transfer-Encoding: chunked")?;
+        anyhow::Ok(stream.read_head()?.status)
+    };
+    assert_eq!(alice.call("POST /consumers/g", &json!({}))?.0, 403);
+    assert_eq!(alice.call("POST /api/v1/queues/g/receive", &json!({"topic": "t", "waitMs": 0}))?.0, 403);
+    assert_eq!(open_stream()?, 403);
+    // Neither the group nor the topic exists.
+    cluster.allow("alice", "read --group g")?;
+    cluster.allow("alice", "write --topic t")?;
+    assert_eq!(alice.call("POST /consumers/g", &json!({}))?.0, 200);
+    assert_eq!(open_stream()?, 200);
+    Ok(())
+}
+
+#[test]
 fn stalled_bodies_take_half_of_the_memory_for_an_account_and_all_without_a_login() -> Result<()> {
     let cluster = start_secured()?;
     for (proxy, admitted) in [(cluster.start_proxy(&[])?, 4), (ProxyProcess::start(&["-b", &cluster.open])?, 7)] {

@@ -134,13 +134,14 @@ fn idle_and_orphaned_instances_end_but_not_in_strimzis_dialect() -> Result<()> {
     let strimzi = Instance::subscribed(&other.api, "g", &json!({"enable.auto.commit": false}))?;
     let orphan = Instance::create(&killed.api, "g", &Value::Null)?.through(&other.api);
     killed.process.kill();
+    let unsubscribed = Instance::create(&other.api, "g", &json!({"enable.auto.commit": false}))?;
     let idle = Instance::create(&other.api, "g", &Value::Null)?;
     eventually(TIMEOUT, || {
         let records = read_partition(&cluster.bootstrap(), "_rest_consumers", 0)?;
-        ensure!(records.iter().filter(|record| record.payload().is_none()).count() >= 2, "a tombstone is missing");
+        ensure!(records.iter().filter(|record| record.payload().is_none()).count() >= 3, "a tombstone is missing");
         Ok(())
     })?;
-    for ended in [orphan, idle] {
+    for ended in [orphan, unsubscribed, idle] {
         assert_eq!(ended.code("GET", "/subscription", &Value::Null)?, 40403);
     }
     assert_eq!(strimzi.poll()?, [0]);
