@@ -6,6 +6,8 @@
 
 use std::collections::VecDeque;
 
+use odradek_model::Account;
+
 use crate::bounds::MAX_BATCH_BYTES;
 use crate::error::{Error, ErrorCode};
 use crate::planted::{Planted, PlantedBug};
@@ -89,6 +91,7 @@ enum Request {
 #[derive(Debug)]
 struct Caller {
     ticket: u64,
+    account: Account,
     deadline_ms: u64,
 }
 
@@ -151,13 +154,18 @@ impl Leader {
 
     /// Queues a command, which gets exactly one [`Action::Reply`] within [`WRITE_TIMEOUT_MS`].
     pub fn submit(&mut self, ticket: u64, command: Command, now_ms: u64) {
+        self.submit_for(Account::COMMON, ticket, command, now_ms);
+    }
+
+    /// Like [`Self::submit`]. What the command stores counts against the share of `account`.
+    pub fn submit_for(&mut self, account: Account, ticket: u64, command: Command, now_ms: u64) {
         if !self.is_elected {
             self.fail(ticket, not_leader());
         } else if self.waiting.len() >= MAX_WAITING_COMMANDS {
             self.fail(ticket, Error::new(ErrorCode::Timeout, "Too many writes are waiting. Try again"));
         } else {
             self.start();
-            self.waiting.push_back((Caller { ticket, deadline_ms: now_ms + WRITE_TIMEOUT_MS }, command));
+            self.waiting.push_back((Caller { ticket, account, deadline_ms: now_ms + WRITE_TIMEOUT_MS }, command));
         }
     }
 
@@ -204,7 +212,9 @@ impl Leader {
 
     fn run_next_command(&mut self, store: &Store, epoch: Epoch) -> Option<Action> {
         let (caller, command) = self.waiting.pop_front()?;
-        let result = match store.decide(&command, self.planted) {
+        let decision = store.decide(&command, self.planted);
+        let decision = decision.and_then(|(records, reply)| Ok((store.charge(&caller.account, records)?, reply)));
+        let result = match decision {
             Ok((records, reply)) if records.is_empty() => Ok(reply),
             Ok((records, _)) if records.iter().map(Record::batch_bytes).sum::<usize>() > MAX_BATCH_BYTES => {
                 Err(too_large())

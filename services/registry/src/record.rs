@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use odradek_model::Account;
 use serde_json::{Value, json};
 
 use crate::config::{Config, Mode};
@@ -24,6 +25,8 @@ pub struct Record {
     pub key: Vec<u8>,
     /// JSON, or `None` for a tombstone.
     pub value: Option<Vec<u8>>,
+    /// The account that pays for the value. It is stored in a header, and passed to [`crate::Store::apply_for`].
+    pub account: Account,
 }
 
 /// A record that a person should look at. Replay goes on after it.
@@ -103,7 +106,7 @@ impl Key {
 
 impl Record {
     fn new(key: &Key, value: &Value) -> Self {
-        Self { key: key.encode(), value: Some(value.to_string().into_bytes()) }
+        Self { key: key.encode(), value: Some(value.to_string().into_bytes()), account: Account::COMMON }
     }
 
     fn of_scope(key: &Key, scope: &Subject, mut value: Value) -> Self {
@@ -114,7 +117,7 @@ impl Record {
     }
 
     pub(crate) fn noop() -> Self {
-        Self { key: Key::Noop(None).encode(), value: None }
+        Self { key: Key::Noop(None).encode(), value: None, account: Account::COMMON }
     }
 
     pub(crate) fn version(version: &Version) -> Self {
@@ -146,7 +149,8 @@ impl Record {
 
     /// An upper bound of its bytes in a batch, with lengths, deltas and a share of the batch's header.
     pub(crate) fn batch_bytes(&self) -> usize {
-        100 + self.key.len() + self.value.as_ref().map_or(0, Vec::len)
+        let header = self.account.name().map_or(0, |name| 32 + name.len());
+        100 + header + self.key.len() + self.value.as_ref().map_or(0, Vec::len)
     }
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The state of a registry, which changes only by the records of its log. Replay parses no schema.
 
+mod accounts;
 mod commands;
 mod editing;
 mod names;
@@ -9,12 +10,14 @@ mod references;
 mod registration;
 mod validation;
 
+use odradek_model::Account;
 use rpds::RedBlackTreeMapSync;
 use serde_json::Value;
 
+use self::accounts::Charges;
 pub use self::commands::{Command, Registration, Reply};
 pub use self::registration::Prepared;
-use crate::bounds::{MAX_NAME_BYTES, MAX_STORED_BYTES, MAX_UNRESERVED_CONTEXTS};
+use crate::bounds::{MAX_NAME_BYTES, MAX_STORED_BYTES};
 use crate::config::{Config, Mode};
 use crate::error::{Error, ErrorCode};
 use crate::json::{self, Object};
@@ -48,6 +51,7 @@ pub struct Store {
     modes: RedBlackTreeMapSync<Subject, Mode>,
     /// Of configurations and modes.
     settings_usage: Usage,
+    charges: Charges,
     /// The spellings of keys by other registries that have a value in the log. Each needs its own tombstone.
     foreign_keys: RedBlackTreeMapSync<Key, Vec<Vec<u8>>>,
     /// The highest `seq` in a key of Redpanda.
@@ -70,9 +74,9 @@ impl Store {
         self.versions.memory_bytes() + self.config_bytes + (self.configs.size() + self.modes.size()) * SCOPE_BYTES
     }
 
-    /// Whether a version of this subject would create one of the contexts that are left to administrators.
-    pub fn needs_reserved_context(&self, subject: &Subject) -> bool {
-        self.contexts.size() >= MAX_UNRESERVED_CONTEXTS
+    /// Whether a version of this subject would create a context beyond the account's share, as only administrators may.
+    pub fn needs_reserved_context(&self, subject: &Subject, account: &Account) -> bool {
+        !self.has_context_for(account)
             && !subject.is_in_default_context()
             && !self.context(subject.context()).has_record
     }
@@ -95,6 +99,7 @@ impl Store {
         self.next_offset = offset + 1;
         let (spelling, fields) = (key, json::parse_stored(key)?);
         let Some(key) = Key::from_json(&fields)? else { return Ok(()) };
+        self.charges.release(&key);
         // A copy through a text file turns tombstones into empty values.
         let value = value.filter(|value| !value.is_empty());
         self.note_spelling(&key, spelling, value.is_some());
@@ -134,6 +139,7 @@ impl Store {
             Key::ClearSubject(scope) => {
                 for version in self.versions.clone().of_scope(&scope).filter(|version| version.deleted) {
                     self.versions.remove(&version.subject, version.version);
+                    self.charges.release(&Key::Schema(version.subject.clone(), version.version));
                 }
             }
             Key::Context(context) => {
@@ -228,7 +234,7 @@ impl Store {
     /// The tombstones after which compaction leaves no value of the key.
     fn tombstones(&self, key: &Key) -> Vec<Record> {
         let foreign = self.foreign_keys.get(key).into_iter().flatten().cloned();
-        foreign.chain([key.encode()]).map(|key| Record { key, value: None }).collect()
+        foreign.chain([key.encode()]).map(|key| Record { key, value: None, account: Account::COMMON }).collect()
     }
 
     /// A topic grows only while it has less than is free. So one topic gets half of the store, the next one half of the

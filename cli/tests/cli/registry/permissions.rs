@@ -135,7 +135,9 @@ fn check_indirect_access(admin: &RegistryApi, alice: &RegistryApi) {
     admin
         .succeed("POST /subjects/shared-key/versions", &json!({"schema": r#"["R"]"#, "references": references}))
         .unwrap();
-    for context in 0..100 {
+    let has_own_context = |number: &i32| alice.register(&format!(":.own{number}:own"), "AVRO", r#""int""#).is_ok();
+    assert_eq!((0..100).take_while(has_own_context).count(), 49, "half of what the two other contexts leave");
+    for context in 0..50 {
         admin.register(&format!(":.{context}:secret"), "AVRO", r#""int""#).unwrap();
     }
     let script = r#"

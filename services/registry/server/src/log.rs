@@ -13,7 +13,7 @@ use odradek_model::TopicName;
 use tokio::sync::watch;
 
 use crate::brokers::Brokers;
-pub(crate) use state::{LEADER_HEADER, Log};
+pub(crate) use state::{ACCOUNT_HEADER, LEADER_HEADER, Log};
 
 /// Starts the tasks. They connect to the brokers with the first [`Log::catch_up`].
 pub(crate) fn start(topic: TopicName, cluster: &watch::Receiver<ClientConfig>) -> Arc<Log> {

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use odradek_model::TopicName;
+use odradek_model::{Account, TopicName};
 use odradek_registry::{ErrorCode, Subject};
 use odradek_security::acl::Operation;
 use odradek_service::{Caller, RECHECK_INTERVAL};
@@ -71,6 +71,11 @@ impl Cache {
 pub(crate) struct Permissions(pub(crate) Option<Caller>);
 
 impl Permissions {
+    /// The account that pays for what the caller stores.
+    pub(crate) fn account(&self) -> Account {
+        Account::from_name(self.0.as_ref().and_then(Caller::account))
+    }
+
     pub(crate) async fn require(&self, access: Access, subject: &Subject) -> Result<(), ApiError> {
         self.require_all(access, &[subject]).await
     }

@@ -7,16 +7,18 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use odradek_client::{Error as ClientError, NewRecord, PartitionClient, Subject};
+use odradek_model::Account;
 use odradek_registry::{
     Action, Command, Error, ErrorCode, Leader, MAX_BATCH_BYTES, Producer, Record, Reply, WriteFailure,
 };
+use odradek_service::Permit;
 use odradek_wire::ErrorCode as KafkaCode;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::brokers::{Brokers, REQUEST_TIMEOUT, RETRY_BACKOFF, within};
 use crate::election::Elected;
-use crate::log::{LEADER_HEADER, Log};
+use crate::log::{ACCOUNT_HEADER, LEADER_HEADER, Log};
 
 /// Time for a request that waits for the election of a partition leader, or for the creation of a topic.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,8 +27,16 @@ const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 
 type ReplySender = oneshot::Sender<Result<Reply, Error>>;
 
+struct Submission {
+    command: Command,
+    account: Account,
+    reply: ReplySender,
+    /// Counts the command in its caller's share of the queue, where it stays even if the caller disconnects.
+    turn: Arc<Permit>,
+}
+
 /// The handle of the task.
-pub(crate) struct Writer(mpsc::Sender<(Command, ReplySender)>);
+pub(crate) struct Writer(mpsc::Sender<Submission>);
 
 impl Writer {
     /// `own_url` is `None` for the only instance, which needs no election.
@@ -55,10 +65,10 @@ impl Writer {
     }
 
     /// Returns when the published store has the write. After [`ErrorCode::NoLeader`] nothing was written.
-    pub(crate) async fn submit(&self, command: Command) -> Result<Reply, Error> {
+    pub(crate) async fn submit(&self, command: Command, account: Account, turn: Arc<Permit>) -> Result<Reply, Error> {
         let stopped = || Error::new(ErrorCode::Store, "The writer of the registry has stopped.");
         let (sender, reply) = oneshot::channel();
-        self.0.send((command, sender)).await.map_err(|_| stopped())?;
+        self.0.send(Submission { command, account, reply: sender, turn }).await.map_err(|_| stopped())?;
         reply.await.map_err(|_| stopped())?
     }
 }
@@ -71,7 +81,7 @@ struct Task {
     own_url: Option<Arc<str>>,
     leader: Leader,
     /// By ticket. The queue of the state machine bounds it.
-    waiting: HashMap<u64, ReplySender>,
+    waiting: HashMap<u64, (ReplySender, Arc<Permit>)>,
     started: Instant,
     /// A failure that repeats is logged once.
     last_failure: Option<String>,
@@ -82,11 +92,7 @@ impl Task {
         self.started.elapsed().as_millis() as u64
     }
 
-    async fn run(
-        mut self,
-        mut commands: mpsc::Receiver<(Command, ReplySender)>,
-        mut elected: watch::Receiver<Elected>,
-    ) {
+    async fn run(mut self, mut commands: mpsc::Receiver<Submission>, mut elected: watch::Receiver<Elected>) {
         let (mut stores, mut announced) = (self.log.store.subscribe(), self.log.announced_leader.subscribe());
         for ticket in 0..u64::MAX {
             let wake_at = self.leader.wake_at_ms().map(|time| self.started + Duration::from_millis(time));
@@ -107,13 +113,13 @@ impl Task {
                     }
                 }
                 submitted = commands.recv() => {
-                    let Some((command, reply)) = submitted else { return };
+                    let Some(Submission { command, account, reply, turn }) = submitted else { return };
                     if self.own_url.is_none() {
                         self.leader.elect();
                     }
                     if !reply.is_closed() {
-                        self.waiting.insert(ticket, reply);
-                        self.leader.submit(ticket, command, self.now_ms());
+                        self.waiting.insert(ticket, (reply, turn));
+                        self.leader.submit_for(account, ticket, command, self.now_ms());
                     }
                 }
                 _ = stores.changed() => {}
@@ -138,7 +144,9 @@ impl Task {
                 let outcome = Box::pin(self.append(producer, sequence, records)).await;
                 self.leader.on_append(outcome, self.now_ms());
             }
-            Action::Reply { ticket, result } => drop(self.waiting.remove(&ticket).map(|caller| caller.send(result))),
+            Action::Reply { ticket, result } => {
+                drop(self.waiting.remove(&ticket).map(|(caller, _)| caller.send(result)));
+            }
             Action::StepDown => tracing::info!("another instance of the registry has fenced this one; stepping down"),
         }
     }
@@ -184,9 +192,12 @@ impl Task {
 
     async fn append(&mut self, producer: Producer, sequence: i32, records: Vec<Record>) -> Result<i64, WriteFailure> {
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-        let convert = |Record { key, value }| {
+        let convert = |Record { key, value, account }| {
             let mut record =
                 NewRecord { key: Some(key.into()), value: value.map(Bytes::from), headers: Vec::new(), timestamp };
+            if let Some(name) = account.name() {
+                record.headers.push((Bytes::from_static(ACCOUNT_HEADER), Some(name.to_owned().into())));
+            }
             // Each epoch begins with a NOOP. Without a value, compaction would remove it with the address.
             if let (Some(url), 0) = (&self.own_url, sequence) {
                 record.headers.push((Bytes::from_static(LEADER_HEADER), Some(url.to_string().into())));

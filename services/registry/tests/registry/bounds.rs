@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Requests that are too large, and a registry that is full.
 
+use odradek_model::Account;
 use odradek_registry::{Deleted, Direction, Error, ErrorCode, Formats, MAX_SCHEMA_BYTES, Mode, Resolved, Subject};
 use serde_json::{Value, json};
 
@@ -89,6 +90,40 @@ fn three_large_topics_leave_room_for_others() {
         assert_eq!(results.find(Result::is_err), Some(Err(42205)));
     }
     instance.register("other", "a").unwrap();
+}
+
+#[test]
+fn an_account_with_many_topics_gets_half_of_what_the_others_leave_even_after_a_replay() {
+    let (mut instance, metadata) = (Instance::default(), nested_metadata(25));
+    let register = |instance: &mut Instance, user: &str, number: usize| {
+        instance.account = Account::user(user);
+        let name = format!("{user}{number}");
+        instance.register(&name, json!({"schema": name, "metadata": metadata}))
+    };
+    let [first, second] =
+        ["a", "b"].map(|user| (0..200).take_while(|number| register(&mut instance, user, *number).is_ok()).count());
+    assert!(second.abs_diff(first / 2) <= 1, "{first} {second}");
+    // A soft delete needs no share, and releases nothing.
+    instance.delete_version("a0", "1", false).unwrap();
+    instance.delete_version("b0", "1", false).unwrap();
+    let mut instance = instance.compacted();
+    assert_eq!(register(&mut instance, "b", second), Err(42205));
+    assert_eq!(instance.configure("b", &json!({"defaultMetadata": metadata})), Err(42205));
+    instance.delete_version("b0", "1", true).unwrap();
+    register(&mut instance, "b", 0).unwrap();
+    register(&mut instance, "c", 0).unwrap();
+}
+
+#[test]
+fn an_account_gets_half_of_the_contexts_that_the_others_leave() {
+    let mut instance = Instance::default();
+    for (user, share) in [("a", 50), ("b", 25)] {
+        instance.account = Account::user(user);
+        assert!(!instance.store.needs_reserved_context(&subject(":.new:s"), &instance.account));
+        let created = (0..100).take_while(|number| instance.register(&format!(":.{user}{number}:s"), "a").is_ok());
+        assert_eq!(created.count(), share);
+        assert!(instance.store.needs_reserved_context(&subject(":.new:s"), &instance.account));
+    }
 }
 
 /// [`Letters`] with a budget in bytes.

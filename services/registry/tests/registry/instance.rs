@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use odradek_model::Account;
 use odradek_registry::{
     Action, Command, ConfigUpdate, Deleted, Direction, Error, Formats, Leader, Mode, Prepared, Producer, Record, Reply,
     Resolved, SchemaRequest, Store, Subject, VersionSelector,
@@ -60,13 +61,17 @@ pub(crate) fn code<T>(result: Result<T, Error>) -> Result<T, u32> {
 pub(crate) struct Instance {
     pub(crate) store: Store,
     pub(crate) log: Vec<Record>,
+    /// Sends the commands.
+    pub(crate) account: Account,
     leader: Leader,
 }
 
 impl Instance {
     pub(crate) fn append(&mut self, records: impl IntoIterator<Item = Record>) {
         for record in records {
-            self.store.apply(self.store.next_offset(), 7, &record.key, record.value.as_deref()).unwrap();
+            self.store
+                .apply_for(&record.account, self.store.next_offset(), 7, &record.key, record.value.as_deref())
+                .unwrap();
             self.log.push(record);
         }
     }
@@ -83,7 +88,7 @@ impl Instance {
 
     pub(crate) fn run(&mut self, command: Command) -> Result<Reply, u32> {
         self.leader.elect();
-        self.leader.submit(0, command, 0);
+        self.leader.submit_for(self.account.clone(), 0, command, 0);
         loop {
             match self.leader.poll(&self.store, 0).unwrap() {
                 Action::InitProducerId { .. } => self.leader.on_producer(Ok(Producer { id: 1, epoch: 0 }), 0),

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The logs of other registries are read, and ours has Confluent's keys.
 
+use odradek_model::Account;
 use odradek_registry::{Command, Deleted, Guid, Level, Mode, Record, RecordError};
 use serde_json::{Value, json};
 
@@ -19,8 +20,11 @@ fn replay(log: &str, first_offset: i64) -> Instance {
     let mut instance = Instance::default();
     instance.store.advance_to(first_offset);
     let lines = log.lines().filter(|line| !line.starts_with('#')).map(|line| line.split_once(' ').unwrap());
-    instance
-        .append(lines.map(|(key, value)| Record { key: key.into(), value: (value != "null").then(|| value.into()) }));
+    instance.append(lines.map(|(key, value)| Record {
+        key: key.into(),
+        value: (value != "null").then(|| value.into()),
+        account: Account::COMMON,
+    }));
     instance
 }
 
@@ -101,7 +105,7 @@ fn written_keys_are_those_of_confluent_byte_for_byte() {
         ),
         (r#"{"keytype":"SCHEMA","subject":":.c:s","version":1,"magic":1}"#, value(":.c:s")),
     ];
-    let written = instance.log.iter().map(|Record { key, value }| {
+    let written = instance.log.iter().map(|Record { key, value, .. }| {
         (
             str::from_utf8(key).unwrap(),
             value.as_ref().map_or(Value::Null, |value| serde_json::from_slice(value).unwrap()),

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use odradek_model::Account;
 use odradek_registry::{Command, Deleted, ErrorCode, Prepared, SchemaRequest, Store, Subject, VersionSelector};
 use odradek_service::Permit;
 use serde_json::{Value, json};
@@ -130,9 +131,12 @@ pub(super) async fn edit(call: &Call) -> Outcome {
 
 async fn add_version(call: &Call, mut store: Store, subject: Subject, request: SchemaRequest) -> Outcome {
     let request = Arc::new(request);
-    if request.id.is_some() || store.needs_reserved_context(&subject) {
+    let mut account = call.permissions.account();
+    if request.id.is_some() || store.needs_reserved_context(&subject, &account) {
         // An import can use up the ids of all subjects, and a context is never removed.
         call.permissions.require(Access::Write, &Subject::default()).await?;
+        // The caller acts for all accounts, so a migration can use the whole registry.
+        account = Account::COMMON;
     }
     if call.is_stale() {
         // A producer can start with a known schema while the topic is unavailable.
@@ -141,7 +145,7 @@ async fn add_version(call: &Call, mut store: Store, subject: Subject, request: S
         }
         store = call.instance.log.catch_up().await?;
     }
-    let attempts = Attempts::begin(call);
+    let attempts = Attempts::begin(call, account);
     loop {
         let command = match prepare(call, store, &subject, &request).await? {
             Prepared::Existing(version) => return write::registered(call, &version).await,

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Sends a write to the leader, which may be this instance. During an election, the write waits for the new leader.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::{IntoResponse as _, Response};
+use odradek_model::Account;
 use odradek_registry::{Command, ErrorCode, Reply, Version};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -19,7 +21,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Executes a command that does not depend on an earlier read.
 pub(super) async fn execute(call: &Call, command: Command) -> Outcome {
     call.instance.log.catch_up().await?;
-    let response = Attempts::begin(call).execute(command).await?;
+    let response = Attempts::begin(call, call.permissions.account()).execute(command).await?;
     response.ok_or_else(|| ApiError::new(ErrorCode::Store, "The subject has changed during the request."))
 }
 
@@ -34,12 +36,14 @@ pub(super) async fn registered(call: &Call, version: &Version) -> Outcome {
 /// The attempts of one request to write.
 pub(super) struct Attempts<'a> {
     call: &'a Call,
+    /// Pays for what the write stores.
+    account: Account,
     deadline: Instant,
 }
 
 impl<'a> Attempts<'a> {
-    pub(super) fn begin(call: &'a Call) -> Self {
-        Self { call, deadline: Instant::now() + LEADER_TIMEOUT }
+    pub(super) fn begin(call: &'a Call, account: Account) -> Self {
+        Self { call, account, deadline: Instant::now() + LEADER_TIMEOUT }
     }
 
     /// `None` if the subject has changed since the command was prepared.
@@ -47,10 +51,10 @@ impl<'a> Attempts<'a> {
         let (call, instance) = (self.call, &self.call.instance);
         let is_forwarded = call.has_header(FORWARD_HEADER);
         let _held = call.hold(command.memory_bytes())?;
-        let _turn = instance.writes.acquire(&call.limit_key, 1, LEADER_TIMEOUT).await?;
+        let turn = Arc::new(instance.writes.acquire(&call.limit_key, 1, LEADER_TIMEOUT).await?);
         loop {
             let error = if is_forwarded || instance.forwarder.is_elected() {
-                match instance.writer.submit(command.clone()).await {
+                match instance.writer.submit(command.clone(), self.account.clone(), Arc::clone(&turn)).await {
                     Ok(Reply::Registered(version)) => return registered(call, &version).await.map(Some),
                     Ok(Reply::Done(body)) => return respond(body).map(Some),
                     Ok(Reply::Stale) => return Ok(None),

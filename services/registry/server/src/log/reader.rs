@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_client::{Consumer, Error, Fetched, Skipped};
-use odradek_model::Offset;
+use odradek_model::{Account, Offset};
 use odradek_registry::Store;
 use tokio::time::sleep;
 
-use super::state::{LEADER_HEADER, Log};
+use super::state::{ACCOUNT_HEADER, LEADER_HEADER, Log};
 use crate::brokers::Brokers;
 
 /// Pause after an error that the consumer does not retry itself, such as a missing permission.
@@ -85,7 +85,10 @@ impl Reader {
             if offset < self.store.next_offset() {
                 return Ok::<_, Error>(ControlFlow::Continue(()));
             }
-            if let Err(error) = self.store.apply(offset, record.timestamp, record.key.unwrap_or_default(), record.value)
+            let name = record.headers.iter().find(|header| header.key == ACCOUNT_HEADER).and_then(|header| header.value);
+            let account = Account::from_name(name.and_then(|name| str::from_utf8(name).ok()));
+            let key = record.key.unwrap_or_default();
+            if let Err(error) = self.store.apply_for(&account, offset, record.timestamp, key, record.value)
             {
                 tracing::warn!(partition = %fetched.partition, offset, %error, "record of the registry is invalid; continuing");
             }
