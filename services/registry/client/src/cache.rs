@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Caches the schemas that records refer to, and remembers failed lookups.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use odradek_records::SchemaId;
 use odradek_registry_formats::Schema;
@@ -14,6 +16,8 @@ use crate::error::Error;
 const ENTRY_BYTES: usize = 2048;
 /// The schemas of one record stay, whatever their size.
 const MIN_ENTRIES: usize = 2;
+/// An entry in use is renewed when it expires. One that expired this long ago, the time of several lookups, is not in use.
+const UNUSED_AGE: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
@@ -37,7 +41,25 @@ pub(crate) struct Entry<S = Schema> {
     pub(crate) expires: Instant,
 }
 
-/// Evicts the least recently used entries.
+/// A key whose entry belongs to one account.
+pub(crate) trait AccountKey: Clone + Ord {
+    /// `None` for the account of the process.
+    fn account(&self) -> Option<&str>;
+}
+
+impl AccountKey for Key {
+    fn account(&self) -> Option<&str> {
+        self.caller.as_deref()
+    }
+}
+
+impl<T: Clone + Ord> AccountKey for (Option<String>, T) {
+    fn account(&self) -> Option<&str> {
+        self.0.as_deref()
+    }
+}
+
+/// Evicts unused entries first, and then the least recently used entries of the account that holds the most bytes.
 #[derive(Debug)]
 pub(crate) struct Cache<K = Key, S = Schema> {
     /// Each with the value of `uses` at its last use.
@@ -52,7 +74,7 @@ impl<K, S> Default for Cache<K, S> {
     }
 }
 
-impl<K: Clone + Ord, S> Cache<K, S> {
+impl<K: AccountKey, S> Cache<K, S> {
     pub(crate) fn get(&mut self, key: &K) -> Option<&Entry<S>> {
         let (used, entry) = self.entries.get_mut(key)?;
         self.uses += 1;
@@ -66,11 +88,26 @@ impl<K: Clone + Ord, S> Cache<K, S> {
         self.bytes += entry.bytes + ENTRY_BYTES;
         self.entries.insert(key, (self.uses, entry));
         while self.bytes > max_bytes
-            && self.entries.len() > MIN_ENTRIES
-            && let Some(oldest) = self.entries.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| key.clone())
+            && let Some(evicted) = self.choose_evicted()
         {
-            self.remove(&oldest);
+            self.remove(&evicted);
         }
+    }
+
+    /// Never one of the [`MIN_ENTRIES`] most recently used entries.
+    fn choose_evicted(&self) -> Option<K> {
+        let candidates = self.entries.len().checked_sub(MIN_ENTRIES)?;
+        let (mut bytes, mut by_use) = (BTreeMap::<Option<&str>, usize>::new(), Vec::new());
+        for (key, (used, entry)) in &self.entries {
+            *bytes.entry(key.account()).or_default() += entry.bytes + ENTRY_BYTES;
+            by_use.push((*used, entry.expires, key));
+        }
+        by_use.select_nth_unstable_by_key(candidates, |(used, ..)| *used);
+        let now = Instant::now();
+        let older = by_use.into_iter().take(candidates);
+        let evicted = older
+            .max_by_key(|&(used, expires, key)| (expires + UNUSED_AGE < now, bytes[&key.account()], Reverse(used)));
+        evicted.map(|(.., key)| key.clone())
     }
 
     fn remove(&mut self, key: &K) {
@@ -81,6 +118,17 @@ impl<K: Clone + Ord, S> Cache<K, S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_account_that_floods_the_cache_evicts_its_own_entries() {
+        let key = |account: &str, id: i32| (Some(account.to_owned()), id);
+        let mut cache: Cache<(Option<String>, i32), ()> = Cache::default();
+        for id in 0..100 {
+            let entry = Entry { schema: Ok(Arc::new(())), bytes: 0, expires: Instant::now() };
+            cache.insert(key(if id == 0 { "alice" } else { "mallory" }, id), entry, 5 * ENTRY_BYTES);
+        }
+        assert!(cache.entries.len() == 5 && cache.get(&key("alice", 0)).is_some());
+    }
 
     #[test]
     fn unknown_ids_fill_neither_the_memory_nor_the_place_of_a_schema_in_use() {
