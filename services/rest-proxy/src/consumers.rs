@@ -11,6 +11,7 @@ mod instance;
 mod member;
 mod record;
 mod requests;
+mod starts;
 mod store;
 mod table;
 mod topics;

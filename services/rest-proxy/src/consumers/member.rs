@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::record::{InstanceKey, InstanceRecord, Source};
+use super::starts::commit_starts;
 use super::store::Store;
 use super::topics::Topics;
 use crate::account::Account;
@@ -211,7 +212,14 @@ impl Task {
         self.memory = Some(self.account.try_acquire(Budget::Fetched, partitions.len() * PARTITION_BYTES)?);
         let since = |partition| self.owned.get(partition).copied().unwrap_or(self.joins);
         self.owned = partitions.iter().map(|partition| (partition.clone(), since(partition))).collect();
-        let (partitions, committer) = (self.owned.clone(), self.membership.committer());
-        Ok(Some(Assignment { partitions, committer, topics_hash: self.topics_hash }))
+        let (proxy, group, committer) = (&self.store.proxy, &self.key.group, self.membership.committer());
+        // The instance cannot commit before it gets the assignment, so this overwrites none of its commits.
+        let commit = commit_starts(proxy, &self.account, client, group, &committer, &stored.record, partitions);
+        match Box::pin(commit).await {
+            Err(error) if error.is_retriable() => return Err(error),
+            // The next heartbeat notices a rebalance, and the next poll reports a missing permission.
+            _ => {}
+        }
+        Ok(Some(Assignment { partitions: self.owned.clone(), committer, topics_hash: self.topics_hash }))
     }
 }

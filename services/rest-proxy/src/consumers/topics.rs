@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::{Duration, Instant};
 
 use odradek_client::{Client, Error, Subject};
-use odradek_model::{TopicId, TopicName};
+use odradek_model::{TopicId, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use regex::bytes::RegexBuilder;
 
@@ -62,6 +62,14 @@ impl Topics {
         let begun = Instant::now();
         self.0.retain(|name, _| begun.elapsed() < MATCH_TIMEOUT && regex.is_match(name.as_str().as_bytes()));
         if begun.elapsed() < MATCH_TIMEOUT { Ok(self) } else { Err(invalid("takes too long; use a simpler one")) }
+    }
+
+    pub(super) fn partitions(&self) -> Vec<TopicPartition> {
+        let mut partitions = Vec::new();
+        for (topic, &(_, count)) in &self.0 {
+            partitions.extend((0..count as i32).map(|partition| TopicPartition { topic: topic.clone(), partition }));
+        }
+        partitions
     }
 
     /// Another release may compute another hash, which costs a takeover one rebalance.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_client::Position;
+use odradek_client::{Committer, Position};
 use odradek_model::TopicPartition;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -13,6 +13,7 @@ use super::{ASSIGNMENT_TIMEOUT, Instance};
 use crate::consumers::member::{Assignment, COORDINATOR_TIMEOUT, Member, Status, membership};
 use crate::consumers::record::{InstanceRecord, Reset, Source, StoredOffsets, random_id};
 use crate::consumers::requests::{ConsumerPartition, ConsumerPartitions, ConsumerSubscription};
+use crate::consumers::starts::commit_starts;
 use crate::consumers::store::now_ms;
 use crate::consumers::topics::Topics;
 use crate::error::ApiError;
@@ -24,6 +25,7 @@ impl Instance {
             return self.status().map(drop);
         }
         let mut record = InstanceRecord::new(self.settings());
+        let mut started = Vec::new();
         if *source != Source::Nothing {
             if *current != Source::Nothing && current.is_subscription() != source.is_subscription() {
                 let message =
@@ -33,6 +35,7 @@ impl Instance {
             let topics = self.topics(source).await?;
             if self.settings().reset == Reset::Latest {
                 record.starts = self.resolve_latest(source, &topics).await?;
+                started = topics.partitions();
             }
             (record.source, record.member, record.topics_hash) = (source.clone(), random_id(), topics.to_hash());
         }
@@ -43,7 +46,18 @@ impl Instance {
         record.seeks.retain(&|partition| source.is_subscription() || assigned.contains(partition));
         self.save(record).await?;
         self.positions.retain(|partition, _| assigned.contains(partition));
+        if !started.is_empty() {
+            let _ = timeout(COORDINATOR_TIMEOUT, Box::pin(self.commit_starts_before_joining(started))).await;
+        }
         self.status().map(drop)
+    }
+
+    /// Covers the partitions that the first rebalance gives to a Kafka client. The coordinator accepts this commit only
+    /// while the group is empty. After a failure, the member still commits the starts of its own partitions.
+    async fn commit_starts_before_joining(&self, partitions: Vec<TopicPartition>) -> Result<(), ApiError> {
+        let (proxy, group, record) = (&self.store.proxy, &self.key.group, &self.stored.record);
+        let mut client = self.client().await?;
+        commit_starts(proxy, &self.account, &mut client, group, &Committer::NO_MEMBER, record, partitions).await
     }
 
     async fn topics(&self, source: &Source) -> Result<Topics, ApiError> {
@@ -65,11 +79,8 @@ impl Instance {
                 earlier.push(Arc::clone(&other.record));
             }
         }
-        let (assigned, mut partitions) = (source.partitions(), BTreeSet::new());
-        for (topic, &(_, count)) in &topics.0 {
-            let all = (0..count as i32).map(|partition| TopicPartition { topic: topic.clone(), partition });
-            partitions.extend(all.filter(|partition| source.is_subscription() || assigned.contains(partition)));
-        }
+        let (assigned, mut partitions) = (source.partitions(), BTreeSet::from_iter(topics.partitions()));
+        partitions.retain(|partition| source.is_subscription() || assigned.contains(partition));
         let ends = self.client().await?.offsets(&partitions, Position::End).await?;
         let mut starts = StoredOffsets::default();
         for (partition, end) in ends {

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use odradek_client_tests::native;
 use odradek_harness::{DevCluster, ProxyApi, TIMEOUT, eventually};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use serde_json::{Value, json};
@@ -208,6 +209,27 @@ fn an_instance_shares_a_group_with_librdkafka_as_follower_and_as_leader() -> Res
     let other = join()?;
     wait_for(&other, 1)?;
     instance.wait_for_partitions(1)
+}
+
+#[test]
+fn latest_is_committed_for_kafka_clients_without_replacing_an_offset() -> Result<()> {
+    let cluster = cluster_with(2, "0\n1\n")?;
+    let (api, bootstrap, latest) = (cluster.rest_proxy(), cluster.bootstrap(), json!({"auto.offset.reset": "latest"}));
+    write(&cluster, 1, "0\n")?;
+    odradek(&bootstrap, "group reset empty --offsets t:1=0 --yes", "")?;
+    Instance::subscribed(&api, "empty", &latest)?;
+    assert_eq!(native::committed_offsets(&bootstrap, "empty", "t", 2)?, [Some(2), Some(0)]);
+
+    // A group with members accepts the commit only after the join.
+    odradek(&bootstrap, "topic create other --partitions 1", "")?;
+    let member = Instance::create(&api, "active", &Value::Null)?;
+    member.post("/subscription", &json!({"topics": ["other"]}))?;
+    member.wait_for_partitions(1)?;
+    let instance = Instance::subscribed(&api, "active", &latest)?;
+    write(&cluster, 0, "2\n")?;
+    instance.wait_for_partitions(2)?;
+    assert_eq!(native::committed_offsets(&bootstrap, "active", "t", 2)?, [Some(2), Some(1)]);
+    Ok(())
 }
 
 #[test]
