@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The HTTP server: its threads, its two ports, the probes, and the shutdown sequence.
 mod connections;
+mod lost_responses;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ use tower::ServiceExt as _;
 use crate::endpoints::{Endpoints, StartError};
 use crate::metrics::Metrics;
 use connections::{HEAD_TIMEOUT, Port, accept};
+pub use lost_responses::LossHandler;
 
 /// Connections of the port for metrics. The kubelet's probes and a few scrapers need ten.
 const MAX_METRICS_CONNECTIONS: usize = 32;

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use crate::account::Account;
 use crate::error::{Api, ApiError};
 use crate::proxy::Proxy;
-use crate::replicas::{ForwardError, REPLICA_HEADER, ReplicaId};
+use crate::replicas::{DELIVERY_HEADER, ForwardError, REPLICA_HEADER, ReplicaId};
 
 /// Size of a body without records: offsets of some thousand partitions, which are parsed in a few milliseconds.
 const MAX_JSON_BYTES: usize = 256 << 10;
@@ -249,6 +249,9 @@ pub(crate) fn relay(forwarded: Response<Bytes>) -> Response {
     let (mut head, body) = forwarded.into_parts();
     let mut response = (head.status, Body::from(body)).into_response();
     response.headers_mut().extend(head.headers.remove(CONTENT_TYPE).map(|value| (CONTENT_TYPE, value)));
+    if let Some(id) = head.headers.remove(DELIVERY_HEADER) {
+        response.headers_mut().insert(DELIVERY_HEADER, id);
+    }
     response.extensions_mut().insert(Counted);
     response
 }

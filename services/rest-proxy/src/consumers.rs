@@ -6,6 +6,7 @@
 //! another replica takes the instance over, it resumes from the last commit or seek, so it may repeat records but never
 //! skips any.
 
+mod delivery;
 mod holder;
 mod instance;
 mod member;
@@ -23,6 +24,7 @@ use crate::call::{Call, Outcome};
 use crate::error::ApiError;
 use crate::formats::{Format, RenderedRecord};
 use crate::routes::Table;
+pub(crate) use delivery::mark_lost;
 use record::Source;
 pub use record::fuzz_instance_record;
 use requests::{
@@ -97,5 +99,7 @@ async fn create(call: Call) -> Outcome {
 }
 
 async fn serve(call: Call, parse: fn(&Call) -> Result<Command, ApiError>) -> Outcome {
-    holder::serve(&call, call.param("instance"), &parse(&call)?).await
+    let mut response = holder::serve(&call, call.param("instance"), &parse(&call)?).await?;
+    delivery::watch(&call, &mut response);
+    Ok(response)
 }

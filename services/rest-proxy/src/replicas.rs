@@ -28,6 +28,8 @@ use crate::options::Options;
 pub(crate) const ID_PATH: &str = "/replica";
 /// Has the id of the replica to which a request is forwarded. Another replica answers 421.
 pub(crate) const REPLICA_HEADER: &str = "odradek-replica";
+/// Identifies the response to a forwarded poll. In a request to [`ID_PATH`], it reports that this response was lost.
+pub(crate) const DELIVERY_HEADER: &str = "odradek-delivery";
 /// Time to resolve a name, and to get an id. It allows for one lost SYN, which is repeated after 1 s.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an answer is trusted. A new pod needs longer to start with the address of a deleted one.

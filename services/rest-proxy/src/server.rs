@@ -16,12 +16,13 @@ use tower::ServiceExt as _;
 use crate::account::AccountTable;
 use crate::api;
 use crate::call::{Admission, Outcome, no_content};
+use crate::consumers::mark_lost;
 use crate::error::{Api, ApiError, is_retriable};
 use crate::limits::{Limits, MAX_CONNECTIONS, SERVICE};
 use crate::options::Options;
 use crate::proxy::Proxy;
 use crate::reading::EventSource;
-use crate::replicas::{ID_PATH, REPLICA_HEADER};
+use crate::replicas::{DELIVERY_HEADER, ID_PATH, REPLICA_HEADER};
 
 /// Threads for requests, if there are as many cores. More load needs more replicas, which also have more memory.
 const MAX_THREADS: usize = 4;
@@ -153,7 +154,12 @@ impl Frontend {
             *request.uri_mut() = path.parse().map_err(|_| ApiError::bad_request("the path is malformed"))?;
         }
         match path {
-            ID_PATH => return Ok(own.to_string().into_response()),
+            ID_PATH => {
+                if let Some(id) = request.headers().get(DELIVERY_HEADER) {
+                    mark_lost(&self.proxy, id);
+                }
+                return Ok(own.to_string().into_response());
+            }
             // The probes of Strimzi's Bridge.
             "/healthy" | "/ready" => return no_content(),
             OPENAPI_PATH => {}

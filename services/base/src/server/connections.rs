@@ -23,6 +23,7 @@ use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::lost_responses::LastResponse;
 use super::streams::limit_to_session;
 use crate::bodies::MAX_HEAD;
 use crate::limits::{LimitKey, Peer};
@@ -104,12 +105,13 @@ async fn serve(stream: TcpStream, peer: Peer, port: Arc<Port>) {
     #[cfg(target_os = "linux")]
     let _ = rustix::net::sockopt::set_tcp_user_timeout(&stream, WRITE_TIMEOUT_MS);
     let certificate = port.tls.as_ref().map(|tls| tls.borrow().clone());
+    let last_response = LastResponse::default();
     let stream: Box<dyn Transport> = match certificate {
-        None => Box::new(stream),
+        None => Box::new(last_response.watch(stream, false)),
         Some(certificate) => {
             let handshake = Box::pin(timeout(HEAD_TIMEOUT, certificate.accept(stream)));
             let Some(Ok(Ok(stream))) = port.stop.run_until_cancelled(handshake).await else { return };
-            Box::new(stream)
+            Box::new(last_response.watch(stream, true))
         }
     };
     let has_long_body = AtomicBool::new(false);
@@ -119,8 +121,12 @@ async fn serve(stream: TcpStream, peer: Peer, port: Arc<Port>) {
         has_long_body.store(length.is_none_or(|length| length > MAX_HEAD as u64), Ordering::Relaxed);
         request.extensions_mut().insert(peer.clone());
         let peer = peer.clone();
-        (port.respond)(request.map(Body::new))
-            .map(move |response| Ok::<_, Infallible>(limit_to_session(&peer, response)))
+        let last_response = last_response.clone();
+        last_response.set(None);
+        (port.respond)(request.map(Body::new)).map(move |mut response: Response| {
+            last_response.set(response.extensions_mut().remove());
+            Ok::<_, Infallible>(limit_to_session(&peer, response))
+        })
     });
     let limits = HeadLimits { timeout: port.head_timeout, max_bytes: MAX_HEAD };
     let mut connection = serve_connection(stream, limits, service);

@@ -20,6 +20,7 @@ use odradek_service::{Caller, Permit, PooledClient};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
+use super::delivery::Deliveries;
 use super::member::Member;
 use super::record::{InstanceKey, InstanceRecord, Settings, Source};
 use super::requests::{Command, CreatedConsumer};
@@ -51,8 +52,16 @@ struct Progress {
     since: u64,
     /// Offset of the next record to deliver.
     next: Offset,
+    /// The value of `next` before the last response, to which the instance returns if that response is lost.
+    previous: Offset,
     /// The group's offset, if it is known.
     committed: Option<Offset>,
+}
+
+impl Progress {
+    fn new(topic_id: TopicId, since: u64, next: Offset, committed: Option<Offset>) -> Self {
+        Self { topic_id, since, next, previous: next, committed }
+    }
 }
 
 pub(super) struct Instance {
@@ -66,6 +75,7 @@ pub(super) struct Instance {
     member: Option<Member>,
     /// Only of the partitions that a request has needed.
     positions: BTreeMap<TopicPartition, Progress>,
+    deliveries: Deliveries,
     reader: Reader,
     is_taken_over: bool,
     /// Whether the member has had an assignment.
@@ -133,6 +143,7 @@ impl Instance {
             caller: watch::Sender::new(call.caller.clone()),
             member: None,
             positions: BTreeMap::new(),
+            deliveries: Deliveries::default(),
             is_taken_over: expected.is_some(),
             has_joined: false,
             last_use: Instant::now(),
@@ -151,6 +162,7 @@ impl Instance {
         self.caller.send_replace(call.caller.clone());
         self.last_use = Instant::now();
         self.renew().await?;
+        self.rewind_if_lost();
         let outcome = match command {
             Command::Create(_) => call.reply(&self.describe(call)),
             Command::Delete => {

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Polls an instance for records. Its positions advance only once the response is complete, so a poll whose caller has
-//! disconnected consumes no records.
+//! disconnected consumes no records. If the connection fails while the response is on its way, they move back.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use odradek_model::{Offset, TopicPartition};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -65,7 +67,30 @@ impl Instance {
             () = superseded => None,
             body = Box::pin(self.read(call, wait, max_bytes)) => body?,
         };
-        Ok(fetch::respond(settings.format, body.unwrap_or(Bytes::from_static(b"[]"))))
+        let Some(body) = body else { return Ok(fetch::respond(settings.format, Bytes::from_static(b"[]"))) };
+        let mut response = fetch::respond(settings.format, body);
+        self.deliveries.begin(&call.proxy, &mut response);
+        Ok(response)
+    }
+
+    /// Returns to the positions before the last response, if that response was lost.
+    pub(super) fn rewind_if_lost(&mut self) {
+        if self.deliveries.take_loss() {
+            for progress in self.positions.values_mut() {
+                progress.next = progress.previous;
+            }
+        }
+    }
+
+    /// Moves to the positions after a new response. The response before it can then no longer be repeated.
+    fn advance(&mut self, moved: &BTreeMap<TopicPartition, Offset>) {
+        self.deliveries.confirm();
+        for (partition, progress) in &mut self.positions {
+            progress.previous = progress.next;
+            if let Some(next) = moved.get(partition) {
+                progress.next = *next;
+            }
+        }
     }
 
     /// `None` if no record came in time. Cancel safe.
@@ -78,6 +103,9 @@ impl Instance {
         loop {
             let mut status = self.status()?;
             let Some(assignment) = self.assignment_until(deadline).await? else { return Ok(None) };
+            // This poll may have overtaken the report of a loss.
+            self.rewind_if_lost();
+            let loss = self.deliveries.loss();
             let mut positions = self.resolve_positions(&assignment).await?;
             positions.retain(|partition, _| !deleted.contains(&partition.topic));
             if settings.commits_automatically {
@@ -89,14 +117,13 @@ impl Instance {
             let polled = tokio::select! {
                 biased;
                 _ = status.changed() => continue,
+                () = loss.cancelled() => continue,
                 polled = fetch, if !positions.is_empty() => Some(polled?),
                 () = sleep_until(until), if positions.is_empty() => None,
             };
             match polled {
                 Some(Polled::Records { body, count, next }) => {
-                    for (partition, next) in next {
-                        self.positions.entry(partition).and_modify(|progress| progress.next = next);
-                    }
+                    self.advance(&next);
                     if call.proxy.options.planted.has(PlantedBug::CommitBeforeDelivery) {
                         self.commit_delivered(&assignment).await?;
                     }

@@ -94,7 +94,7 @@ impl Instance {
         for (partition, next) in offsets {
             let (topic_id, since, committed) =
                 (ids[&partition], assignment.partitions[&partition], committed(&partition));
-            self.positions.insert(partition, Progress { topic_id, since, next, committed });
+            self.positions.insert(partition, Progress::new(topic_id, since, next, committed));
         }
         Ok(())
     }
@@ -137,7 +137,7 @@ impl Instance {
         self.save(record).await?;
         for (partition, next) in offsets {
             let (topic_id, since) = (ids[&partition], assignment.partitions[&partition]);
-            self.positions.insert(partition, Progress { topic_id, since, next, committed: None });
+            self.positions.insert(partition, Progress::new(topic_id, since, next, None));
         }
         Ok(())
     }

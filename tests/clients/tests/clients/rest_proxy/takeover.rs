@@ -127,6 +127,27 @@ fn a_forwarded_poll_whose_caller_has_left_takes_no_records() -> Result<()> {
 }
 
 #[test]
+fn a_poll_is_repeated_after_a_reset_but_not_after_a_regular_close() -> Result<()> {
+    let cluster = cluster_with(1, &format!("0\n\"{}\"\n", "x".repeat(100_000)))?;
+    let [holder, other] = replicas(&cluster)?;
+    let closing = holder.api.with_header("Connection: close");
+    for (group, api) in [("direct", &holder.api), ("closing", &closing), ("forwarded", &other.api)] {
+        let instance = Instance::subscribed(&holder.api, group, &json!({"name": "i", "auto.commit.enable": true}))?;
+        for _ in 0..2 {
+            // A socket that is closed with unread bytes resets its connection.
+            let mut connection = api.connect()?;
+            connection.write_request(&format!("GET /consumers/{group}/instances/i/records?timeout=20000"), b"")?;
+            assert_eq!(connection.read_head()?.status, 200);
+        }
+        assert_eq!(instance.through(api).poll()?, [0], "{group}");
+        assert_eq!(instance.committed()?["offset"], 0, "{group}");
+        assert_eq!(instance.get("/records?timeout=200")?, json!([]), "{group}");
+        assert_eq!(instance.committed()?["offset"], 2, "{group}");
+    }
+    Ok(())
+}
+
+#[test]
 fn idle_and_orphaned_instances_end_but_not_in_strimzis_dialect() -> Result<()> {
     let cluster = cluster_with(1, "0\n")?;
     let [mut killed, other] =
