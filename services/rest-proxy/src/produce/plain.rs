@@ -36,6 +36,8 @@ pub(super) struct Parameters {
     partition: Option<i32>,
     /// Encodes JSON with a schema of the subject TOPIC-value: `latest`, a version such as `2`, or an id such as `id:7`.
     value_schema: Option<String>,
+    /// The Protobuf message of `valueSchema` to write, with or without its package. By default the first one.
+    value_message: Option<String>,
 }
 
 pub(super) async fn produce(mut call: Call) -> Outcome {
@@ -77,10 +79,13 @@ pub(super) fn parse(
     if let Some(choice) = &parameters.value_schema {
         let choice = choice.parse().map_err(|error| ApiError::bad_request(format!("valueSchema: {error}")))?;
         let subject = SubjectName::Exact(subject_of(&target.topic, RecordPart::Value));
-        let selector = Selector { subject, source: SchemaSource::Registered(choice), message: None };
+        let selector =
+            Selector { subject, source: SchemaSource::Registered(choice), message: parameters.value_message.clone() };
         draft.encodings = [None, Some(request.add_schema(RecordPart::Value, selector, None)?)];
         // The stored bytes have another type than the body.
         draft.record.headers.retain(|(name, _)| name != "content-type");
+    } else if parameters.value_message.is_some() {
+        return Err(ApiError::bad_request("`valueMessage` needs `valueSchema`"));
     }
     let is_binary_event = !media_type.starts_with("application/cloudevents") && add_attributes(&mut draft, headers);
     let added = match media_type {

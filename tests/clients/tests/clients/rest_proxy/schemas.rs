@@ -164,6 +164,27 @@ fn v3_selects_schemas_by_text_id_version_and_strategy() -> Result<()> {
 }
 
 #[test]
+fn a_write_names_its_protobuf_message() -> Result<()> {
+    let (cluster, api) = start()?;
+    let schema = r#"syntax = "proto3"; message Customer { int32 id = 1; } message Order { int32 id = 2; }"#;
+    cluster.registry().register("t-value", "PROTOBUF", schema)?;
+    for (query, status) in [
+        ("valueSchema=latest", 200),
+        ("valueSchema=latest&valueMessage=Order", 200),
+        ("valueSchema=latest&valueMessage=Other", 422),
+        ("valueMessage=Order", 400),
+    ] {
+        assert_eq!(
+            api.call(&format!("POST /api/v1/topics/t/records?{query}"), &json!({"id": 7}))?.0,
+            status,
+            "{query}"
+        );
+    }
+    assert_eq!(payloads(&cluster, "t")?, [&b"\0\x08\x07"[..], b"\x02\x02\x10\x07"]);
+    Ok(())
+}
+
+#[test]
 fn a_cached_schema_serves_only_its_account_and_outlasts_the_registry() -> Result<()> {
     let cluster = SecuredCluster::start(&["admin", "alice", "bob"])?;
     odradek(&cluster.open, "topic create shared --partitions 1", "")?;
