@@ -27,7 +27,7 @@ impl Metrics {
         for (name, help, counter) in [
             ("records_written", "Records that the brokers have acknowledged", &self.records_written),
             ("records_failed", "Records that the brokers have not acknowledged", &self.records_failed),
-            ("records_read", "Records that were sent to callers", &self.records_read),
+            ("records_read", "Records that were read for callers", &self.records_read),
             ("takeovers", "Consumer instances that were taken over from another replica", &self.takeovers),
             ("forwarded_requests", "Requests that another replica has answered", &self.forwarded_requests),
         ] {

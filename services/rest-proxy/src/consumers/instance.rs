@@ -56,11 +56,13 @@ struct Progress {
     previous: Offset,
     /// The group's offset, if it is known.
     committed: Option<Offset>,
+    /// When the records at `next` are returned even if they are fewer than `fetch.min.bytes`.
+    held_until: Option<Instant>,
 }
 
 impl Progress {
     fn new(topic_id: TopicId, since: u64, next: Offset, committed: Option<Offset>) -> Self {
-        Self { topic_id, since, next, previous: next, committed }
+        Self { topic_id, since, next, previous: next, committed, held_until: None }
     }
 }
 

@@ -55,6 +55,12 @@ pub(super) struct Settings {
     pub(super) reads_committed: bool,
     /// How long a poll without `timeout` waits.
     pub(super) wait_ms: u64,
+    /// The caller's `consumer.request.timeout.ms`, which limits the wait of every poll.
+    #[serde(default)]
+    pub(super) max_wait_ms: Option<u64>,
+    /// The caller's `fetch.min.bytes`, or 0.
+    #[serde(default)]
+    pub(super) min_bytes: u64,
 }
 
 /// Kafka's `auto.offset.reset`.

@@ -2,6 +2,7 @@
 //! The JSON of requests and responses, in both dialects. A request is checked completely before it reaches an instance.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use odradek_client::{Commit, Position};
 use odradek_model::{Offset, TopicName, TopicPartition};
@@ -21,6 +22,8 @@ const MAX_NAME_BYTES: usize = 255;
 const MAX_TOPICS: usize = 256;
 /// Confluent's default of `consumer.request.timeout.ms`.
 const DEFAULT_WAIT_MS: u64 = 1000;
+/// The values of `fetch.min.bytes` that Confluent's proxy accepts. -1 switches the setting off.
+const CONFLUENT_MIN_BYTES: RangeInclusive<i32> = -1..=10_000_000;
 
 /// A request to an instance.
 #[derive(Debug)]
@@ -58,9 +61,12 @@ pub(super) struct NewConsumer {
     /// read_uncommitted (default) or read_committed.
     #[serde(rename = "isolation.level")]
     isolation: Option<String>,
-    /// In Confluent's dialect, how long a poll without `timeout` waits.
-    #[serde(rename = "consumer.request.timeout.ms")]
+    /// The longest wait of a poll. In Confluent's dialect, a poll without `timeout` also waits this long.
+    #[serde(rename = "consumer.request.timeout.ms", alias = "requestWaitMs")]
     wait_ms: Option<Value>,
+    /// A poll waits for a response of this size: until its timeout, but at most 500 ms in Strimzi's dialect.
+    #[serde(rename = "fetch.min.bytes", alias = "responseMinBytes")]
+    min_bytes: Option<Value>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -190,13 +196,30 @@ pub(super) fn creation(call: &Call) -> Result<(String, Settings), ApiError> {
         Some(_) => return Err(invalid("isolation.level must be read_uncommitted or read_committed")),
     };
     let is_strimzi = new.strimzi_commit.is_some() || matches!(call.proxy.options.dialect, Dialect::Strimzi);
+    if let (Some(one), Some(other)) = (&new.strimzi_commit, &new.confluent_commit)
+        && text(one) != text(other)
+    {
+        return Err(invalid("auto.commit.enable and enable.auto.commit contradict each other"));
+    }
     let commits = new.strimzi_commit.or(new.confluent_commit).map_or(Ok(true), |value| text(&value).parse());
     let commits_automatically =
         commits.map_err(|_| invalid("auto.commit.enable and enable.auto.commit must be true or false"))?;
-    let wait_ms = new.wait_ms.map_or(Ok(-1), |value| text(&value).parse::<i64>());
-    let wait_ms = wait_ms.map_err(|_| invalid("consumer.request.timeout.ms must be an integer"))?;
-    let wait_ms = u64::try_from(wait_ms).ok().filter(|_| !is_strimzi).unwrap_or(DEFAULT_WAIT_MS);
-    Ok((name, Settings { format, is_strimzi, reset, commits_automatically, reads_committed, wait_ms }))
+    let max_wait_ms = amount("consumer.request.timeout.ms", new.wait_ms.as_ref(), &(-1..=i32::MAX))?;
+    let wait_ms = max_wait_ms.filter(|_| !is_strimzi).unwrap_or(DEFAULT_WAIT_MS);
+    let allowed = if is_strimzi { 0..=i32::MAX } else { CONFLUENT_MIN_BYTES };
+    let min_bytes = amount("fetch.min.bytes", new.min_bytes.as_ref(), &allowed)?.unwrap_or(0);
+    let settings =
+        Settings { format, is_strimzi, reset, commits_automatically, reads_committed, wait_ms, max_wait_ms, min_bytes };
+    Ok((name, settings))
+}
+
+/// Parses a numeric setting. Returns `None` if it is missing or -1.
+fn amount(name: &str, value: Option<&Value>, allowed: &RangeInclusive<i32>) -> Result<Option<u64>, ApiError> {
+    let Some(value) = value else { return Ok(None) };
+    match text(value).parse::<i32>() {
+        Ok(number) if allowed.contains(&number) => Ok(u64::try_from(number).ok()),
+        _ => Err(invalid(format!("{name} must be an integer from {} to {}", allowed.start(), allowed.end()))),
+    }
 }
 
 /// An empty list unsubscribes, as in Java's consumer.

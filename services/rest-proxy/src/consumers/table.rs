@@ -119,6 +119,8 @@ mod tests {
             commits_automatically: true,
             reads_committed: false,
             wait_ms: 0,
+            max_wait_ms: None,
+            min_bytes: 0,
         };
         InstanceRecord { holder, expires: 1, ..InstanceRecord::new(settings) }.encode()
     }

@@ -29,6 +29,10 @@ const MIN_TURN: Duration = Duration::from_secs(1);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// Without `max_bytes`: Kafka's `max.partition.fetch.bytes`.
 const DEFAULT_BYTES: usize = 1 << 20;
+/// Kafka's `fetch.max.wait.ms`. Strimzi's Bridge passes `fetch.min.bytes` to the brokers, which wait this long.
+const STRIMZI_FETCH_WAIT: Duration = Duration::from_millis(500);
+/// How often a poll fetches again while its response is below `fetch.min.bytes`. It holds no records in between.
+const REFETCH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Refuses only a caller that accepts nothing but other formats.
 fn check_accept(call: &Call, format: Format) -> Result<(), ApiError> {
@@ -54,6 +58,7 @@ impl Instance {
         }
         let _permit = call.account.try_acquire(Budget::Polls, 1)?;
         let wait_ms = query.timeout.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(settings.wait_ms);
+        let wait_ms = wait_ms.min(settings.max_wait_ms.unwrap_or(u64::MAX));
         let wait = Duration::from_millis(wait_ms).min(MAX_WAIT).min(renewal_interval(&self.store));
         let max_bytes = query.max_bytes.and_then(|bytes| usize::try_from(bytes).ok()).filter(|bytes| *bytes > 0);
         let max_bytes = max_bytes.unwrap_or(DEFAULT_BYTES).min(MAX_RESPONSE_BYTES);
@@ -88,9 +93,17 @@ impl Instance {
         for (partition, progress) in &mut self.positions {
             progress.previous = progress.next;
             if let Some(next) = moved.get(partition) {
-                progress.next = *next;
+                (progress.next, progress.held_until) = (*next, None);
             }
         }
+    }
+
+    /// Returns the time until which a small response with these partitions is held back. The time outlasts this poll,
+    /// so that neither large responses of other brokers nor cancelled polls delay the records without limit.
+    fn hold_back(&mut self, moved: &BTreeMap<TopicPartition, Offset>, deadline: Instant) -> Instant {
+        let limit = if self.settings().is_strimzi { Instant::now() + STRIMZI_FETCH_WAIT } else { deadline };
+        let held = self.positions.iter_mut().filter(|(partition, _)| moved.contains_key(*partition));
+        held.map(|(_, progress)| *progress.held_until.get_or_insert(limit)).fold(deadline, Instant::min)
     }
 
     /// `None` if no record came in time. Cancel safe.
@@ -99,6 +112,8 @@ impl Instance {
             self.assignment_until(Instant::now() + ASSIGNMENT_TIMEOUT).await?;
         }
         let (deadline, settings) = (Instant::now() + wait, self.settings());
+        // A response ends before the record that would exceed its limit, so it may never get closer to the limit.
+        let min_bytes = (settings.min_bytes as usize).min(max_bytes.min(DEFAULT_BYTES) / 2);
         let mut deleted = Vec::new();
         loop {
             let mut status = self.status()?;
@@ -123,6 +138,14 @@ impl Instance {
             };
             match polled {
                 Some(Polled::Records { body, count, next }) => {
+                    if count > 0 && body.len() < min_bytes {
+                        let remaining = self.hold_back(&next, deadline).saturating_duration_since(Instant::now());
+                        if !remaining.is_zero() {
+                            drop(body);
+                            sleep(remaining.min(REFETCH_INTERVAL)).await;
+                            continue;
+                        }
+                    }
                     self.advance(&next);
                     if call.proxy.options.planted.has(PlantedBug::CommitBeforeDelivery) {
                         self.commit_delivered(&assignment).await?;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Consumer instances of API v2 on one replica.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native;
@@ -136,6 +136,29 @@ fn automatic_commits_wait_for_the_next_poll_and_never_pass_an_unreadable_record(
     assert_eq!(instance.code("DELETE", "/subscription", &Value::Null)?, 204);
     assert_eq!(instance.committed()?["offset"], 3);
     assert_eq!(instance.code("GET", "/records", &Value::Null)?, 40903);
+    Ok(())
+}
+
+#[test]
+fn a_poll_waits_for_the_minimum_size_until_the_timeout_of_its_instance() -> Result<()> {
+    let cluster = cluster_with(1, "0\n")?;
+    let settings = json!({"fetch.min.bytes": "1000", "consumer.request.timeout.ms": 700});
+    // Shorter than the timeout that the poll asks for.
+    let api = cluster.rest_proxy().with_timeout(Duration::from_secs(19));
+    let instance = Instance::create(&api, "g", &settings)?;
+    instance.post("/assignments", &first_partition())?;
+    let begun = Instant::now();
+    assert_eq!(instance.poll()?, [0]);
+    assert!(begun.elapsed() >= Duration::from_millis(700));
+    for settings in [
+        json!({"fetch.min.bytes": -2}),
+        json!({"fetch.min.bytes": 10_000_001}),
+        json!({"fetch.min.bytes": -1, "enable.auto.commit": true}),
+        json!({"consumer.request.timeout.ms": -2}),
+        json!({"auto.commit.enable": false, "enable.auto.commit": true}),
+    ] {
+        assert_eq!(api.call("POST /consumers/g", &settings)?.1["error_code"], 42204, "{settings}");
+    }
     Ok(())
 }
 
