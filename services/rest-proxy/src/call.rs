@@ -115,7 +115,8 @@ impl Call {
             .to_ascii_lowercase()
     }
 
-    /// Parses a body without records. An empty one stands for `{}`.
+    /// Parses a body without records. An empty one stands for `{}`. Each struct in `T` needs
+    /// `deny_unknown_fields`, which a test checks in the OpenAPI document.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
         if self.body.len() > MAX_JSON_BYTES {
             return Err(ApiError::new(413, format!("the request is larger than {} KiB", MAX_JSON_BYTES >> 10)));

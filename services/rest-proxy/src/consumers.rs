@@ -28,7 +28,7 @@ pub(crate) use delivery::mark_lost;
 use record::Source;
 pub use record::fuzz_instance_record;
 use requests::{
-    Command, ConsumerOffset, ConsumerOffsets, ConsumerPartitions, ConsumerPositions, ConsumerSubscription,
+    Command, CommitQuery, ConsumerOffset, ConsumerOffsets, ConsumerPartitions, ConsumerPositions, ConsumerSubscription,
     CreatedConsumer, NewConsumer, NewSubscription, PollQuery,
 };
 
@@ -70,6 +70,7 @@ pub(crate) fn routes(table: &mut Table) {
             "In Confluent's dialect an offset names the last processed record, and the response is 200 with an empty \
              list. In Strimzi's it names the next record to read, and the response is 204.",
         )
+        .query::<CommitQuery>()
         .body::<Option<ConsumerOffsets>>()
         .optional_body()
         .returns::<Vec<ConsumerOffset>>()

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Declares routes. All handlers have one type, so that axum's generic code is compiled once.
+//!
+//! The query of each request is checked here against the parameters that its operation declares, so no handler has to.
 use std::sync::Arc;
 
 use axum::Router;
@@ -15,6 +17,11 @@ use crate::account::Account;
 use crate::call::{Call, Counted, Outcome};
 use crate::error::{Api, ApiError};
 use crate::limits::{Budget, SMALL_RESPONSE_BYTES};
+
+/// The parameters of Confluent's proxy and of Strimzi's Bridge, except for the filters of ACLs. Both products ignore
+/// other names, such as those that gateways add, so the APIs v2 and v3 ignore them too.
+const COMPATIBLE_PARAMETERS: [&str; 6] =
+    ["async", "includeAuthorizedOperations", "include_authorized_operations", "max_bytes", "offset_type", "timeout"];
 
 /// Its future is dropped if the caller disconnects.
 pub(crate) type Handler = fn(Call) -> BoxFuture<'static, Outcome>;
@@ -39,9 +46,10 @@ impl Table {
 
     fn insert(&mut self, operation: Operation, handler: Handler, reads_body: bool) {
         let api = Api::of_path(operation.path());
+        let declared: Arc<[String]> = operation.query_names().into();
         let serve = move |parameters: Result<RawPathParams, RawPathParamsRejection>, request: Request| async move {
             let outcome = match parameters {
-                Ok(parameters) => run(Call::new(api, parameters, request), handler, reads_body).await,
+                Ok(parameters) => run(Call::new(api, parameters, request), &declared, handler, reads_body).await,
                 Err(error) => Err(ApiError::bad_request(error.body_text())),
             };
             outcome.unwrap_or_else(|error| error.to_response(api))
@@ -61,7 +69,20 @@ impl Table {
     }
 }
 
-async fn run(mut call: Call, handler: Handler, reads_body: bool) -> Outcome {
+/// Rejects a parameter that the operation would ignore.
+fn check_query(call: &Call, declared: &[String]) -> Result<(), ApiError> {
+    for (name, _) in form_urlencoded::parse(call.uri.query().unwrap_or_default().as_bytes()) {
+        let is_checked = call.api == Api::Own || COMPATIBLE_PARAMETERS.contains(&&*name);
+        if is_checked && !declared.iter().any(|known| *known == name) {
+            let known = if declared.is_empty() { "no parameters".to_owned() } else { declared.join(", ") };
+            return Err(ApiError::bad_request(format!("unknown parameter `{name}`; this operation takes {known}")));
+        }
+    }
+    Ok(())
+}
+
+async fn run(mut call: Call, declared: &[String], handler: Handler, reads_body: bool) -> Outcome {
+    check_query(&call, declared)?;
     if reads_body {
         call.read_body().await?;
     }

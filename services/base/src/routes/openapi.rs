@@ -115,6 +115,13 @@ impl Operation {
         self
     }
 
+    /// The names of the parameters that [`Self::query`] has declared.
+    pub fn query_names(&self) -> Vec<String> {
+        let mut generator = SchemaGenerator::default();
+        let parameters = self.query.iter().flat_map(|schema| query_parameters(&schema(&mut generator)));
+        parameters.filter_map(|parameter| parameter["name"].as_str().map(str::to_owned)).collect()
+    }
+
     /// The request has this JSON.
     pub fn body<T: JsonSchema>(self) -> Self {
         self.accepts::<T>(&[])

@@ -26,6 +26,7 @@ pub(super) fn routes(table: &mut Table) {
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct AclBinding {
     /// Such as `TOPIC`, `GROUP`, `CLUSTER` or `TRANSACTIONAL_ID`.
     resource_type: String,
@@ -51,6 +52,7 @@ struct StoredAcl {
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct NewAcls {
     data: Vec<AclBinding>,
 }

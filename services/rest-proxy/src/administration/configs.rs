@@ -57,19 +57,22 @@ pub(super) enum ConfigValue {
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct NewConfigValue {
     value: ConfigValue,
 }
 
 #[derive(Deserialize, JsonSchema)]
-pub(super) struct ConfigChange {
-    pub(super) name: String,
-    pub(super) value: Option<ConfigValue>,
+#[serde(deny_unknown_fields)]
+struct ConfigChange {
+    name: String,
+    value: Option<ConfigValue>,
     /// `SET` (the default) or `DELETE`.
     operation: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct ConfigChanges {
     data: Vec<ConfigChange>,
     validate_only: Option<bool>,

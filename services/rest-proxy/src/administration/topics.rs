@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::configs::ConfigChange;
+use super::configs::ConfigValue;
 use super::resource::{Link, List, Location, Resource, broker_id, constant_name, not_found, reply_list, route};
 use crate::call::{self, Call, Outcome};
 use crate::error::ApiError;
@@ -31,7 +31,7 @@ pub(super) fn routes(table: &mut Table) {
     route!(table, get "/topics/{topic}/partitions/{partition}", get_partition,
         "Describes a partition.".returns::<Partition>());
     route!(table, get "/topics/{topic}/partitions/{partition}/offset", get_offsets,
-        "Returns the start and end offsets of a partition.".returns::<PartitionOffsets>());
+        "Returns the start and end offsets of a partition.".query::<OffsetQuery>().returns::<PartitionOffsets>());
     route!(table, get "/topics/{topic}/partitions/{partition}/replicas", list_replicas,
         "Lists the replicas of a partition.".returns::<List<Replica>>());
     route!(table, get "/topics/{topic}/partitions/{partition}/replicas/{broker}", get_replica,
@@ -66,6 +66,7 @@ struct TopicQuery {
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct TopicCreation {
     topic_name: String,
     /// If omitted or -1, the brokers' default applies.
@@ -74,11 +75,26 @@ struct TopicCreation {
     replication_factor: Option<i16>,
     #[schemars(skip)]
     replicas_assignments: Option<Value>,
-    configs: Option<Vec<ConfigChange>>,
+    configs: Option<Vec<InitialConfig>>,
     validate_only: Option<bool>,
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct InitialConfig {
+    name: String,
+    /// If omitted or null, the brokers' default applies.
+    value: Option<ConfigValue>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct OffsetQuery {
+    /// The only value is `earliest_and_latest`.
+    offset_type: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct PartitionCount {
     #[schemars(range(min = 1))]
     partitions_count: i32,
@@ -239,6 +255,9 @@ async fn get_partition(call: Call) -> Outcome {
 }
 
 async fn get_offsets(call: Call) -> Outcome {
+    if call.query::<OffsetQuery>()?.offset_type.is_some_and(|given| given != "earliest_and_latest") {
+        return Err(ApiError::bad_request("`offset_type` must be earliest_and_latest"));
+    }
     let (cluster, range) = (Location::of_cluster(&call).await?, find_offsets(&call).await?);
     let (topic_name, partition_id) = (call.param("topic").to_owned(), call.partition()?);
     let location = cluster.child("topic", &topic_name).child("partition", &partition_id).join("offset");

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::record::{Reset, Settings, Source, random_id};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::formats::Format;
+use crate::formats::{Format, described_type};
 use crate::options::Dialect;
 
 /// Length of the name of a group or an instance, about that of a topic.
@@ -42,6 +42,7 @@ pub(super) enum Command {
 
 /// The settings of a consumer instance. Booleans and numbers may be strings.
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub(super) struct NewConsumer {
     /// The name of the instance, which must be unique within the account and the group. Random by default.
     name: Option<String>,
@@ -78,6 +79,7 @@ pub(super) struct CreatedConsumer {
 
 /// Contains either a list of topics or a pattern.
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub(super) struct NewSubscription {
     topics: Option<Vec<String>>,
     /// A regular expression that must match the whole topic name. Lookaround and backreferences are not supported.
@@ -93,22 +95,26 @@ pub(super) struct ConsumerSubscription {
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub(super) struct ConsumerPartitions {
     pub(super) partitions: Vec<ConsumerPartition>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub(super) struct ConsumerPartition {
     pub(super) topic: String,
     pub(super) partition: i32,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub(super) struct ConsumerOffsets {
     pub(super) offsets: Option<Vec<ConsumerOffset>>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub(super) struct ConsumerOffset {
     pub(super) topic: String,
     pub(super) partition: i32,
@@ -118,17 +124,22 @@ pub(super) struct ConsumerOffset {
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub(super) struct ConsumerPositions {
     offsets: Option<Vec<ConsumerOffset>>,
     timestamps: Option<Vec<ConsumerTimestamp>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct ConsumerTimestamp {
     topic: String,
     partition: i32,
     /// RFC 3339, or milliseconds since 1970.
     timestamp: Value,
+    /// Has no effect on a seek, as in Kafka's consumer.
+    #[serde(rename = "metadata")]
+    _metadata: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
@@ -138,6 +149,11 @@ pub(super) struct PollQuery {
     /// Maximum size of the response. If the first record is larger, it is still returned in full.
     pub(super) max_bytes: Option<i64>,
 }
+
+described_type!(pub(super) CommitQuery, {
+    "type": "object",
+    "properties": {"async": {"type": "boolean", "description": "With either value, the response follows the commit."}}
+});
 
 fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(42204, message.into())

@@ -79,10 +79,6 @@ impl<'a> JsonReader<'a> {
         Ok(self.scanner.value()?)
     }
 
-    pub(crate) fn skip(&mut self) -> Result<(), ApiError> {
-        self.raw().map(drop)
-    }
-
     /// Reads nothing unless the value is null.
     pub(crate) fn skip_null(&mut self) -> bool {
         self.scanner.peek() == Some(b'n') && self.scanner.value().is_ok()

@@ -71,7 +71,7 @@ impl Draft {
                 match member {
                     "name" | "key" => name = json.string()?.or(name.take()),
                     "value" => value = Format::Binary.parse(json.raw()?)?,
-                    _ => json.skip()?,
+                    _ => return Err(unknown_field()),
                 }
                 Ok(())
             })?;
@@ -159,6 +159,11 @@ impl SchemaMembers {
         Ok(())
     }
 
+    /// The number of members that are set.
+    pub(super) fn count(&self) -> u8 {
+        u8::from(self.id.is_some()) + u8::from(self.version.is_some()) + u8::from(self.text.is_some())
+    }
+
     /// An id comes first: callers of v2 add it to their text after the first response.
     pub(super) fn into_source(self, format: Option<Format>) -> Result<Option<SchemaSource>, ApiError> {
         Ok(Some(match (self.id, self.version, self.text) {
@@ -175,26 +180,9 @@ impl SchemaMembers {
     }
 }
 
-/// Unknown members are ignored, except in an object without content: they are then the caller's data in a wrong place,
-/// and a tombstone would be written instead.
-#[derive(Default)]
-pub(super) struct ContentCheck {
-    pub(super) has_content: bool,
-    has_unknown: bool,
-}
-
-impl ContentCheck {
-    pub(super) fn skip_unknown(&mut self, json: &mut JsonReader<'_>) -> Result<(), ApiError> {
-        self.has_unknown = true;
-        json.skip()
-    }
-
-    pub(super) fn finish(self, content: &str) -> Result<(), ApiError> {
-        if self.has_unknown && !self.has_content {
-            return Err(invalid(&format!("expected `{content}`, found an unknown member")));
-        }
-        Ok(())
-    }
+/// The error for a member that its object does not have. [`JsonReader::object`] adds the member's name.
+pub(super) fn unknown_field() -> ApiError {
+    invalid("unknown field; GET /openapi.json lists the fields")
 }
 
 /// JSON with a wrong shape.

@@ -18,22 +18,29 @@ fn object(required: &[&str], properties: &Value) -> Value {
     json!({"type": "object", "required": required, "properties": properties})
 }
 
+/// An object of a request, which may have no other members.
+fn closed(mut object: Value) -> Value {
+    object["additionalProperties"] = false.into();
+    object
+}
+
 fn headers() -> Value {
     let header = json!({"name": text("The name."), "key": text("Instead of `name`."), "value": text("In base64.")});
-    json!({"type": ["array", "null"], "items": object(&[], &header)})
+    json!({"type": ["array", "null"], "items": closed(object(&[], &header))})
 }
 
 described_type!(pub(super) ProduceRequest, {
     "type": "object",
     "required": ["records"],
+    "additionalProperties": false,
     "properties": {
-        "records": {"type": "array", "minItems": 1, "items": {"type": "object", "properties": {
+        "records": {"type": "array", "minItems": 1, "items": closed(object(&[], &json!({
             "key": {"description": "In the format of the request."},
             "value": {"description": "In the format of the request. Null is a tombstone."},
             "partition": integer("By default the key determines the partition."),
             "timestamp": integer("Milliseconds since the Unix epoch."),
             "headers": headers()
-        }}},
+        })))},
         "key_schema": {"description": "The text of a schema, which is registered unless TOPIC-key contains it."},
         "key_schema_id": integer("Instead of `key_schema`."),
         "value_schema": {"description": "The text of a schema, which is registered unless TOPIC-value contains it."},
@@ -68,7 +75,7 @@ described_type!(pub(super) WrittenRecords, {
 });
 
 fn record_members() -> Value {
-    let part = json!({"type": ["object", "null"], "properties": {
+    let part = json!({"type": ["object", "null"], "additionalProperties": false, "properties": {
         "type": text("BINARY, JSON, STRING, AVRO, JSONSCHEMA or PROTOBUF. By default the schema's type."),
         "data": {"description": "Null is a tombstone."},
         "subject": text("By default TOPIC-key or TOPIC-value."),
@@ -102,15 +109,20 @@ fn entry(mut members: Value) -> Value {
     object(&["id"], &members)
 }
 
-described_type!(pub(super) ProduceRecord, {"type": "object", "properties": record_members()});
+described_type!(pub(super) ProduceRecord, {
+    "type": "object",
+    "additionalProperties": false,
+    "properties": record_members()
+});
 
 described_type!(pub(super) ProduceReply, {"type": "object", "required": ["error_code"], "properties": reply_members()});
 
 described_type!(pub(super) ProduceBatch, {
     "type": "object",
     "required": ["entries"],
+    "additionalProperties": false,
     "properties": {
-        "entries": {"type": "array", "minItems": 1, "maxItems": MAX_ENTRIES, "items": entry(record_members())}
+        "entries": {"type": "array", "minItems": 1, "maxItems": MAX_ENTRIES, "items": closed(entry(record_members()))}
     }
 });
 

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::prepared::{Prepared, target_of};
-use super::request::{ContentCheck, Draft, Request, SchemaMembers, Target, invalid};
+use super::request::{Draft, Request, SchemaMembers, Target, invalid, unknown_field};
 use super::results::Results;
 use crate::call::{Call, Outcome, no_content};
 use crate::error::{ApiError, JSON, V2_JSON};
@@ -41,7 +41,11 @@ pub(super) async fn produce(mut call: Call) -> Outcome {
             )
         })?,
     };
-    let omits_offsets = call.query::<Parameters>()?.omits_offsets.eq_ignore_ascii_case("true");
+    let omits_offsets = match call.query::<Parameters>()?.omits_offsets.to_ascii_lowercase().as_str() {
+        "true" => true,
+        "false" | "" => false,
+        _ => return Err(ApiError::bad_request("`async` must be true or false")),
+    };
     let (topic, body) = (target.topic.clone(), std::mem::take(&mut call.body));
     let prepared = Prepared::new(&call, body, Arc::new(move |body| parse(&target, format, dialect, body))).await?;
     let [key_id, value_id] = RecordPart::ALL.map(|part| {
@@ -89,13 +93,16 @@ pub(super) fn parse(target: &Target, format: Format, dialect: Dialect, body: &[u
             "value_schema" => value.read_text(json),
             "key_schema_id" => json.integer().map(|id| key.id = id),
             "value_schema_id" => json.integer().map(|id| value.id = id),
-            _ => json.skip(),
+            _ => Err(unknown_field()),
         })
     })?;
     if request.drafts.is_empty() {
         return Err(invalid(r#"expected at least one record, as in {"records":[{"value":...}]}"#));
     }
     if !format.has_schema() {
+        if key.count() + value.count() > 0 {
+            return Err(invalid("a schema needs the `Content-Type` of avro, jsonschema or protobuf"));
+        }
         return Ok(request);
     }
     for (part, members, missing) in [(RecordPart::Key, key, 42201), (RecordPart::Value, value, 42202)] {
@@ -122,19 +129,18 @@ fn read_record(
     dialect: Dialect,
     json: &mut JsonReader<'_>,
 ) -> Result<Draft, ApiError> {
-    let (mut draft, mut check) = (target.draft(), ContentCheck::default());
+    let mut draft = target.draft();
     json.object(&mut |member, json| {
         match member {
             "key" => draft.record.key = format.parse(json.raw()?)?,
-            "value" => (draft.record.value, check.has_content) = (format.parse(json.raw()?)?, true),
+            "value" => draft.record.value = format.parse(json.raw()?)?,
             "partition" => draft.partition = json.integer()?.or(target.partition),
             "timestamp" => draft.record.timestamp = json.integer()?.unwrap_or(target.now),
             "headers" => draft.read_headers(json)?,
-            _ => check.skip_unknown(json)?,
+            _ => return Err(unknown_field()),
         }
         Ok(())
     })?;
-    check.finish("value")?;
     // With Confluent the partition of the record applies.
     if dialect == Dialect::Strimzi && target.partition.is_some() && draft.partition != target.partition {
         return Err(invalid("the record and the path name different partitions"));

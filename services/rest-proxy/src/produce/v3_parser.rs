@@ -4,7 +4,7 @@
 use odradek_records::RecordPart;
 use odradek_registry_client::{SchemaChoice, SchemaSource, Selector, SubjectName, subject_of};
 
-use super::request::{ContentCheck, Draft, Encoding, Request, SchemaMembers, Target, invalid};
+use super::request::{Draft, Encoding, Request, SchemaMembers, Target, invalid, unknown_field};
 use crate::error::ApiError;
 use crate::formats::{Format, JsonReader, read_json};
 
@@ -47,7 +47,7 @@ pub(super) fn parse_batch(target: &Target, body: &[u8]) -> Result<Request, ApiEr
     };
     read_json(if body.is_empty() { b"{}" } else { body }, &mut |json| {
         json.object(&mut |member, json| {
-            if member == "entries" { json.array("record", &mut read_entry) } else { json.skip() }
+            if member == "entries" { json.array("record", &mut read_entry) } else { Err(unknown_field()) }
         })
     })
     .map_err(with_v3_code)?;
@@ -66,9 +66,8 @@ fn read_record(
     mut id: Option<&mut String>,
     json: &mut JsonReader<'_>,
 ) -> Result<(), ApiError> {
-    let (mut draft, mut check) = (target.draft(), ContentCheck::default());
+    let mut draft = target.draft();
     json.object(&mut |member, json| {
-        check.has_content |= member == "value";
         match (member, &mut id) {
             ("id", Some(id)) => **id = serde_json::from_str(json.raw()?).unwrap_or_default(),
             ("partition_id", _) => draft.partition = json.integer()?,
@@ -81,11 +80,10 @@ fn read_record(
                 let time = time.ok_or_else(|| invalid("expected a time such as 2026-01-31T12:00:00Z"))?;
                 draft.record.timestamp = time.as_millisecond();
             }
-            _ => check.skip_unknown(json)?,
+            _ => return Err(unknown_field()),
         }
         Ok(())
     })?;
-    check.finish("value")?;
     request.push(draft)
 }
 
@@ -97,24 +95,23 @@ fn read_part(
     json: &mut JsonReader<'_>,
 ) -> Result<(), ApiError> {
     let (mut type_name, mut data, mut subject, mut strategy) = (None, "null", None, None);
-    let (mut schema, mut check) = (SchemaMembers::default(), ContentCheck::default());
+    let mut schema = SchemaMembers::default();
     json.object(&mut |member, json| {
         match member {
             "type" => type_name = json.string()?,
-            "data" => (data, check.has_content) = (json.raw()?, true),
+            "data" => data = json.raw()?,
             "subject" => subject = json.string()?,
             "subject_name_strategy" => strategy = json.string()?,
             "schema_id" => schema.id = json.integer()?,
             "schema_version" => schema.version = json.integer()?,
             "schema" => schema.read_text(json)?,
-            _ => check.skip_unknown(json)?,
+            _ => return Err(unknown_field()),
         }
         Ok(())
     })?;
-    check.finish("data")?;
     let unknown = || invalid(&format!("`type` must be one of {}", Format::ALL.map(Format::type_name).join(", ")));
     let format = type_name.map(|name| Format::from_name(&name).ok_or_else(unknown)).transpose()?;
-    let sources = u8::from(schema.id.is_some()) + u8::from(schema.version.is_some()) + u8::from(schema.text.is_some());
+    let sources = schema.count();
     let names_schema = sources > 0 || subject.is_some() || strategy.is_some();
     let is_plain = format.is_some_and(|format| !format.has_schema());
     if sources > 1 {

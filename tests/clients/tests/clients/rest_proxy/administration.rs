@@ -65,6 +65,9 @@ fn v3_changes_a_topic_and_both_apis_describe_it() -> Result<()> {
     assert_eq!([&api.get("/topics/t/partitions")?[2], &api.get("/topics/t/partitions/2")?], [&partition; 2]);
     assert_eq!(api.get("/topics/t/partitions/2/offsets")?, json!({"beginning_offset": 0, "end_offset": 2}));
     assert_eq!(call("GET", "/t/partitions/2/offset", Value::Null)?.1["latest_offset"], 2);
+    for (offset_type, status) in [("earliest_and_latest", 200), ("latest", 400)] {
+        assert_eq!(call("GET", &format!("/t/partitions/2/offset?offset_type={offset_type}"), Value::Null)?.0, status);
+    }
 
     assert_eq!(api.send("DELETE /v3/clusters/another/topics/t", "")?.status, 404);
     assert_eq!(call("DELETE", "/t", Value::Null)?.0, 204);

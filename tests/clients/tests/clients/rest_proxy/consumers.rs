@@ -105,7 +105,7 @@ fn the_first_poll_has_records_and_each_dialect_commits_its_offset() -> Result<()
         assert_eq!(instance.code("POST", "/offsets", &at(1))?, status);
         assert_eq!(instance.committed()?, at(stored)["offsets"][0]);
         for body in [Value::Null, at(3)] {
-            instance.post("/offsets", &body)?;
+            instance.post("/offsets?async=false", &body)?;
             assert_eq!(instance.committed()?["offset"], 3);
         }
         assert_eq!(instance.get("/subscription")?["topics"], json!(["t"]));

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use odradek_harness::certificates::{Ca, Validity};
 use odradek_harness::{DevCluster, ProxyApi, ProxyProcess, TIMEOUT, eventually, http};
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::cluster::{PASSWORD, SecuredCluster, odradek, read_partition};
 
@@ -67,6 +67,39 @@ fn errors_have_the_shape_of_their_api_and_tell_whether_to_retry() -> Result<()> 
     let mut connection = proxy.api.connect()?;
     connection.write_request("HEAD /consumers/billing/instances/one/records", b"")?;
     assert_eq!(connection.read_head()?.status, 405);
+    Ok(())
+}
+
+/// Whether each object with fields in this part of the OpenAPI document rejects other fields.
+fn is_closed(document: &Value, part: &Value) -> bool {
+    if let Some(reference) = part["$ref"].as_str() {
+        return document.pointer(&reference[1..]).is_some_and(|target| is_closed(document, target));
+    }
+    match part {
+        Value::Array(items) => items.iter().all(|item| is_closed(document, item)),
+        Value::Object(members) => {
+            (part["properties"].is_null() || part["additionalProperties"] == false)
+                && members.values().all(|member| is_closed(document, member))
+        }
+        _ => true,
+    }
+}
+
+#[test]
+fn every_operation_rejects_the_parameters_and_fields_that_it_would_ignore() -> Result<()> {
+    let proxy = ProxyProcess::start(&[NO_BROKER])?;
+    let document = proxy.api.get("/openapi.json")?;
+    for (path, operations) in document["paths"].as_object().unwrap() {
+        let name = if path.starts_with("/api/") { "valueschema" } else { "includeAuthorizedOperations" };
+        for (method, operation) in operations.as_object().unwrap() {
+            let request = format!("{} {}?{name}=true", method.to_uppercase(), path.replace(['{', '}'], ""));
+            let response = proxy.api.send(&request, "")?;
+            assert!(response.status == 400 && response.body.contains(name), "{request}: {}", response.body);
+            assert!(is_closed(&document, &operation["requestBody"]), "{request} needs deny_unknown_fields");
+        }
+    }
+    assert_eq!(proxy.api.call("POST /consumers/g", &json!({"max.poll.records": 1}))?.0, 422);
+    assert_eq!(proxy.api.send("GET /topics?apikey=1", "")?.status, 503, "v2 ignores the parameters of gateways");
     Ok(())
 }
 

@@ -58,7 +58,7 @@ fn json_keeps_its_bytes_and_records_have_headers_and_timestamps() -> Result<()> 
     let (cluster, api) = start("--config retention.ms=-1")?;
     let headers = r#""headers":[{"key":"a","value":"MQ=="},{"name":"b","value":null}]"#;
     let body = format!(
-        r#"{{"x":1,"records":[{{"key":"k","value": {EXACT} ,"timestamp":1500,{headers}}},{{"key":1,"value":null}}]}}"#
+        r#"{{"records":[{{"key":"k","value": {EXACT} ,"timestamp":1500,{headers}}},{{"key":1,"value":null}}]}}"#
     );
     let offsets = [0, 1].map(|offset| json!({"partition": 0, "offset": offset, "error_code": null, "error": null}));
     assert_eq!(post(&api, V2, body, 200)?, json!({"offsets": offsets, "key_schema_id": null, "value_schema_id": null}));
@@ -105,7 +105,11 @@ fn a_wrong_request_names_its_record_and_writes_nothing() -> Result<()> {
         ("POST /topics/missing", JSON, second("{}"), 40401, "missing"),
         (V3, JSON, r#"{"value":{"type":"STRING","data":1}}"#.into(), 400, "value"),
         (V3, JSON, "{} trailing".into(), 400, "column"),
-        (V3, JSON, second("{}"), 400, "expected `value`"),
+        (V3, JSON, second("{}"), 400, "records: unknown field"),
+        (V3, JSON, r#"{"value":{"type":"JSON","data":1,"schemaId":1}}"#.into(), 400, "schemaId: unknown field"),
+        (V2, JSON, second(r#"{"value":1,"partition_id":0}"#), 422, "partition_id: unknown field"),
+        (V2, JSON, r#"{"value_schema_id":1,"records":[{"value":1}]}"#.into(), 422, "Content-Type"),
+        ("POST /topics/t?async=yes", JSON, second("{}"), 400, "async"),
         (BATCH, JSON, entry(r#"{"id":"a"}"#), 42208, "record 1"),
         (BATCH, JSON, entry(r#"{"id":"b","partition_id":7}"#), 40402, "record 1"),
         (PLAIN, LINES, "1\n\n{\n".into(), 400, "record 1 (line 3)"),
