@@ -1,21 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Topics, partitions and brokers in API v2.
+//! The root, topics, partitions and brokers in API v2.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_admin::{settings, topic};
+use axum::http::StatusCode;
+use odradek_admin::settings;
+use odradek_admin::topic::{self, NewTopic};
 use odradek_client::Position;
 use odradek_model::{Offset, TopicPartition};
 use odradek_service::Operation;
 use odradek_wire::messages::{MetadataResponsePartition, MetadataResponseTopic};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::call::{Call, Outcome};
-use crate::error::ApiError;
+use crate::call::{Call, Outcome, respond};
+use crate::error::{ApiError, JSON, V2_JSON};
+use crate::options::Dialect;
 use crate::routes::Table;
 
+const BRIDGE_INFO: &str = concat!("{\"bridge_version\":\"", env!("CARGO_PKG_VERSION"), "\"}");
+
 pub(crate) fn routes(table: &mut Table) {
+    let operation =
+        Operation::get("/", "getRoot", "Shows that the proxy runs. Strimzi's dialect adds `bridge_version`.");
+    table.add(operation.responds::<BTreeMap<String, String>>(200, &[V2_JSON, JSON]), |call| {
+        Box::pin(std::future::ready(Ok(match call.proxy.options.dialect {
+            Dialect::Confluent => respond(StatusCode::OK, V2_JSON, "{}"),
+            Dialect::Strimzi => respond(StatusCode::OK, JSON, BRIDGE_INFO),
+        })))
+    });
+    let operation = Operation::post("/admin/topics", "createTopic", "Creates a topic, as in Strimzi's Bridge.")
+        .body::<BridgeTopic>()
+        .responds::<BTreeMap<String, String>>(201, &[]);
+    table.add(operation, |call| Box::pin(create_topic(call)));
     let operation = Operation::get("/brokers", "listBrokers", "Lists the ids of the running brokers.");
     table.add(operation.returns::<BrokerIds>(), |call| Box::pin(list_brokers(call)));
     let operation = Operation::get("/topics", "listTopics", "Lists the names of the topics, without internal ones.");
@@ -29,6 +46,16 @@ pub(crate) fn routes(table: &mut Table) {
     let path = "/topics/{topic}/partitions/{partition}/offsets";
     let operation = Operation::get(path, "getOffsetRange", "Returns the start and end offsets of a partition.");
     table.add(operation.returns::<OffsetRange>(), |call| Box::pin(get_offsets(call)));
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct BridgeTopic {
+    topic_name: String,
+    /// If omitted or -1, the brokers' default applies.
+    partitions_count: Option<i32>,
+    /// If omitted or -1, the brokers' default applies.
+    replication_factor: Option<i16>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -109,6 +136,18 @@ async fn list_brokers(call: Call) -> Outcome {
 async fn list_topics(call: Call) -> Outcome {
     let topics = topic::list(&mut *call.caller.client().await?, false).await?;
     call.reply(&topics.into_iter().map(|topic| topic.name).collect::<Vec<_>>())
+}
+
+async fn create_topic(call: Call) -> Outcome {
+    let request: BridgeTopic = call.json()?;
+    let wanted = NewTopic {
+        name: request.topic_name,
+        partitions: request.partitions_count.filter(|count| *count != -1),
+        replicas: request.replication_factor.filter(|count| *count != -1),
+        settings: BTreeMap::new(),
+    };
+    topic::create(&mut *call.caller.client().await?, &wanted, false).await?;
+    Ok(respond(StatusCode::CREATED, V2_JSON, "{}"))
 }
 
 async fn get_topic(call: Call) -> Outcome {

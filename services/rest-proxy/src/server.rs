@@ -189,7 +189,7 @@ fn route_path(path: &str) -> &str {
     let path = if path.starts_with("//") { &path[1..] } else { path };
     match path.strip_suffix('/').unwrap_or(path) {
         "" => "/",
-        "/api/v1/openapi.json" => OPENAPI_PATH,
+        "/api/v1/openapi.json" | "/openapi" | "/openapi/v3" => OPENAPI_PATH,
         path => path.strip_prefix("/kafka").filter(|rest| rest.starts_with("/v3/")).unwrap_or(path),
     }
 }

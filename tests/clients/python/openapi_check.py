@@ -64,6 +64,7 @@ def create_objects():
 
 
 def use_objects():
+    succeed("createTopic", {"topic_name": "payments"})
     succeed("produceToPartition", RECORDS)
     succeed("produceBatch", {"entries": [{"id": "1", **RECORD}]})
     succeed("writeRecords", {"a": 1})

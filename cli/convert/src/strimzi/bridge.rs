@@ -130,6 +130,9 @@ fn report_access(spec: &Field<'_>, listener: &Value) {
 
 /// Reports the fields that no field of the proxy stands for.
 fn report_others(spec: &Field<'_>) {
+    let message = "the proxy serves every operation of the bridge except GET /metrics, which moves to port 9404; \
+                   check the differences for callers (docs/reference/rest-proxy.md)";
+    spec.remark(Severity::Note, message);
     spec.at("http.port").note(&format!("the proxy has port {}", names::REST_PROXY_PORT));
     spec.at("resources.limits.memory").note("the proxy needs up to 1Gi under load; check this limit");
     let message = "not needed; the operator sets image, probes, and the connection to the brokers";

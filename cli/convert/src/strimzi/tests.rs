@@ -480,6 +480,7 @@ fn the_first_bridge_becomes_the_proxy() {
         "Lost spec.http.cors.allowedOrigins[1]",
         "Lost spec.surprise",
         "an earlier bridge",
+        "every operation of the bridge except GET /metrics",
     ] {
         assert!(findings.contains(expected), "{expected}: {findings}");
     }

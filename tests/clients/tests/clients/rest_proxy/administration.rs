@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native;
-use odradek_harness::{DevCluster, ProxyApi, TIMEOUT, eventually};
+use odradek_harness::{DevCluster, ProxyApi, ProxyProcess, TIMEOUT, eventually};
 use rdkafka::consumer::Consumer as _;
 use serde_json::{Value, json};
 
@@ -72,6 +72,23 @@ fn v3_changes_a_topic_and_both_apis_describe_it() -> Result<()> {
     assert_eq!(api.send("DELETE /v3/clusters/another/topics/t", "")?.status, 404);
     assert_eq!(call("DELETE", "/t", Value::Null)?.0, 204);
     assert_eq!(api.send("GET /topics/t", "")?.json()["error_code"], 40401);
+    Ok(())
+}
+
+#[test]
+fn callers_of_the_bridge_create_topics_and_find_the_root_and_the_document() -> Result<()> {
+    let dev = DevCluster::start(1, &[])?;
+    let proxy = ProxyProcess::start(&["-b", &dev.bootstrap(), "--dialect", "strimzi"])?;
+    let (api, new) = (&proxy.api, json!({"topic_name": "t", "partitions_count": 2, "replication_factor": null}));
+    assert_eq!(api.call("POST /admin/topics", &new)?, (201, json!({})));
+    assert_eq!(api.get("/topics/t/partitions")?.as_array().map(Vec::len), Some(2));
+    assert_eq!(api.call("POST /admin/topics", &new)?.0, 400);
+    assert_eq!(api.call("POST /admin/topics", &json!({"topic_name": "u", "replication_factor": 2}))?.0, 400);
+    assert!(api.get("/")?["bridge_version"].is_string());
+    assert_eq!(dev.rest_proxy().get("/")?, json!({}));
+    for path in ["/openapi", "/openapi/v3"] {
+        assert!(api.get(path)?["paths"]["/admin/topics"].is_object(), "{path}");
+    }
     Ok(())
 }
 
