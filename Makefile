@@ -163,6 +163,10 @@ check-registry: setup-registry ## The schema registry: six clients, 20,000 pairs
 check-rest-proxy: setup-rest-proxy ## The REST proxy: real clients, schemathesis, a flood, five minutes of kills behind HAProxy; ARGS=name.
 	tools/checks/run rest-proxy $(ARGS)
 
+.PHONY: check-platform
+check-platform: setup-registry ## Ten minutes of records with schemas through clients, proxy, command line and console, while brokers and the registry fail; ARGS=name.
+	tools/checks/run platform $(ARGS)
+
 .PHONY: check-ecosystem
 check-ecosystem: setup-ecosystem ## Kafka Connect between two databases, and MirrorMaker 2, while brokers are killed.
 	tools/checks/run ecosystem $(ARGS)

@@ -28,6 +28,7 @@ jobs:
           - check-ecosystem
           - check-registry
           - check-rest-proxy
+          - check-platform
           - check-exactly-once
           - check-exactly-once-frameworks
           - check-failover

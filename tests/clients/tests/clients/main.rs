@@ -16,6 +16,7 @@ mod kill;
 mod native;
 mod numbered;
 mod older_java;
+mod platform;
 mod private_tls;
 mod queues;
 mod registry;

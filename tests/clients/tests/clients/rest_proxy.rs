@@ -3,7 +3,7 @@
 
 mod administration;
 mod clients;
-mod cluster;
+pub(crate) mod cluster;
 mod consumers;
 mod faults;
 mod flood;

@@ -20,7 +20,7 @@ use serde_json::json;
 pub(super) const PASSWORD: &str = "a-long-password";
 
 /// All committed records of a partition.
-pub(super) fn read_partition(bootstrap: &str, topic: &str, partition: i32) -> Result<Vec<OwnedMessage>> {
+pub(crate) fn read_partition(bootstrap: &str, topic: &str, partition: i32) -> Result<Vec<OwnedMessage>> {
     let settings = [("enable.partition.eof", "true"), ("fetch.wait.max.ms", "10")];
     let consumer = native::consumer(bootstrap, "read-partition", &settings)?;
     let mut assignment = TopicPartitionList::new();
@@ -36,7 +36,7 @@ pub(super) fn read_partition(bootstrap: &str, topic: &str, partition: i32) -> Re
 }
 
 /// Runs a command such as `topic create orders` with this standard input, and returns its output.
-pub(super) fn odradek(bootstrap: &str, words: &str, input: &str) -> Result<String> {
+pub(crate) fn odradek(bootstrap: &str, words: &str, input: &str) -> Result<String> {
     let mut file = tempfile::tempfile()?;
     file.write_all(input.as_bytes())?;
     file.rewind()?;
