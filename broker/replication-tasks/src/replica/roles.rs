@@ -196,11 +196,13 @@ impl Replica {
     ) -> Option<oneshot::Receiver<LeadershipCheck>> {
         match self.read_quorum(leader_epoch) {
             Ok(quorum) if quorum.is_met(|_| false) => None,
-            Ok(_) | Err(_) => {
-                let replicator = Arc::clone(&self.context.replicator);
-                Some(replicator.confirm_leadership(self.key(), leader_epoch))
-            }
+            Ok(_) | Err(_) => Some(self.ask_followers(leader_epoch)),
         }
+    }
+
+    /// As [`Self::confirm_leadership`], but a follower has to confirm even if no other leader could commit records.
+    pub fn ask_followers(&self, leader_epoch: LeaderEpoch) -> oneshot::Receiver<LeadershipCheck> {
+        Arc::clone(&self.context.replicator).confirm_leadership(self.key(), leader_epoch)
     }
 
     // === as a follower ===

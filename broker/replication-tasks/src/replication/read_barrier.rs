@@ -76,7 +76,10 @@ impl Replication {
             let mut state = self.read_barrier.lock();
             let State { confirmations, readers } = &mut *state;
             let actions = confirmations.next_actions(replicas.clock.monotonic(), |key, leader_epoch| {
-                replicas.replica(key)?.read_quorum(leader_epoch).ok()
+                let mut quorum = replicas.replica(key)?.read_quorum(leader_epoch).ok()?;
+                // A caller that needs no confirmation does not add a read.
+                quorum.count = quorum.count.max(usize::from(!quorum.followers.is_empty()));
+                Some(quorum)
             });
             for (token, confirmed) in &actions.finished {
                 if let Some(reader) = readers.remove(token) {

@@ -61,8 +61,11 @@ impl Stalls {
     fn note_running(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         let now = self.replicas.clock.monotonic().0;
-        if state.last_run.replace(now).is_some_and(|last| now - last >= STALL_MS) {
-            state.held_until = Some(now + MAX_HOLD_MS);
+        let gap = state.last_run.replace(now).map_or(0, |last| now - last);
+        if gap >= STALL_MS {
+            // If each short stall renewed the whole hold, a series of them would starve partitions with dead followers.
+            let extended = state.held_until.map(|until| until.max(now + gap.min(MAX_HOLD_MS)));
+            state.held_until = Some(extended.unwrap_or(now + MAX_HOLD_MS));
             state.checks.clear();
         } else if state.held_until.is_none_or(|until| now >= until) {
             state.held_until = None;
@@ -93,13 +96,12 @@ impl Stalls {
             },
             None => {}
         }
-        if let Some(outcome) = replica.confirm_leadership(leader_epoch) {
-            state.checks.insert(key, Check::Asked(outcome));
-            return false;
+        let Ok(quorum) = replica.read_quorum(leader_epoch) else { return false };
+        let is_only_candidate = quorum.followers.is_empty() || quorum.in_sync.as_ref().is_some_and(Vec::is_empty);
+        if !is_only_candidate {
+            // Even a successor that cannot commit records can deliver jobs.
+            state.checks.insert(key, Check::Asked(replica.ask_followers(leader_epoch)));
         }
-        // The barrier also asks no replica if a successor could not commit records. But that one could still deliver jobs.
-        replica
-            .read_quorum(leader_epoch)
-            .is_ok_and(|quorum| quorum.followers.is_empty() || quorum.in_sync.as_ref().is_some_and(Vec::is_empty))
+        is_only_candidate
     }
 }

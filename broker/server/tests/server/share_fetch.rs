@@ -432,6 +432,27 @@ async fn a_leader_that_has_stalled_delivers_only_if_it_was_not_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stalls_do_not_starve_a_partition_that_needs_all_its_replicas() {
+    let given = [("replica.lag.time.max.ms", "1200000")];
+    let cluster = replicated_cluster::Cluster::with(&[0, 1], &given, &[("min.insync.replicas", "2")]);
+    assert_eq!(cluster.produce(0, "first", -1).await, 0);
+    let mut a = start_group(&cluster, EpochOffset::EARLIEST).await;
+    assert_eq!(a.take().await, [(0, 0, 1)]);
+    assert_eq!(cluster.produce(0, "second", -1).await, 0);
+    cluster.clocks[0].advance(1_000);
+    assert_eq!(acquired(&a.fetch(3_000).await), [(1, 1, 1)]);
+
+    assert_eq!(cluster.produce(0, "third", -1).await, 0);
+    cluster.isolate(1);
+    for _ in 0..5 {
+        cluster.clocks[0].advance(800);
+        assert_eq!(acquired(&a.fetch(0).await), []);
+    }
+    assert_eq!(acquired(&a.fetch(3_000).await), [(2, 2, 1)]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_asks_the_brokers_in_turn_is_soon_sent_on() {
     let cluster = replicated_cluster::Cluster::new(&[0, 1]);
     let mut a = start_group(&cluster, EpochOffset::EARLIEST).await;
