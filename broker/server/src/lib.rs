@@ -46,6 +46,7 @@
 //! - `coordinator_kinds` describes each kind of coordinator in a table.
 //! - `shared_responses` answers a request between brokers without waiting for its slowest item.
 //! - [`metrics`] holds the counters that requests and tasks update.
+//! - [`planted`] names the bugs that tests can switch on.
 //!
 //! This crate must not depend on how a broker is assembled (the configuration file, threads and signals, which belong
 //! to `odradek-assembly`), nor on real files.
@@ -65,6 +66,7 @@ mod findings;
 pub mod groups;
 pub mod http;
 pub mod metrics;
+pub mod planted;
 mod producer_limit;
 pub mod queues;
 mod refused_batches;

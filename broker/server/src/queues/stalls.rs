@@ -8,11 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use odradek_model::{LeaderEpoch, TopicIdPartition};
+use odradek_model::{LeaderEpoch, Planted, TopicIdPartition};
 use odradek_replication::LeadershipCheck;
 use odradek_replication_tasks::{Replica, Replicas};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use crate::planted::PlantedBug;
 
 /// How often the broker notes that it runs.
 const TICK: Duration = Duration::from_millis(250);
@@ -28,6 +30,7 @@ pub(crate) struct Stalls {
     /// No jobs are held before this time. It passes by itself, so a request that runs before the tick notices a stall too.
     trusted_until: AtomicI64,
     state: Mutex<State>,
+    planted: Planted<PlantedBug>,
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +49,7 @@ enum Check {
 
 impl Stalls {
     pub(super) fn new(replicas: Arc<Replicas>) -> Self {
-        Self { replicas, trusted_until: AtomicI64::new(i64::MIN), state: Mutex::default() }
+        Self { replicas, trusted_until: AtomicI64::new(i64::MIN), state: Mutex::default(), planted: Planted::default() }
     }
 
     /// Ticks until it is dropped.
@@ -81,7 +84,7 @@ impl Stalls {
             return true;
         }
         let (mut state, key) = (self.note_running(), (replica.key(), leader_epoch));
-        if state.held_until.is_none() {
+        if state.held_until.is_none() || self.planted.has(PlantedBug::StallIgnored) {
             return true;
         }
         match state.checks.get_mut(&key) {

@@ -11,6 +11,7 @@ use odradek_model::{ProducerEpoch, Timestamp};
 use odradek_partition::PlantedBug as PartitionBug;
 use odradek_quorum::quorum::PlantedBug as QuorumBug;
 use odradek_replication::PlantedBug as ReplicationBug;
+use odradek_server::planted::PlantedBug as ServerBug;
 use odradek_share::PlantedBug as ShareBug;
 use odradek_share_state::PlantedBug as ShareStateBug;
 use odradek_transactions::PlantedBug as TransactionBug;
@@ -50,6 +51,8 @@ pub enum Planted {
     Share(ShareBug),
     /// In the share coordinators.
     ShareState(ShareStateBug),
+    /// In the handling of requests.
+    Server(ServerBug),
 }
 
 /// The faults that are most frequent. Each profile but [`Self::Faultless`] has all the others too.

@@ -3,6 +3,7 @@
 //! variables.
 
 use odradek_groups::PlantedBug as Group;
+use odradek_server::planted::PlantedBug as Server;
 use odradek_share::PlantedBug as Leader;
 use odradek_share_state::PlantedBug as State;
 use odradek_sim::Happening;
@@ -104,6 +105,13 @@ fn every_planted_bug_about_failovers_is_found() {
     };
     let bug = (ShareState(State::UpdatesNotCumulative), &[FinishedJobRedelivered, WrongDeliveryCount] as Expected);
     find_planted_bugs(Emphasis::Restarts, with_many_ranges, &[bug]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_stalls_is_found() {
+    let bugs: &[(Planted, Expected)] = &[(Planted::Server(Server::StallIgnored), &[FinishedJobRedelivered])];
+    find_planted_bugs(Emphasis::Restarts, |queue| QueueProfile { diverges: false, workers: 3, ..queue }, bugs);
 }
 
 #[test]

@@ -1,0 +1,9 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
+
+/// A bug in the handling of requests.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum PlantedBug {
+    /// A broker delivers jobs after a stall without checking that it still leads their partition.
+    StallIgnored,
+}
