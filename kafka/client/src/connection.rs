@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use odradek_wire::client::{self as wire, ClientError, ClientOptions, ClientStream};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::Error;
-use crate::hedging::first_response;
+use crate::hedging::{LATE_AFTER, first_response};
 use crate::sasl::{self, ConnectError, Sasl};
 use crate::security_failure::SecurityFailure;
 use crate::tls::{Tls, tls_error};
@@ -49,9 +49,8 @@ impl ClientConfig {
     /// # Errors
     /// Fails if no bootstrap address responds, or if the TLS handshake fails.
     pub async fn offered_mechanisms(&self, expected: Option<&str>) -> Result<Vec<String>, Error> {
-        let tls = self.tls.as_ref();
         let attempt = move |address: String| async move {
-            offered_mechanisms(&address, tls, expected).await.map_err(|error| named(&address, error))
+            offered_mechanisms(&address, self, expected).await.map_err(|error| named(&address, error))
         };
         let outcome = first_response(self.bootstrap.clone(), &mut Vec::new(), attempt).await;
         let (_, offered) = outcome.ok_or_else(|| self.no_address())??;
@@ -71,7 +70,7 @@ impl ClientConfig {
         if let Error::Unreachable { address, cause } = &error
             && self.sasl.is_none()
             && is_closed(cause)
-            && let Ok(offered) = offered_mechanisms(address, self.tls.as_ref(), None).await
+            && let Ok(offered) = offered_mechanisms(address, self, None).await
             && !offered.is_empty()
         {
             return Error::Security { address: address.clone(), failure: SecurityFailure::LoginRequired { offered } };
@@ -95,7 +94,7 @@ impl Connection {
                 Some(sasl) => Some(sasl.prepare().await?),
                 None => None,
             };
-            let mut wire = connect(address, config.tls.as_ref(), options).await?;
+            let mut wire = connect_hedged(address, config, options).await?;
             let Some(exchange) = exchange else { return Ok(Self { wire, retires: None }) };
             let begun = Instant::now();
             let lifetime = within(AUTHENTICATION_TIMEOUT, exchange.run(&mut wire)).await?;
@@ -155,11 +154,38 @@ async fn within<T, E: From<ClientError>>(limit: Duration, step: impl Future<Outp
 
 async fn offered_mechanisms(
     address: &str,
-    tls: Option<&Tls>,
+    config: &ClientConfig,
     expected: Option<&str>,
 ) -> Result<Vec<String>, ConnectError> {
-    let mut connection = connect(address, tls, ClientOptions::default()).await?;
+    let mut connection = connect_hedged(address, config, ClientOptions::default()).await?;
     Ok(within(AUTHENTICATION_TIMEOUT, sasl::handshake(&mut connection, expected.unwrap_or(USUAL_MECHANISM))).await?)
+}
+
+/// A single bootstrap address is often a load balancer, which may pick a hung broker. If the connection to it is late,
+/// two more follow, enough for a round over three brokers. This precedes the login, so a slow broker gets only one.
+async fn connect_hedged(
+    address: &str,
+    config: &ClientConfig,
+    options: ClientOptions,
+) -> Result<wire::Connection, ConnectError> {
+    let tls = config.tls.as_ref();
+    let is_only_bootstrap = matches!(config.bootstrap.as_slice(), [only] if only == address);
+    tokio::select! {
+        biased;
+        outcome = Box::pin(connect(address, tls, options.clone())) => outcome,
+        Ok(second) = attempt_after(LATE_AFTER, address, tls, &options), if is_only_bootstrap => Ok(second),
+        Ok(third) = attempt_after(LATE_AFTER * 2, address, tls, &options), if is_only_bootstrap => Ok(third),
+    }
+}
+
+async fn attempt_after(
+    delay: Duration,
+    address: &str,
+    tls: Option<&Tls>,
+    options: &ClientOptions,
+) -> Result<wire::Connection, ClientError> {
+    sleep(delay).await;
+    Box::pin(attempt(address, tls, options.clone())).await
 }
 
 /// Connects and requests the API versions. Tells failures of TLS from those of the network.

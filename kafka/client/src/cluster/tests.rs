@@ -96,6 +96,18 @@ async fn a_slow_broker_answers_a_read_whether_it_comes_before_or_after_a_hung_on
 }
 
 #[tokio::test]
+async fn a_client_connects_although_the_load_balancer_first_picks_a_hung_broker() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = ClientConfig::plaintext(vec![listener.local_addr().unwrap().to_string()]);
+    tokio::spawn(async move {
+        let _hung = listener.accept().await.unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        serve(Arc::default(), 0, stream).await
+    });
+    Box::pin(Client::connect(config)).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_change_avoids_a_hung_broker_with_an_open_connection() {
     let (cluster, mut client) = start(Cluster::default()).await;
     client.metadata(None).await.unwrap();
