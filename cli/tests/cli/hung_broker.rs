@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The client with open connections to a broker that hangs.
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use odradek_client::{
@@ -34,20 +35,24 @@ async fn requests_do_not_wait_for_a_leader_and_coordinator_that_has_been_replace
     let timestamp = jiff::Timestamp::now().as_millisecond();
     let record = NewRecord { key: None, value: Some("job".into()), headers: Vec::new(), timestamp };
     writer.write(vec![record.clone()]).await.unwrap();
-    let worker = ShareConsumer::new(config, ShareOptions::new("workers".to_owned(), topic));
+    let mut trimmer = Client::connect(config.clone()).await.unwrap();
+    let log_start = BTreeMap::from([(partition, 0)]);
+    let worker = ShareConsumer::new(config, ShareOptions::new("workers".to_owned(), topic.clone()));
     let jobs = worker.receive(Demand { max_jobs: 1, max_bytes: 1000, wait: TIMEOUT }).await.unwrap();
     let outcomes = [(jobs.as_slice()[0].receipt, AcknowledgeType::Accept)];
     jobs.claim(1);
 
     dev.brokers(&["pause", &hung.to_string()]);
-    let (commits, groups, written, acknowledged) = tokio::join!(
+    let (commits, groups, trimmed, written, acknowledged) = tokio::join!(
         Box::pin(client.commits("readers")),
         Box::pin(lister.groups()),
+        Box::pin(trimmer.delete_records(&topic, &log_start)),
         timeout(WRITE_TIMEOUT, writer.write(vec![record])),
         worker.acknowledge(&outcomes),
     );
     commits.unwrap();
     groups.unwrap();
+    trimmed.unwrap();
     written.unwrap().unwrap();
     assert!(matches!(acknowledged[..], [Err(AcknowledgeError::LockLost)]), "{acknowledged:?}");
     assert_eq!(dev.records("jobs", &[]).len(), 2);

@@ -124,10 +124,12 @@ impl Error {
         Self::Unreachable { address, cause: cause.into() }
     }
 
-    /// Whether the error is [`Self::fenced`], or comes from a coordinator that is still loading.
+    /// Whether the error is [`Self::fenced`], or comes from a coordinator that is still loading. A new connection to a
+    /// hung broker counts too, since it can time out before the broker is fenced.
     pub(crate) fn is_failover(&self) -> bool {
         match self {
             Self::Unreachable { cause: ClientError::Io(cause), .. } => cause.kind() == io::ErrorKind::ConnectionAborted,
+            Self::Unreachable { cause: ClientError::TimedOut { step: "connection", .. }, .. } => true,
             _ => self.code() == Some(ErrorCode::CoordinatorLoadInProgress),
         }
     }

@@ -15,6 +15,7 @@ use odradek_wire::{ErrorCode, Text, requests};
 
 use crate::cluster::{Client, REQUEST_TIMEOUT};
 use crate::error::{Error, Subject, check};
+use crate::retry::Retry;
 
 /// `timeout.ms` of requests that change topics. Shorter than the limit of the request, so that the broker responds
 /// first.
@@ -245,6 +246,17 @@ impl Client {
     /// Fails if a partition does not exist, or if its leader is unavailable or rejects the deletion. After an error,
     /// other partitions may have lost their records; the call can be repeated.
     pub async fn delete_records(&mut self, topic: &TopicName, offsets: &BTreeMap<i32, Offset>) -> Result<(), Error> {
+        let has_moved = |error: &Error| error.is_failover() || error.code() == Some(ErrorCode::NotLeaderOrFollower);
+        let mut retry = Retry::within(REQUEST_TIMEOUT);
+        loop {
+            match self.try_delete_records(topic, offsets).await {
+                Err(error) if has_moved(&error) && retry.pause().await => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn try_delete_records(&mut self, topic: &TopicName, offsets: &BTreeMap<i32, Offset>) -> Result<(), Error> {
         let leaders = self.leaders_of(std::slice::from_ref(topic), |one| offsets.contains_key(&one.partition)).await?;
         let name = |partition| TopicPartition { topic: topic.clone(), partition };
         let mut by_leader: BTreeMap<i32, Vec<DeleteRecordsPartition>> = BTreeMap::new();

@@ -108,6 +108,14 @@ async fn a_client_connects_although_the_load_balancer_first_picks_a_hung_broker(
 }
 
 #[tokio::test]
+async fn a_connection_that_times_out_before_the_fencing_counts_as_a_failover() {
+    let hung = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = Client::unconnected(ClientConfig::plaintext(vec![hung.local_addr().unwrap().to_string()]));
+    client.options.connect_timeout = Duration::from_millis(10);
+    assert!(Box::pin(client.metadata(None)).await.unwrap_err().is_failover());
+}
+
+#[tokio::test]
 async fn a_change_avoids_a_hung_broker_with_an_open_connection() {
     let (cluster, mut client) = start(Cluster::default()).await;
     client.metadata(None).await.unwrap();
