@@ -43,7 +43,12 @@ impl Client {
     /// Fails if the brokers cannot be reached or reject the request, for example because an ACL is invalid or the
     /// account may not alter the cluster. Some of the ACLs may have been created.
     pub async fn create_acls(&mut self, acls: &[AclCreation]) -> Result<(), Error> {
-        let response = self.call(|_| CreateAclsRequest { creations: acls.to_vec() }).await?;
+        let response = self
+            .call_controller(
+                |_| CreateAclsRequest { creations: acls.to_vec() },
+                |all| Some(all.results.first()?.error_code),
+            )
+            .await?;
         for result in response.results {
             check(|| Subject::Cluster, result.error_code, result.error_message.as_deref())?;
         }
@@ -58,7 +63,8 @@ impl Client {
     /// cluster. Some of the ACLs may have been deleted.
     pub async fn delete_acls(&mut self, acls: &[AclCreation]) -> Result<Vec<AclCreation>, Error> {
         let request = requests::delete_acls(acls);
-        let response = self.call(|_| request.clone()).await?;
+        let response =
+            self.call_controller(|_| request.clone(), |all| Some(all.filter_results.first()?.error_code)).await?;
         let mut deleted = Vec::new();
         for (acl, result) in acls.iter().zip(response.filter_results) {
             check(|| Subject::Cluster, result.error_code, result.error_message.as_deref())?;

@@ -30,6 +30,9 @@ use crate::retry::Retry;
 /// How long a request is repeated while its coordinator starts, moves or does not respond. A coordinator moves
 /// within seconds, and loading its partition rarely takes longer.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a change is repeated while the controller is replaced. An election takes seconds. A broker that finds no
+/// controller at all takes longer than this to say so, and is not asked again.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of most requests, Kafka's `request.timeout.ms`.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of the slowest request: JoinGroup waits until all members have joined again, for which Kafka's consumers
@@ -263,6 +266,24 @@ impl Client {
         let (address, metadata) = self.probe(addresses).await?;
         self.set_brokers(&metadata);
         self.call_address(address, REQUEST_TIMEOUT, &request).await
+    }
+
+    /// Sends a change that brokers forward to the controller, and repeats it after `NOT_CONTROLLER`. `code` returns the
+    /// error code of a response. The former controller may have made the change, so the request must name the state
+    /// that it wants, not a step towards it.
+    pub(crate) async fn call_controller<R: Request>(
+        &mut self,
+        request: impl Fn(i16) -> R,
+        code: impl Fn(&R::Response) -> Option<i16>,
+    ) -> Result<R::Response, Error> {
+        let mut retry = Retry::within(ELECTION_TIMEOUT);
+        loop {
+            let response = self.call(&request).await?;
+            let is_final = code(&response) != Some(ErrorCode::NotController.code());
+            if is_final || !retry.pause().await {
+                return Ok(response);
+            }
+        }
     }
 
     /// Sends a request to one broker. Stops waiting if the broker is late and has been fenced.

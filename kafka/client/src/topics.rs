@@ -128,7 +128,12 @@ impl Client {
         let settings = topic.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let request =
             requests::create_topic(&topic.name, topic.partitions, topic.replicas, settings, CHANGE_TIMEOUT_MS);
-        let response = self.call(|_| CreateTopicsRequest { validate_only, ..request.clone() }).await?;
+        let response = self
+            .call_controller(
+                |_| CreateTopicsRequest { validate_only, ..request.clone() },
+                |all| Some(all.topics.first()?.error_code),
+            )
+            .await?;
         let created = response.topics.into_iter().next().unwrap_or_default();
         check(|| Subject::Topic(topic.name.clone()), created.error_code, created.error_message.as_deref())?;
         if !validate_only {
@@ -156,10 +161,13 @@ impl Client {
     /// already has more partitions.
     pub async fn add_partitions(&mut self, topic: &TopicName, count: i32, validate_only: bool) -> Result<(), Error> {
         let response = self
-            .call(|_| CreatePartitionsRequest {
-                validate_only,
-                ..requests::create_partitions(topic, count, CHANGE_TIMEOUT_MS)
-            })
+            .call_controller(
+                |_| CreatePartitionsRequest {
+                    validate_only,
+                    ..requests::create_partitions(topic, count, CHANGE_TIMEOUT_MS)
+                },
+                |all| Some(all.results.first()?.error_code),
+            )
             .await?;
         for result in response.results {
             check(|| Subject::Topic(topic.clone()), result.error_code, result.error_message.as_deref())?;
@@ -184,7 +192,12 @@ impl Client {
     ) -> Result<(), Error> {
         let borrowed = changes.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
         let request = requests::alter_settings(ConfigResourceType::Topic, topic, borrowed);
-        let response = self.call(|_| IncrementalAlterConfigsRequest { validate_only, ..request.clone() }).await?;
+        let response = self
+            .call_controller(
+                |_| IncrementalAlterConfigsRequest { validate_only, ..request.clone() },
+                |all| Some(all.responses.first()?.error_code),
+            )
+            .await?;
         for result in response.responses {
             check(|| Subject::Topic(topic.clone()), result.error_code, result.error_message.as_deref())?;
         }
@@ -208,7 +221,12 @@ impl Client {
     ) -> Result<(), Error> {
         let borrowed = changes.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
         let request = requests::alter_settings(ConfigResourceType::Group, group, borrowed);
-        let response = self.call(|_| IncrementalAlterConfigsRequest { validate_only, ..request.clone() }).await?;
+        let response = self
+            .call_controller(
+                |_| IncrementalAlterConfigsRequest { validate_only, ..request.clone() },
+                |all| Some(all.responses.first()?.error_code),
+            )
+            .await?;
         for result in response.responses {
             check(|| Subject::Group(group.into()), result.error_code, result.error_message.as_deref())?;
         }
@@ -232,7 +250,7 @@ impl Client {
             topics: vec![ReassignableTopic { name: partition.topic.as_str().into(), partitions }],
             ..AlterPartitionReassignmentsRequest::default()
         };
-        let response = self.call(|_| request.clone()).await?;
+        let response = self.call_controller(|_| request.clone(), |all| Some(all.error_code)).await?;
         check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
         for result in response.responses.iter().flat_map(|topic| &topic.partitions) {
             check(|| Subject::Partition(partition.clone()), result.error_code, result.error_message.as_deref())?;
@@ -285,14 +303,17 @@ impl Client {
     pub async fn delete_topic(&mut self, topic: &TopicName) -> Result<(), Error> {
         let name = || Text::from(topic.as_str());
         let response = self
-            .call(|version| {
-                let timeout_ms = CHANGE_TIMEOUT_MS;
-                if version < 6 {
-                    return DeleteTopicsRequest { topic_names: vec![name()], topics: vec![], timeout_ms };
-                }
-                let state = DeleteTopicState { name: Some(name()), ..DeleteTopicState::default() };
-                DeleteTopicsRequest { topics: vec![state], topic_names: vec![], timeout_ms }
-            })
+            .call_controller(
+                |version| {
+                    let timeout_ms = CHANGE_TIMEOUT_MS;
+                    if version < 6 {
+                        return DeleteTopicsRequest { topic_names: vec![name()], topics: vec![], timeout_ms };
+                    }
+                    let state = DeleteTopicState { name: Some(name()), ..DeleteTopicState::default() };
+                    DeleteTopicsRequest { topics: vec![state], topic_names: vec![], timeout_ms }
+                },
+                |all| Some(all.responses.first()?.error_code),
+            )
             .await?;
         for result in response.responses {
             check(|| Subject::Topic(topic.clone()), result.error_code, result.error_message.as_deref())?;

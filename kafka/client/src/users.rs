@@ -72,7 +72,8 @@ impl Client {
         mechanism: i8,
         request: AlterUserScramCredentialsRequest,
     ) -> Result<(), Error> {
-        for result in self.call(|_| request.clone()).await?.results {
+        let response = self.call_controller(|_| request.clone(), |all| Some(all.results.first()?.error_code)).await?;
+        for result in response.results {
             check(|| Subject::User(user.to_owned()), result.error_code, result.error_message.as_deref())?;
         }
         // A replaced credential looks like the old one, so this waits only for new and deleted ones.

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_wire::messages::{CreateAclsRequest, CreateAclsResponse, MetadataResponse, MetadataResponseBroker};
-use odradek_wire::{ApiKey, Decoder, RequestHeader, api_versions, frame};
+use odradek_wire::messages::{
+    AclCreationResult, CreateAclsRequest, CreateAclsResponse, MetadataResponse, MetadataResponseBroker,
+};
+use odradek_wire::{ApiKey, Decoder, ErrorCode, RequestHeader, api_versions, frame};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -27,6 +29,8 @@ struct Cluster {
     change_delay: Duration,
     /// Whether a broker is fenced as soon as it has received a change.
     fences: bool,
+    /// The error of the next change.
+    error: Option<ErrorCode>,
     /// The broker that has received each change.
     changes: Vec<usize>,
 }
@@ -47,7 +51,10 @@ impl Cluster {
                 if self.fences {
                     self.listed.remove(broker);
                 }
-                (self.change_delay, frame::encode_response(id, key, version, &CreateAclsResponse::default()))
+                let error_code = self.error.take().map_or(0, ErrorCode::code);
+                let results = vec![AclCreationResult { error_code, ..AclCreationResult::default() }];
+                let response = CreateAclsResponse { results, ..CreateAclsResponse::default() };
+                (self.change_delay, frame::encode_response(id, key, version, &response))
             }
         };
         (delay, response.unwrap().concat())
@@ -122,6 +129,13 @@ async fn a_change_avoids_a_hung_broker_with_an_open_connection() {
     cluster.lock().read_delays[0] = HUNG;
     change(&mut client).await.unwrap();
     assert_eq!(cluster.lock().changes, [1]);
+}
+
+#[tokio::test]
+async fn a_change_is_repeated_after_the_controller_was_replaced() {
+    let (cluster, mut client) = start(Cluster { error: Some(ErrorCode::NotController), ..Cluster::default() }).await;
+    Box::pin(client.create_acls(&[])).await.unwrap();
+    assert_eq!(cluster.lock().changes.len(), 2);
 }
 
 #[tokio::test]
