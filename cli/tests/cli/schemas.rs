@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek schema`, `odradek registry import`, and records with schemas in the commands and the console.
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
@@ -18,6 +19,20 @@ const LARGE: &str = r#"{"total":200,"payer":{"card":"secret-card"}}"#;
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
+}
+
+/// Starts a gateway that responds to every request with this status, and returns its URL.
+fn start_gateway(status: &'static str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map_while(Result::ok) {
+            if BufReader::new(&stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").unwrap();
+            }
+        }
+    });
+    url
 }
 
 impl Dev {
@@ -154,6 +169,12 @@ fn a_filter_reports_what_it_cannot_decode_and_does_not_pass_a_failed_lookup() {
         let output = run(&format!("{command} --registry http://127.0.0.1:1"));
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         assert_has(&String::from_utf8_lossy(&output.stderr), "stopped at offset 0 of dlq.t-0");
+    }
+    for gateway in ["403 Forbidden", "404 Not Found"].map(start_gateway) {
+        let stopped = run(&format!("queue peek q --dead --registry {gateway}"));
+        assert_has(&String::from_utf8_lossy(&stopped.stderr), "stopped at offset 0 of dlq.t-0");
+        let consumed = run(&format!("consume t -n 1 --registry {gateway},{}", dev.registry_url()));
+        assert_eq!(String::from_utf8_lossy(&consumed.stdout).trim(), LARGE);
     }
     assert_has(&String::from_utf8_lossy(&run("queue peek q --dead").stdout), "the filter cannot read the value");
     let progress = dev.json(&words("queue redrive q --yes --filter value.total>100"));

@@ -24,6 +24,8 @@ const READ_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of other requests, and how long they are repeated: the elections of a partition's and of the registry's leader.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(45);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
+/// Every registry serves this path, and responds with an error code of its own, because ids count from 1.
+const PROBE_PATH: &str = "/schemas/ids/0";
 
 /// The account at a registry.
 #[derive(Clone, Debug)]
@@ -139,13 +141,13 @@ impl Registry {
         let (begun, is_read, count) = (Instant::now(), method == Method::GET, self.urls.len());
         let (first, mut attempts, mut patience) = (self.preferred.load(Ordering::Relaxed), 0, READ_RETRY_TIMEOUT);
         loop {
-            let url = format!("{}{path}", self.urls[(first + attempts) % count]);
+            let base = &self.urls[(first + attempts) % count];
             let limit = if is_read { READ_TIMEOUT } else { WRITE_TIMEOUT };
-            let error = match timeout(limit, Box::pin(self.send_once(&method, &url, &body))).await {
+            let error = match timeout(limit, Box::pin(self.send_to_instance(&method, base, path, &body))).await {
                 Ok(Ok(response)) if response.status().is_success() => return Ok(response.into_body()),
-                Ok(Ok(response)) => error_of_proxy(&url, &response).unwrap_or_else(|| refusal(&response)),
+                Ok(Ok(response)) => refusal(&response),
                 Ok(Err(error)) => error,
-                Err(_) => Error::Unavailable(format!("{url} did not respond within {} s", limit.as_secs())),
+                Err(_) => Error::Unavailable(format!("{base}{path} did not respond within {} s", limit.as_secs())),
             };
             match error {
                 Error::Refused { status: 408 | 429 | 500.., .. } if !is_read => patience = WRITE_TIMEOUT,
@@ -161,6 +163,37 @@ impl Registry {
                 sleep(RETRY_PAUSE).await;
             }
         }
+    }
+
+    /// A gateway without a backend responds in place of the registry, often with status 404, which must not be taken for
+    /// "no such schema". Some registries send the same response for an operation that they lack. An error without an
+    /// `error_code` therefore counts only if the registry responds to a probe, and the error then occurs again.
+    async fn send_to_instance(
+        &self,
+        method: &Method,
+        base: &str,
+        path: &str,
+        body: &Bytes,
+    ) -> Result<Response<Bytes>, Error> {
+        let url = format!("{base}{path}");
+        let response = self.send_once(method, &url, body).await?;
+        let status = response.status();
+        if status.is_success() || is_error_of_registry(&response) {
+            return Ok(response);
+        }
+        if let Some(error) = error_of_proxy(&url, status) {
+            return Err(error);
+        }
+        if refusal(&response).affects_all_requests() {
+            return Ok(response);
+        }
+        // No registry lacks the operations on subjects.
+        let may_be_registry = status != StatusCode::NOT_FOUND || !path.starts_with("/subjects");
+        let probe = format!("{base}{PROBE_PATH}");
+        if may_be_registry && is_error_of_registry(&self.send_once(&Method::GET, &probe, &Bytes::new()).await?) {
+            return self.send_once(method, &url, body).await;
+        }
+        Err(Error::Unavailable(format!("{base} responded with status {status}, but not as a schema registry")))
     }
 
     async fn send_once(&self, method: &Method, url: &str, body: &Bytes) -> Result<Response<Bytes>, Error> {
@@ -199,14 +232,16 @@ impl Registry {
     }
 }
 
-/// Without TLS, a proxy can answer in place of the registry. Its 404 must not be taken for "no such subject". Unlike the
-/// registry's errors, it has no `error_code`.
-fn error_of_proxy(url: &str, response: &Response<Bytes>) -> Option<Error> {
+fn is_error_of_registry(response: &Response<Bytes>) -> bool {
+    response.status() == StatusCode::UNAUTHORIZED
+        || serde_json::from_slice::<Value>(response.body()).is_ok_and(|body| body["error_code"].is_i64())
+}
+
+/// Without TLS, an HTTP proxy can respond in place of the registry. `None` if no such proxy is in use.
+fn error_of_proxy(url: &str, status: StatusCode) -> Option<Error> {
     let url = url.parse::<Url>().ok().filter(|url| url.scheme() == "http")?;
-    let (proxy, status) = (proxy_server(&url).ok()??, response.status());
-    let is_from_registry = status == StatusCode::UNAUTHORIZED
-        || serde_json::from_slice::<Value>(response.body()).is_ok_and(|body| body["error_code"].is_i64());
-    (!is_from_registry).then(|| Error::Unavailable(format!("the HTTP proxy {proxy} responded with status {status}")))
+    let proxy = proxy_server(&url).ok()??;
+    Some(Error::Unavailable(format!("the HTTP proxy {proxy} responded with status {status}")))
 }
 
 fn refusal(response: &Response<Bytes>) -> Error {
