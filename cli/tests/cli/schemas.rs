@@ -241,6 +241,19 @@ fn another_context_cannot_rename_a_masked_field() {
         dev.ok(&["produce", topic, "--create", "--value-schema=1", "--value-subject=shop.Order", "--value", LARGE]);
         assert_eq!(console.get(&format!("/topics/{topic}/records/0/0/value"), NOTHING).body, expected, "{topic}");
     }
+
+    // The header of a dead letter names a topic for which the id stands for another schema.
+    let repaired = LARGE.replace("card", "note");
+    dev.ok(&["produce", "renamed", "--value-schema=1", "--header=__dlq.errors.topic=untouched", "--value", &repaired]);
+    assert_eq!(dev.records("renamed", &[])[1]["value"], repaired.as_str());
+    assert_eq!(console.get("/topics/renamed/records/0/1/value", NOTHING).body, "***");
+
+    // The target of an alias exists in two contexts, and has id 2 in both.
+    dev.register(":.x:shop", "avro", ORDER);
+    dev.set_alias("twin-value", "shop");
+    dev.ok(&["produce", "twin", "--create", "--value-schema=2", "--value", LARGE]);
+    dev.register("shop", "avro", &renamed);
+    assert_eq!(console.get("/topics/twin/records/0/0/value", NOTHING).body, "***");
 }
 
 #[test]

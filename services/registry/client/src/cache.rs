@@ -25,6 +25,8 @@ pub(crate) struct Key {
     pub(crate) caller: Option<Arc<str>>,
     /// Selects the context of the id.
     pub(crate) subject: Arc<str>,
+    /// The subject of the topic that the headers of a dead letter name.
+    pub(crate) source: Option<Arc<str>>,
     /// The index of the `RecordPart` that names the schema.
     pub(crate) part: usize,
     /// Whether a mask relies on the names of the fields.
@@ -132,8 +134,14 @@ mod tests {
 
     #[test]
     fn unknown_ids_fill_neither_the_memory_nor_the_place_of_a_schema_in_use() {
-        let key =
-            |id| Key { caller: None, subject: "t-value".into(), part: 1, is_masked: false, id: SchemaId::Number(id) };
+        let key = |id| Key {
+            caller: None,
+            subject: "t-value".into(),
+            source: None,
+            part: 1,
+            is_masked: false,
+            id: SchemaId::Number(id),
+        };
         let mut cache: Cache = Cache::default();
         for id in 1..100 {
             cache.insert(

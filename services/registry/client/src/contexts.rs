@@ -99,6 +99,30 @@ impl Registry {
         }
     }
 
+    /// As [`Self::locate`], for a record whose headers may name the subject `source` as its origin. A dead letter carries
+    /// the ids of its job's topic. However, any writer can set those headers, and a job that is encoded again for another
+    /// topic may keep them. An id of the topic's own subject therefore takes precedence.
+    pub(crate) async fn locate_for_record(
+        &self,
+        own: &str,
+        source: Option<&str>,
+        id: SchemaId,
+    ) -> Result<Located, Error> {
+        let located = self.locate(own, id).await;
+        let Some(source) = source else { return located };
+        match located {
+            Ok(found) => {
+                let name = name_of(&found.subject);
+                if name == own || name == name_of(&self.preferred_subject(own).await?) {
+                    return Ok(found);
+                }
+            }
+            Err(error) if error.affects_all_requests() => return Err(error),
+            Err(_) => {}
+        }
+        self.locate(source, id).await
+    }
+
     async fn locate_number(&self, hint: &str, id: i32) -> Result<Located, Error> {
         let query = if hint.is_empty() { String::new() } else { format!("?subject={}", percent_encode(hint)) };
         let Found { mut subject, definition } =
@@ -138,10 +162,10 @@ impl Registry {
     }
 
     /// The ids in other contexts that a record with this id may have been written with, each with a subject for
-    /// [`Self::locate`]. `found` is the subject that the registry has chosen for `hint`.
+    /// [`Self::locate`]. `found` is the subject that the registry has chosen for one of `hints`.
     pub(crate) async fn other_candidates(
         &self,
-        hint: &str,
+        hints: &[&str],
         id: SchemaId,
         found: &str,
     ) -> Result<Vec<(String, SchemaId)>, Error> {
@@ -152,8 +176,13 @@ impl Registry {
                 contexts.into_iter().map(|context| Place { context, id }).collect()
             }
         };
+        let mut names = Vec::new();
+        for hint in hints {
+            let target = self.preferred_subject(hint).await?;
+            names.extend([name_of(hint).to_owned(), name_of(&target).to_owned()]);
+        }
         // A writer of the topic can create a context with any id, and lead readers there from any other context. Readers
-        // that stay in the default context could otherwise only have come to a subject with the name of the topic.
+        // that stay in the default context could otherwise only have come to a subject with one of these names.
         let (is_redirected, mut candidates) = (context_of(found).is_some(), Vec::new());
         for place in places {
             let scope = place.scope();
@@ -165,7 +194,7 @@ impl Registry {
                 Err(Error::Refused { status: 403, .. }) if !is_redirected => continue,
                 subjects => subjects?,
             };
-            if subjects.iter().any(|subject| is_redirected || name_of(subject) == name_of(hint)) {
+            if subjects.iter().any(|subject| is_redirected || names.iter().any(|name| name == name_of(subject))) {
                 candidates.push((scope, SchemaId::Number(place.id)));
             }
         }

@@ -18,7 +18,7 @@ use crate::cache::{Entry, Key};
 use crate::connection::Registry;
 use crate::error::Error;
 use crate::framing::{Frame, subject_of};
-use crate::loader::{Loader, SMALL_RECORD_STEPS, in_time};
+use crate::loader::{Loader, SMALL_RECORD_STEPS, check_unambiguous, in_time};
 
 /// How long a schema is used without a request. An id keeps its meaning, but permissions change, and a registry for
 /// development starts empty.
@@ -93,15 +93,11 @@ impl TopicDecoder {
     fn frames<'a>(&self, record: &ConsumedRecord<'a>) -> [Option<(Key, Frame<'a>)>; 2] {
         RecordPart::ALL.map(|part| {
             let frame = Frame::find(record, part)?;
-            // A dead letter carries the ids of its job's topic, whose subjects may be in another context.
-            let subject = match source_topic(record) {
-                Some(topic) => Arc::from(subject_of(&topic, part)),
-                None => Arc::clone(&self.subjects[part as usize]),
-            };
             Some((
                 Key {
                     caller: self.caller.clone(),
-                    subject,
+                    subject: Arc::clone(&self.subjects[part as usize]),
+                    source: source_topic(record).map(|topic| Arc::from(subject_of(&topic, part))),
                     part: part as usize,
                     is_masked: self.is_masked[part as usize],
                     id: frame.id,
@@ -121,12 +117,18 @@ impl TopicDecoder {
         !is_fresh && self.pause(key).is_none()
     }
 
+    async fn load(&self, key: &Key) -> Result<(Schema, usize), Error> {
+        let (own, source) = (&*key.subject, key.source.as_deref());
+        let found = self.registry.locate_for_record(own, source, key.id).await?;
+        if key.is_masked {
+            let hints: Vec<&str> = source.into_iter().chain([own]).collect();
+            check_unambiguous(&self.registry, &hints, key.id, &found).await?;
+        }
+        self.loader.parse(&self.registry, found).await
+    }
+
     async fn look_up(&self, key: Key) {
-        let loaded = if key.is_masked {
-            in_time(self.loader.load_unambiguous(&self.registry, &key.subject, key.id)).await
-        } else {
-            in_time(self.loader.load(&self.registry, &key.subject, key.id)).await
-        };
+        let loaded = in_time(self.load(&key)).await;
         let entry = match loaded {
             Ok((schema, bytes)) => {
                 Entry { schema: Ok(Arc::new(schema)), bytes, expires: Instant::now() + SCHEMA_LIFETIME }

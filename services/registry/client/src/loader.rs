@@ -86,27 +86,6 @@ impl Loader {
         self.parse(registry, registry.locate(subject, id).await?).await
     }
 
-    /// As [`Self::load`], but fails if the id may stand for a different schema in another context. That schema could have
-    /// another name for a masked field.
-    pub(crate) async fn load_unambiguous(
-        &self,
-        registry: &Registry,
-        subject: &str,
-        id: SchemaId,
-    ) -> Result<(Schema, usize), Error> {
-        let found = registry.locate(subject, id).await?;
-        for (scope, id) in registry.other_candidates(subject, id, &found.subject).await? {
-            let other = registry.locate(&scope, id).await?;
-            if other.definition.schema != found.definition.schema
-                || dependencies(registry, &other.subject, &other.definition).await?
-                    != dependencies(registry, &found.subject, &found.definition).await?
-            {
-                return Err(Error::Invalid("the id stands for different schemas in several contexts".to_owned()));
-            }
-        }
-        self.parse(registry, found).await
-    }
-
     /// Parses on a thread that may block. Also returns the estimated memory of the schema, in bytes.
     pub(crate) async fn parse(&self, registry: &Registry, located: Located) -> Result<(Schema, usize), Error> {
         let Located { subject, definition } = located;
@@ -121,6 +100,26 @@ impl Loader {
         });
         parsed.await.map_err(|error| Error::Invalid(error.to_string()))?
     }
+}
+
+/// Fails if the id may stand for a different schema than `found` in another context. That schema could have another name
+/// for a masked field. `hints` are the subjects of the topics that the record may have been written for.
+pub(crate) async fn check_unambiguous(
+    registry: &Registry,
+    hints: &[&str],
+    id: SchemaId,
+    found: &Located,
+) -> Result<(), Error> {
+    for (scope, id) in registry.other_candidates(hints, id, &found.subject).await? {
+        let other = registry.locate(&scope, id).await?;
+        if other.definition.schema != found.definition.schema
+            || dependencies(registry, &other.subject, &other.definition).await?
+                != dependencies(registry, &found.subject, &found.definition).await?
+        {
+            return Err(Error::Invalid("the id stands for different schemas in several contexts".to_owned()));
+        }
+    }
+    Ok(())
 }
 
 /// Gives requests a common deadline.
