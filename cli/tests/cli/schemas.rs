@@ -447,9 +447,8 @@ fn an_import_copies_aliases_and_the_versions_that_they_hide() {
     let (source, target) = (Dev::start(&[]), Dev::start(&[]));
     source.register("old-value", "avro", "\"int\"");
     source.register(":.east:shop", "avro", "\"string\"");
-    for alias in ["old-value", "new-value"] {
-        source.set_alias(alias, ":.east:shop");
-    }
+    source.set_alias("old-value", ":.east:shop");
+    source.set_alias("new-value", "shop");
     for expected in ["2 versions imported", "2 already present"] {
         let output = target.run_with(&["registry", "import", "--from", source.registry_url()], b"");
         assert!(output.status.success(), "{output:?}");

@@ -105,7 +105,8 @@ impl Subject {
         self.name.is_empty()
     }
 
-    pub(crate) fn is_in_default_context(&self) -> bool {
+    /// Whether the subject belongs to the context `.`.
+    pub fn is_in_default_context(&self) -> bool {
         self.context() == DEFAULT_CONTEXT
     }
 

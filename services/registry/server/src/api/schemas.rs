@@ -151,8 +151,16 @@ type Aliases = BTreeMap<Subject, Vec<String>>;
 async fn readable_aliases(call: &Call, store: &Store, prefix: &str) -> Result<Aliases, ApiError> {
     let mut by_target = Aliases::new();
     if call.flag("aliases") {
-        for alias in call.permissions.readable(store.aliases(prefix), |alias| alias).await? {
-            by_target.entry(store.resolve_alias(&alias)).or_default().push(alias.to_string());
+        let aliases = call.permissions.readable(store.aliases(prefix), |alias| alias).await?;
+        let subjects: BTreeSet<Subject> = store.subjects(":*:", call.deleted()).into_iter().collect();
+        let by_name: BTreeMap<&str, &Subject> = subjects.iter().rev().map(|one| (one.name(), one)).collect();
+        for alias in aliases {
+            let mut target = store.resolve_alias(&alias);
+            // Readers then find the same name in another context. An import learns of an alias only from this list.
+            if target.is_in_default_context() && !subjects.contains(&target) {
+                target = by_name.get(target.name()).copied().cloned().unwrap_or(target);
+            }
+            by_target.entry(target).or_default().push(alias.to_string());
         }
     }
     Ok(by_target)
