@@ -124,6 +124,9 @@ impl Record {
         let mut value = Value::Object(version.to_json());
         value["md5"] = STANDARD.encode(version.guid.0).into();
         value["deleted"] = version.deleted.into();
+        if let Some(offset) = version.first_offset {
+            value["firstOffset"] = offset.into();
+        }
         Self::new(&Key::Schema(version.subject.clone(), version.version), &value)
     }
 
@@ -175,5 +178,6 @@ pub(crate) fn read_version(
         deleted: value.get("deleted") == Some(&Value::Bool(true)),
         timestamp_ms,
         offset,
+        first_offset: value.get("firstOffset").and_then(Value::as_i64),
     })
 }

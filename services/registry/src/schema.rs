@@ -184,9 +184,18 @@ pub struct Version {
     pub timestamp_ms: i64,
     /// The offset of its record.
     pub offset: i64,
+    /// The offset at which the subject got this id, if that was in an earlier record, which compaction may have removed.
+    pub(crate) first_offset: Option<i64>,
 }
 
 impl Version {
+    /// Decides between subjects with the same name and id in several contexts. It is `None` in the default context,
+    /// which always comes first.
+    pub(crate) fn registration_offset(&self) -> Option<i64> {
+        // A copy of a compacted topic has lower offsets than the original.
+        (!self.subject.is_in_default_context()).then(|| self.first_offset.unwrap_or(self.offset).min(self.offset))
+    }
+
     /// The fields of [`Schema::to_json`] with `subject`, `version` and `id`.
     pub fn to_json(&self) -> Map<String, Value> {
         let mut object = self.schema.to_json();

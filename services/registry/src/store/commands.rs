@@ -175,15 +175,18 @@ impl Store {
             }
             records.push(Record::context(context));
         }
+        let id = self.choose_id(new)?;
+        let earlier = self.versions.of_subject(subject).filter(|old| old.id == id);
         let version = Version {
             subject: subject.clone(),
             version: new.version,
-            id: self.choose_id(new)?,
+            id,
             guid: new.guid,
             schema: new.schema.clone(),
             deleted: false,
             timestamp_ms: 0,
             offset: self.next_offset + records.len() as i64,
+            first_offset: earlier.filter_map(Version::registration_offset).min(),
         };
         records.push(Record::version(&version));
         // As in Confluent's server, a schema that is registered again replaces its soft-deleted version.
@@ -246,7 +249,8 @@ impl Store {
         let records = if permanent {
             self.delete_permanently(subject, &[version], planted)
         } else {
-            vec![Record::version(&Version { deleted: true, ..version.clone() })]
+            let first_offset = version.registration_offset();
+            vec![Record::version(&Version { deleted: true, first_offset, ..version.clone() })]
         };
         Ok((records, Reply::Done(version.version.into())))
     }

@@ -121,8 +121,11 @@ impl Store {
 
     fn ranked_by_id(&self, id: i32, named: &Subject, target: &Subject) -> Result<Vec<&Version>, Error> {
         let mut found: Vec<&Version> = self.versions.with_id(id).collect();
-        let ranks = found.iter().enumerate().map(|(index, version)| (Rank::of(&version.subject, named, target), index));
-        let Some((_, index)) = ranks.min().filter(|(rank, _)| *rank != Rank::Unrelated) else {
+        let ranks = found.iter().enumerate().map(|(index, version)| {
+            let rank = Rank::of(&version.subject, named, target);
+            (rank, version.registration_offset().filter(|_| rank == Rank::SameName), index)
+        });
+        let Some((_, _, index)) = ranks.min().filter(|(rank, ..)| *rank != Rank::Unrelated) else {
             return Err(Error::new(ErrorCode::SchemaNotFound, format!("Schema {id} not found")));
         };
         found[..=index].rotate_right(1);

@@ -82,3 +82,16 @@ fn a_deleted_context_keeps_its_highest_id_and_gets_a_new_record() {
         assert!(has_record(&instance));
     }
 }
+
+#[test]
+fn an_id_stays_with_the_context_that_had_it_first() {
+    let mut instance = Instance::default();
+    instance.register(":.west:s", "w").unwrap();
+    instance.register(":.east:s", "e").unwrap();
+    for (name, text) in [(":.west:s", "w"), (":.east:s", "e"), (":.west:s", "w")] {
+        instance.delete_version(name, "latest", false).unwrap();
+        assert_eq!(instance.text(1, "s"), Ok("w"));
+        instance.register(name, text).unwrap();
+        assert_eq!(instance.text(1, "s"), Ok("w"));
+    }
+}
