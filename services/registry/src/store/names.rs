@@ -15,10 +15,10 @@ use crate::subject::{DEFAULT_CONTEXT, Deleted, Subject, VersionSelector};
 enum Rank {
     /// The named subject, or the target of its alias.
     Target,
-    /// The same name in another context, if the target is in the default context.
-    SameName,
     /// The alias itself, which may have had versions before it became an alias.
     Alias,
+    /// The same name in another context, if the target is in the default context.
+    SameName,
     /// Another subject in the target's context, as with `RecordNameStrategy`.
     SameContext,
     Unrelated,
@@ -103,6 +103,8 @@ impl Store {
             if self.versions.of_subject(&other).next().is_some()
                 && let Some(found) = search(&other)?
                 && self.ranked_by_id(found.id, subject, subject).is_ok_and(|read| read[0].subject == other)
+                // The request may have named an alias of the subject, whose own ids come before those of other contexts.
+                && !self.versions.with_id(found.id).any(|own| self.resolve_alias(&own.subject) == *subject)
             {
                 return Ok(Some(found));
             }

@@ -95,3 +95,13 @@ fn an_id_stays_with_the_context_that_had_it_first() {
         assert_eq!(instance.text(1, "s"), Ok("w"));
     }
 }
+
+#[test]
+fn a_renamed_subject_keeps_its_ids_even_if_another_context_has_the_new_name() {
+    let mut instance = Instance::default();
+    for (name, text) in [("old", "a"), ("new", "b"), (":.east:new", "e")] {
+        instance.register(name, text).unwrap();
+    }
+    instance.configure("old", &json!({"alias": "new"})).unwrap();
+    assert_eq!([1, 2].map(|id| instance.text(id, "old")), [Ok("a"), Ok("b")]);
+}
