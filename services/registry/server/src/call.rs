@@ -193,7 +193,7 @@ impl Call {
     pub(crate) async fn open_version(&self) -> Result<(Store, Subject), ApiError> {
         let named = self.qualify(self.segment("subject"))?;
         let store = self.store().await?;
-        let subject = store.resolve_alias_for_version(&named, self.version()?, self.deleted());
+        let subject = store.resolve_alias_for_version(&named, self.version()?);
         self.permissions.require(Access::Read, &subject).await?;
         Ok((store, subject))
     }

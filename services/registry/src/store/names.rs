@@ -46,15 +46,14 @@ impl Store {
 
     /// As [`Self::resolve_alias`], for a request that reads one version. Clients load references by subject and number,
     /// so an alias must not hide a version that another schema refers to: that would change the meaning of an id.
-    pub fn resolve_alias_for_version(&self, subject: &Subject, selector: VersionSelector, deleted: Deleted) -> Subject {
-        if let VersionSelector::Number(number) = selector
-            && let Some(own) = self.versions.get(subject, number)
-            && deleted.admits(own.deleted)
-            && self.versions.referring_to(own).next().is_some()
-        {
-            return subject.clone();
-        }
-        self.resolve_alias(subject)
+    pub fn resolve_alias_for_version(&self, subject: &Subject, selector: VersionSelector) -> Subject {
+        if self.is_referenced(subject, selector) { subject.clone() } else { self.resolve_alias(subject) }
+    }
+
+    /// Soft-deleted versions count: a client that does not ask for them must get an error instead of another schema.
+    fn is_referenced(&self, subject: &Subject, selector: VersionSelector) -> bool {
+        let VersionSelector::Number(number) = selector else { return false };
+        self.versions.get(subject, number).is_some_and(|own| self.versions.referring_to(own).next().is_some())
     }
 
     /// Rejects a new reference that clients would resolve to another subject than the store does.
@@ -82,6 +81,9 @@ impl Store {
         deleted: Deleted,
     ) -> Result<&Version, Error> {
         self.version(subject, selector, deleted).or_else(|error| {
+            if self.is_referenced(subject, selector) {
+                return Err(error);
+            }
             self.search_other_contexts(subject, |other| Ok(self.version(other, selector, deleted).ok()))?.ok_or(error)
         })
     }

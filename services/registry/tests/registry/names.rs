@@ -55,7 +55,7 @@ fn an_alias_does_not_change_the_meaning_of_a_reference() {
         instance.configure(name, &json!({"alias": ":.east:base"})).unwrap();
     }
     let read = [VersionSelector::Number(1), VersionSelector::Latest]
-        .map(|selector| instance.store.resolve_alias_for_version(&subject("base"), selector, Deleted::Include));
+        .map(|selector| instance.store.resolve_alias_for_version(&subject("base"), selector));
     assert_eq!(read, ["base", ":.east:base"].map(subject));
     assert_eq!(instance.text(1, ""), Ok("a"), "a context is no alias");
     assert_eq!(instance.register("t", referring("x", "base", 1)), Err(42201));
@@ -104,4 +104,21 @@ fn a_renamed_subject_keeps_its_ids_even_if_another_context_has_the_new_name() {
     }
     instance.configure("old", &json!({"alias": "new"})).unwrap();
     assert_eq!([1, 2].map(|id| instance.text(id, "old")), [Ok("a"), Ok("b")]);
+}
+
+#[test]
+fn no_other_subject_answers_for_a_soft_deleted_reference() {
+    let mut instance = Instance::default();
+    for (name, text) in [("base", "a"), (":.east:other", "o"), (":.east:base", "b")] {
+        instance.register(name, text).unwrap();
+    }
+    instance.register("s", referring("x", "base", 1)).unwrap();
+    instance.delete("s", false).unwrap();
+    instance.delete("base", false).unwrap();
+    for alias in ["", ":.east:base"] {
+        instance.configure("base", &json!({"alias": alias})).unwrap();
+        let first = VersionSelector::Number(1);
+        let resolved = instance.store.resolve_alias_for_version(&subject("base"), first);
+        assert_eq!(code(instance.store.find_version(&resolved, first, Deleted::Exclude)), Err(40401));
+    }
 }
