@@ -165,6 +165,22 @@ fn check_hidden_referrers(admin: &RegistryApi, alice: &RegistryApi) {
     assert!(error.contains("version 1 of secret-notes"), "{error}");
 }
 
+/// A comparison does not show what a stored version refers to, unless the caller may read that.
+fn check_hidden_reasons(admin: &RegistryApi, alice: &RegistryApi) {
+    let with_symbol = |symbol: &str| json!({"type": "enum", "name": "E", "symbols": [symbol]}).to_string();
+    admin.register("secret-symbols", "AVRO", &with_symbol("CONFIDENTIAL")).unwrap();
+    let references = json!([{"name": "E", "subject": "secret-symbols", "version": 1}]);
+    let body = json!({"schema": r#"["E"]"#, "references": references});
+    admin.succeed("POST /subjects/own-user/versions", &body).unwrap();
+    let probe = json!({"schema": with_symbol("OTHER")});
+    for request in ["POST /compatibility/subjects/own-user/versions?verbose=true", "POST /subjects/own-user/versions"] {
+        let responses = [admin, alice].map(|api| api.call(request, &probe).unwrap());
+        assert_eq!(responses[0].0, responses[1].0);
+        assert_eq!(responses.map(|(_, body)| body.to_string().contains("CONFIDENTIAL")), [true, false], "{request}");
+    }
+    run_script(alice, r#"POST /subjects/own-user/versions {"metadata":{}} -> !40301"#);
+}
+
 #[test]
 fn a_restricted_user_has_the_permissions_of_its_topics_with_a_password_and_with_a_token() {
     let provider = TokenProvider::start(SigningKey::ed25519("only").unwrap()).unwrap();
@@ -192,6 +208,7 @@ fn a_restricted_user_has_the_permissions_of_its_topics_with_a_password_and_with_
 
     check_indirect_access(&admin, &logins[0]);
     check_hidden_referrers(&admin, &logins[0]);
+    check_hidden_reasons(&admin, &logins[0]);
 
     create_acl(&root, ("alice", "describe --cluster"));
     for alice in &logins {

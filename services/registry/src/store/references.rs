@@ -34,11 +34,33 @@ impl Store {
         Ok(Resolved { schema: schema.clone(), dependencies: search.dependencies })
     }
 
-    /// The subjects that [`Self::resolve`] reads, also if it fails. Those that the schema names come first.
+    /// The subjects that [`Self::resolve`] reads, also if it fails. Those that the schema names come first. As in a
+    /// request, a schema without a text stands for the latest version.
     pub fn referenced_subjects(&self, subject: &Subject, schema: &Schema) -> Vec<Subject> {
+        let schema = match self.latest(subject) {
+            Some(latest) if schema.text.trim().is_empty() => &*latest.schema,
+            _ => schema,
+        };
         let mut search = Search::new(self);
         let _ = search.visit(subject, schema, 0);
         schema.references.iter().map(|used| used.target(subject)).chain(search.subjects.into_iter().cloned()).collect()
+    }
+
+    /// The subjects that the undeleted versions of a subject refer to, directly or not. Follows each target once.
+    pub fn subjects_referenced_by_versions(&self, subject: &Subject) -> Vec<Subject> {
+        let mut pending = self.versions(subject, Deleted::Exclude).unwrap_or_default();
+        let (mut offsets, mut subjects) = (BTreeSet::new(), BTreeSet::new());
+        while let Some(version) = pending.pop() {
+            for reference in &version.schema.references {
+                if let Ok(target) = self.target(&version.subject, reference, Deleted::Include)
+                    && offsets.insert(target.offset)
+                {
+                    subjects.insert(&target.subject);
+                    pending.push(target);
+                }
+            }
+        }
+        subjects.into_iter().cloned().collect()
     }
 
     pub(super) fn target(&self, parent: &Subject, reference: &Reference, deleted: Deleted) -> Result<&Version, Error> {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use odradek_model::Account;
 use odradek_registry::{Command, Deleted, ErrorCode, Prepared, SchemaRequest, Store, Subject, VersionSelector};
 use odradek_service::Permit;
@@ -13,6 +14,9 @@ use super::write::{self, Attempts};
 use crate::call::{Call, Outcome, respond, text_response};
 use crate::error::ApiError;
 use crate::permissions::Access;
+
+const HIDDEN_REASONS: &str = "The schema is invalid or incompatible with an earlier schema. \
+    To see the details, you need permission to read all subjects that the earlier versions refer to.";
 
 pub(super) async fn list(call: &Call) -> Outcome {
     let (store, _turn) = (call.store().await?, call.list_turn().await?);
@@ -84,6 +88,15 @@ async fn read_schema(
     Ok((request, held))
 }
 
+/// Whether the caller may learn why a schema is incompatible. The reasons quote what the stored versions refer to.
+async fn may_see_reasons(call: &Call, store: Store, subject: Subject) -> Result<bool, ApiError> {
+    let targets = call.compute(move |_, _| Ok(store.subjects_referenced_by_versions(&subject))).await?;
+    match call.require_readable(&targets).await {
+        Err(error) if error.status == StatusCode::FORBIDDEN => Ok(false),
+        outcome => outcome.map(|()| true),
+    }
+}
+
 pub(super) async fn look_up(call: &Call) -> Outcome {
     let (store, subject) = call.open_subject(Access::Read).await?;
     let (request, _held) = read_schema(call, &store, &subject).await?;
@@ -97,8 +110,9 @@ pub(super) async fn check(call: &Call) -> Outcome {
     let version = call.segment("version").map(VersionSelector::parse).transpose()?;
     let (request, _held) = read_schema(call, &store, &subject).await?;
     let is_verbose = call.flag("verbose");
+    let (snapshot, name) = (store.clone(), subject.clone());
     let checked =
-        call.compute(move |_, formats| match store.check_compatibility(&subject, version, &request, formats) {
+        call.compute(move |_, formats| match snapshot.check_compatibility(&name, version, &request, formats) {
             // An invalid schema is a verdict, as in Confluent's server. A check that has run out of budget is none.
             Err(error) if is_verbose && error.code == ErrorCode::InvalidSchema && !formats.is_exhausted => {
                 Ok(vec![error.message])
@@ -108,7 +122,8 @@ pub(super) async fn check(call: &Call) -> Outcome {
     let messages = checked.await?;
     let mut verdict = json!({"is_compatible": messages.is_empty()});
     if is_verbose {
-        verdict["messages"] = messages.into();
+        let is_shown = messages.is_empty() || may_see_reasons(call, store, subject).await?;
+        verdict["messages"] = if is_shown { messages.into() } else { json!([HIDDEN_REASONS]) };
     }
     respond(verdict)
 }
@@ -164,8 +179,13 @@ async fn prepare(
     subject: &Subject,
     request: &Arc<SchemaRequest>,
 ) -> Result<Prepared, ApiError> {
-    let (subject, request) = (subject.clone(), Arc::clone(request));
-    call.compute(move |_, formats| store.prepare(&subject, &request, formats)).await
+    let (snapshot, name, request) = (store.clone(), subject.clone(), Arc::clone(request));
+    let outcome = call.compute(move |_, formats| snapshot.prepare(&name, &request, formats)).await;
+    let is_incompatible = outcome.as_ref().is_err_and(|error| error.status == StatusCode::CONFLICT);
+    if is_incompatible && !may_see_reasons(call, store, subject.clone()).await? {
+        return Err(ApiError::new(ErrorCode::Incompatible, HIDDEN_REASONS));
+    }
+    outcome
 }
 
 /// Deletes a version, or without one the subject.
