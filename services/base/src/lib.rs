@@ -40,7 +40,7 @@ pub use peer_client::{PeerClient, PeerTls};
 pub use public_url::{PublicUrl, is_loopback};
 pub use refusal::Refusal;
 pub use routes::{Api, Operation, RouteTable};
-pub use server::{LossHandler, Server, Service, Settings};
+pub use server::{Loss, LossHandler, Server, Service, Settings};
 pub use session::{Account, Caller, PooledClient, RECHECK_INTERVAL, SessionKey, Sessions, Use};
 pub use tls::{ServerCertificate, TLS_BUFFER_BYTES};
 pub use trusted_proxies::Network;

@@ -26,7 +26,7 @@ use tower::ServiceExt as _;
 use crate::endpoints::{Endpoints, StartError};
 use crate::metrics::Metrics;
 use connections::{HEAD_TIMEOUT, Port, accept};
-pub use lost_responses::LossHandler;
+pub use lost_responses::{Loss, LossHandler};
 
 /// Connections of the port for metrics. The kubelet's probes and a few scrapers need ten.
 const MAX_METRICS_CONNECTIONS: usize = 32;

@@ -24,7 +24,7 @@ use crate::call::{Call, Outcome};
 use crate::error::ApiError;
 use crate::formats::{Format, RenderedRecord};
 use crate::routes::Table;
-pub(crate) use delivery::mark_lost;
+pub(crate) use delivery::accept_loss_report;
 use record::Source;
 pub use record::fuzz_instance_record;
 use requests::{

@@ -16,13 +16,13 @@ use tower::ServiceExt as _;
 use crate::account::AccountTable;
 use crate::api;
 use crate::call::{Admission, Outcome, no_content};
-use crate::consumers::mark_lost;
+use crate::consumers::accept_loss_report;
 use crate::error::{Api, ApiError, is_retriable};
 use crate::limits::{Limits, MAX_CONNECTIONS, SERVICE};
 use crate::options::Options;
 use crate::proxy::Proxy;
 use crate::reading::EventSource;
-use crate::replicas::{DELIVERY_HEADER, ID_PATH, REPLICA_HEADER};
+use crate::replicas::{ID_PATH, REPLICA_HEADER};
 
 /// Threads for requests, if there are as many cores. More load needs more replicas, which also have more memory.
 const MAX_THREADS: usize = 4;
@@ -155,9 +155,7 @@ impl Frontend {
         }
         match path {
             ID_PATH => {
-                if let Some(id) = request.headers().get(DELIVERY_HEADER) {
-                    mark_lost(&self.proxy, id);
-                }
+                accept_loss_report(&self.proxy, request.headers());
                 return Ok(own.to_string().into_response());
             }
             // The probes of Strimzi's Bridge.

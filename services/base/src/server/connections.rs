@@ -16,7 +16,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use odradek_http_server::{HeadLimits, serve_connection};
 use prometheus_client::metrics::gauge::Gauge;
-use tokio::io::{AsyncRead, AsyncWrite, copy, sink};
+use tokio::io::{copy, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinSet};
@@ -48,11 +48,6 @@ pub(super) struct Port {
     pub(super) open_connections: Gauge,
     pub(super) stop: CancellationToken,
 }
-
-/// A socket with or without TLS. As an object it lets the code of HTTP be compiled once.
-trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
 /// Serves connections until the stop. A new one above the maximum displaces another one. Returns the open connections,
 /// which end after their current request.
@@ -106,12 +101,12 @@ async fn serve(stream: TcpStream, peer: Peer, port: Arc<Port>) {
     let _ = rustix::net::sockopt::set_tcp_user_timeout(&stream, WRITE_TIMEOUT_MS);
     let certificate = port.tls.as_ref().map(|tls| tls.borrow().clone());
     let last_response = LastResponse::default();
-    let stream: Box<dyn Transport> = match certificate {
-        None => Box::new(last_response.watch(stream, false)),
+    let stream = match certificate {
+        None => last_response.watch(Box::new(stream), false),
         Some(certificate) => {
             let handshake = Box::pin(timeout(HEAD_TIMEOUT, certificate.accept(stream)));
             let Some(Ok(Ok(stream))) = port.stop.run_until_cancelled(handshake).await else { return };
-            Box::new(last_response.watch(stream, true))
+            last_response.watch(Box::new(stream), true)
         }
     };
     let has_long_body = AtomicBool::new(false);
@@ -141,14 +136,16 @@ async fn serve(stream: TcpStream, peer: Peer, port: Arc<Port>) {
             !is_idle && (&mut connection).await.is_ok()
         }
     };
+    let mut stream = connection.into_parts().io.into_inner();
     if lingers {
-        let (mut stream, mut discarded) = (connection.into_parts().io.into_inner(), sink());
+        let mut discarded = sink();
         tokio::select! {
             _ = timeout(LINGER_TIMEOUT, copy(&mut stream, &mut discarded)) => {}
             // The stop waits only for peers that may still be sending.
             () = port.stop.cancelled(), if !has_long_body.load(Ordering::Relaxed) => {}
         }
     }
+    stream.close().await;
 }
 
 #[cfg(test)]

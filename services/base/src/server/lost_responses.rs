@@ -7,19 +7,52 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
+use futures::FutureExt as _;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::server::TlsStream;
+
+/// How long a reset may follow the peer's regular close: a round trip between continents.
+const RESET_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A socket with or without TLS. As an object it lets the code of HTTP be compiled once.
+pub(super) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {
+    fn socket(&self) -> &TcpStream;
+}
+
+impl Transport for TcpStream {
+    fn socket(&self) -> &TcpStream {
+        self
+    }
+}
+
+impl Transport for TlsStream<TcpStream> {
+    fn socket(&self) -> &TcpStream {
+        self.get_ref().0
+    }
+}
+
+/// What the server knows about a response whose connection has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The response was written completely. Some peers reset a connection after they have read everything.
+    Possible,
+    /// The end of the response was never written.
+    Certain,
+}
 
 /// In the extensions of a response. It is called if the connection fails before its next request, or ends before the
-/// response is written. That is only a hint: some peers reset a connection after they have read everything, and a load
-/// balancer hides the failures of its own connections.
+/// response is written. A load balancer may hide the failures of its own connections.
 #[derive(Clone)]
-pub struct LossHandler(Arc<dyn Fn() + Send + Sync>);
+pub struct LossHandler(Arc<dyn Fn(Loss) + Send + Sync>);
 
 impl LossHandler {
     /// `handle` is called at most once, and must not block.
-    pub fn new(handle: impl Fn() + Send + Sync + 'static) -> Self {
+    pub fn new(handle: impl Fn(Loss) + Send + Sync + 'static) -> Self {
         Self(Arc::new(handle))
     }
 }
@@ -33,51 +66,74 @@ impl LastResponse {
         *self.0.lock() = handler;
     }
 
-    pub(super) fn watch<T>(&self, stream: T, has_tls: bool) -> WatchedStream<T> {
-        WatchedStream { stream, last: self.clone(), has_tls, is_flushed: true }
-    }
-
-    fn report_loss(&self) {
-        let handler = self.0.lock().take();
-        if let Some(LossHandler(handle)) = handler {
-            handle();
-        }
+    pub(super) fn watch(&self, stream: Box<dyn Transport>, has_tls: bool) -> WatchedStream {
+        WatchedStream { stream, last: self.clone(), has_tls, is_flushed: true, has_peer_closed: false }
     }
 }
 
 /// A stream that reports its failure to a [`LastResponse`].
-pub(super) struct WatchedStream<T> {
-    stream: T,
+pub(super) struct WatchedStream {
+    stream: Box<dyn Transport>,
     last: LastResponse,
     has_tls: bool,
     /// Whether the socket has accepted all bytes. Stays false after a failed write.
     is_flushed: bool,
+    has_peer_closed: bool,
 }
 
-impl<T> Drop for WatchedStream<T> {
-    fn drop(&mut self) {
-        if !self.is_flushed {
-            self.last.report_loss();
+impl WatchedStream {
+    /// Ends the connection. Java's sockets and most TLS clients first close in the regular way, and only then reset the
+    /// connection because of unread bytes. A response that was still on its way also causes such a late reset.
+    pub(super) async fn close(mut self) {
+        if self.awaits_reset() {
+            let socket = self.stream.socket();
+            let _ = timeout(RESET_TIMEOUT, socket.ready(Interest::ERROR)).await;
+            if matches!(socket.take_error(), Ok(Some(_))) {
+                self.report_loss();
+            }
+            let _ = self.stream.shutdown().now_or_never();
+        }
+    }
+
+    fn awaits_reset(&self) -> bool {
+        self.has_peer_closed && self.is_flushed && self.last.0.lock().is_some()
+    }
+
+    fn report_loss(&self) {
+        let handler = self.last.0.lock().take();
+        if let Some(LossHandler(handle)) = handler {
+            handle(if self.is_flushed { Loss::Possible } else { Loss::Certain });
         }
     }
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for WatchedStream<T> {
+impl Drop for WatchedStream {
+    fn drop(&mut self) {
+        if !self.is_flushed {
+            self.report_loss();
+        }
+    }
+}
+
+impl AsyncRead for WatchedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let space = buffer.remaining();
         let result = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
-        // Many clients close a healthy connection without TLS's `close_notify`.
-        if result.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::UnexpectedEof) {
-            self.last.report_loss();
+        match &result {
+            Ok(()) => self.has_peer_closed |= space > 0 && buffer.remaining() == space,
+            // Many clients close a healthy connection without TLS's `close_notify`.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => self.has_peer_closed = true,
+            Err(_) => self.report_loss(),
         }
         Poll::Ready(result)
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedStream<T> {
+impl AsyncWrite for WatchedStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.is_flushed = false;
         Pin::new(&mut self.stream).poll_write(context, bytes)
@@ -103,8 +159,12 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedStream<T> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.awaits_reset() {
+            // A connection that both sides have closed can no longer be reset, so `close` shuts it down later.
+            return Poll::Ready(Ok(()));
+        }
         if !self.is_flushed {
-            self.last.report_loss();
+            self.report_loss();
         } else if self.has_tls {
             // A client that reads the whole response, but not the `close_notify` after it, resets the connection too.
             self.last.set(None);

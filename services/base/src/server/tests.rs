@@ -60,6 +60,33 @@ async fn exchange(stream: &mut TcpStream, text: &str) -> String {
     String::from_utf8(response).unwrap()
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_loss_is_reported_even_if_the_peer_first_closes_in_the_regular_way() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    for (read_bytes, is_flushed, expected) in
+        [(2, true, None), (1, true, Some(Loss::Possible)), (2, false, Some(Loss::Certain))]
+    {
+        let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (socket, _) = listener.accept().await.unwrap();
+        let (last, (sender, reported)) = (lost_responses::LastResponse::default(), watch::channel(None));
+        last.set(Some(LossHandler::new(move |loss| sender.send(Some(loss)).unwrap())));
+        let mut stream = last.watch(Box::new(socket), false);
+        stream.write_all(b"ab").await.unwrap();
+        if is_flushed {
+            stream.flush().await.unwrap();
+        }
+        let mut buffer = [0_u8; 2];
+        peer.read_exact(&mut buffer[..read_bytes]).await.unwrap();
+        peer.shutdown().await.unwrap();
+        assert_eq!(stream.read(&mut buffer).await.unwrap(), 0);
+        stream.shutdown().await.unwrap();
+        drop(peer);
+        stream.close().await;
+        assert_eq!(*reported.borrow(), expected);
+    }
+}
+
 #[tokio::test]
 async fn both_ports_have_probes_and_nothing_else_in_common() {
     let running = start(None);

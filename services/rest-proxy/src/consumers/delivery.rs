@@ -7,12 +7,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::http::{HeaderValue, Request};
+use axum::http::{HeaderMap, HeaderValue, Request};
 use axum::response::Response;
 use bytes::Bytes;
-use odradek_service::LossHandler;
+use odradek_service::{Loss, LossHandler};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -23,21 +24,30 @@ use crate::call::Call;
 use crate::proxy::Proxy;
 use crate::replicas::{DELIVERY_HEADER, ID_PATH, ReplicaId};
 
-/// Losses in a row that are repeated. A caller that ends every connection with a reset would otherwise never advance.
+/// Possible losses in a row that are repeated. A caller that resets every connection would otherwise never advance.
 /// A network that loses a quarter of the responses exceeds this less than once in a million polls.
 const MAX_REPEATS: u32 = 10;
 /// Load balancers add one of these. Some of them reset healthy connections, to free their ports sooner.
 const LOAD_BALANCER_HEADERS: [&str; 3] = ["x-forwarded-for", "forwarded", "via"];
+/// Marks the report of a [`Loss::Certain`].
+const CERTAIN_HEADER: &str = "odradek-certain-loss";
 
-/// The token of each [`Delivery`] of this replica, by its id. An instance has at most one.
+/// What has been reported about one response.
 #[derive(Default)]
-struct Unconfirmed(Mutex<HashMap<HeaderValue, CancellationToken>>);
+struct Report {
+    lost: CancellationToken,
+    is_certain: AtomicBool,
+}
+
+/// The report of each [`Delivery`] of this replica, by its id. An instance has at most one.
+#[derive(Default)]
+struct Unconfirmed(Mutex<HashMap<HeaderValue, Arc<Report>>>);
 
 /// A response that no further poll has replaced yet.
 struct Delivery {
     /// The id of the holder, a dot, and a random number.
     id: HeaderValue,
-    lost: CancellationToken,
+    report: Arc<Report>,
     table: Arc<Unconfirmed>,
 }
 
@@ -58,10 +68,10 @@ impl Deliveries {
     /// Gives an id to a response with records.
     pub(super) fn begin(&mut self, proxy: &Proxy, response: &mut Response) {
         let id = HeaderValue::try_from(format!("{}.{}", proxy.replicas.own, random_id())).expect("digits are ASCII");
-        let (table, lost) = (proxy.part::<Unconfirmed>(), CancellationToken::new());
-        table.0.lock().insert(id.clone(), lost.clone());
+        let (table, report) = (proxy.part::<Unconfirmed>(), Arc::new(Report::default()));
+        table.0.lock().insert(id.clone(), Arc::clone(&report));
         response.headers_mut().insert(DELIVERY_HEADER, id.clone());
-        self.last = Some(Delivery { id, lost, table });
+        self.last = Some(Delivery { id, report, table });
     }
 
     /// Treats the last response as received.
@@ -73,24 +83,33 @@ impl Deliveries {
 
     /// Is cancelled when the last response is reported as lost.
     pub(super) fn loss(&self) -> CancellationToken {
-        self.last.as_ref().map(|last| last.lost.clone()).unwrap_or_default()
+        self.last.as_ref().map(|last| last.report.lost.clone()).unwrap_or_default()
     }
 
     /// Whether the last response must be repeated. Returns true only once for each loss.
     pub(super) fn take_loss(&mut self) -> bool {
-        if self.last.take_if(|last| last.lost.is_cancelled()).is_none() {
-            return false;
+        let Some(last) = self.last.take_if(|last| last.report.lost.is_cancelled()) else { return false };
+        if last.report.is_certain.load(Ordering::Acquire) {
+            return true;
         }
         self.consecutive_losses = self.consecutive_losses.saturating_add(1);
         self.consecutive_losses <= MAX_REPEATS
     }
 }
 
+/// Handles the request of [`report_loss`]. Ignores a request without a report.
+pub(crate) fn accept_loss_report(proxy: &Proxy, headers: &HeaderMap) {
+    if let Some(id) = headers.get(DELIVERY_HEADER) {
+        mark_lost(proxy, id, if headers.contains_key(CERTAIN_HEADER) { Loss::Certain } else { Loss::Possible });
+    }
+}
+
 /// Marks a response of this replica as lost. Ignores an unknown id.
-pub(crate) fn mark_lost(proxy: &Proxy, id: &HeaderValue) {
+fn mark_lost(proxy: &Proxy, id: &HeaderValue, loss: Loss) {
     let table = proxy.part::<Unconfirmed>();
-    if let Some(lost) = table.0.lock().get(id) {
-        lost.cancel();
+    if let Some(report) = table.0.lock().get(id) {
+        report.is_certain.fetch_or(loss == Loss::Certain, Ordering::Release);
+        report.lost.cancel();
     }
 }
 
@@ -100,16 +119,17 @@ pub(super) fn watch(call: &Call, response: &mut Response) {
     if !call.is_forwarded() {
         response.headers_mut().remove(DELIVERY_HEADER);
     }
-    if LOAD_BALANCER_HEADERS.iter().any(|name| call.headers.contains_key(*name)) {
-        return;
-    }
+    let has_load_balancer = LOAD_BALANCER_HEADERS.iter().any(|name| call.headers.contains_key(*name));
     let Some(holder) = holder_of(&id) else { return };
     let (proxy, account, runtime) = (Arc::clone(&call.proxy), Arc::clone(&call.account), Handle::current());
-    response.extensions_mut().insert(LossHandler::new(move || {
+    response.extensions_mut().insert(LossHandler::new(move |loss| {
+        if has_load_balancer && loss == Loss::Possible {
+            return;
+        }
         if holder == proxy.replicas.own {
-            mark_lost(&proxy, &id);
+            mark_lost(&proxy, &id, loss);
         } else {
-            runtime.spawn(report_loss(Arc::clone(&proxy), Arc::clone(&account), holder, id.clone()));
+            runtime.spawn(report_loss(Arc::clone(&proxy), Arc::clone(&account), holder, id.clone(), loss));
         }
     }));
 }
@@ -119,8 +139,12 @@ fn holder_of(id: &HeaderValue) -> Option<ReplicaId> {
 }
 
 /// Makes one attempt. If the holder does not respond, the next poll takes the instance over at its last commit.
-async fn report_loss(proxy: Arc<Proxy>, account: Arc<Account>, holder: ReplicaId, id: HeaderValue) {
-    let Ok(request) = Request::post(ID_PATH).header(DELIVERY_HEADER, id).body(Bytes::new()) else { return };
+async fn report_loss(proxy: Arc<Proxy>, account: Arc<Account>, holder: ReplicaId, id: HeaderValue, loss: Loss) {
+    let mut request = Request::post(ID_PATH).header(DELIVERY_HEADER, id);
+    if loss == Loss::Certain {
+        request = request.header(CERTAIN_HEADER, "true");
+    }
+    let Ok(request) = request.body(Bytes::new()) else { return };
     let _ = Box::pin(proxy.replicas.forward(holder, request, &account, Duration::ZERO)).await;
 }
 
@@ -129,18 +153,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_caller_that_resets_every_connection_still_advances() {
+    fn a_caller_that_resets_every_connection_advances_unless_the_loss_is_certain() {
         let mut deliveries = Deliveries::default();
-        let mut is_repeated = |is_lost: bool| {
-            let (id, lost) = (HeaderValue::from_static("0.0"), CancellationToken::new());
+        let mut is_repeated = |loss: Option<Loss>| {
+            let (id, report) = (HeaderValue::from_static("0.0"), Arc::new(Report::default()));
+            report.is_certain.store(loss == Some(Loss::Certain), Ordering::Release);
             deliveries.confirm();
-            deliveries.last = Some(Delivery { id, lost, table: Arc::default() });
-            if is_lost {
+            deliveries.last = Some(Delivery { id, report, table: Arc::default() });
+            if loss.is_some() {
                 deliveries.loss().cancel();
             }
             deliveries.take_loss()
         };
-        assert!((0..MAX_REPEATS).all(|_| is_repeated(true)));
-        assert_eq!([true, true, false, true].map(is_repeated), [false, false, false, true]);
+        let (reset, unwritten) = (Some(Loss::Possible), Some(Loss::Certain));
+        assert!((0..MAX_REPEATS).all(|_| is_repeated(reset)));
+        assert_eq!([reset, unwritten, reset, None, reset].map(is_repeated), [false, true, false, false, true]);
     }
 }
