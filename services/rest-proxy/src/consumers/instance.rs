@@ -164,6 +164,9 @@ impl Instance {
         self.caller.send_replace(call.caller.clone());
         self.last_use = Instant::now();
         self.renew().await?;
+        if let Command::Commit(Some(named)) = command {
+            self.mark_received(named);
+        }
         self.rewind_if_lost();
         let outcome = match command {
             Command::Create(_) => call.reply(&self.describe(call)),

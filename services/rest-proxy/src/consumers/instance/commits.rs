@@ -62,6 +62,18 @@ impl Instance {
         }
     }
 
+    /// The caller has received the records that it commits, so a reset of their connection must not repeat them.
+    pub(super) fn mark_received(&mut self, named: &BTreeMap<TopicPartition, Commit>) {
+        let is_strimzi = self.settings().is_strimzi;
+        for (partition, commit) in named {
+            if let Some(progress) = self.positions.get_mut(partition) {
+                let end =
+                    if is_strimzi { commit.offset } else { confluent_offset(commit.offset, Some(progress.previous)) };
+                progress.previous = end.max(progress.previous).min(progress.next);
+            }
+        }
+    }
+
     fn is_current(&self) -> bool {
         self.store.cached(&self.key).is_some_and(|stored| stored.offset == self.stored.offset)
     }

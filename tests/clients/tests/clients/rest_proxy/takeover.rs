@@ -148,6 +148,20 @@ fn a_poll_is_repeated_after_a_reset_but_not_after_a_regular_close() -> Result<()
 }
 
 #[test]
+fn a_reset_does_not_repeat_the_records_that_the_caller_has_committed() -> Result<()> {
+    let cluster = cluster_with(1, &format!("0\n1\n2\n\"{}\"\n", "x".repeat(100_000)))?;
+    let api = cluster.rest_proxy();
+    let instance = Instance::subscribed(&api, "g", &json!({"name": "i"}))?;
+    let mut connection = api.connect()?;
+    connection.write_request("GET /consumers/g/instances/i/records?timeout=20000", b"")?;
+    assert_eq!(connection.read_head()?.status, 200);
+    instance.post("/offsets", &at(1))?;
+    drop(connection);
+    assert_eq!(instance.poll()?, [2]);
+    Ok(())
+}
+
+#[test]
 fn idle_and_orphaned_instances_end_but_not_in_strimzis_dialect() -> Result<()> {
     let cluster = cluster_with(1, "0\n")?;
     let [mut killed, other] =
