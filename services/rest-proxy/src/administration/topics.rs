@@ -19,7 +19,8 @@ use crate::metadata::{find_offsets, find_partition, find_topic};
 use crate::routes::Table;
 
 pub(super) fn routes(table: &mut Table) {
-    route!(table, get "/topics", list_topics, "Lists the topics, without internal ones.".returns::<List<Topic>>());
+    route!(table, get "/topics", list_topics,
+        "Lists the topics, without internal ones.".query::<TopicListQuery>().returns::<List<Topic>>());
     route!(table, post "/topics", create_topic, "Creates a topic. With `validate_only` the status is 200."
         .body::<TopicCreation>().returns::<Topic>().responds::<Topic>(201, &[]));
     route!(table, get "/topics/{topic}", get_topic, "Describes a topic.".query::<TopicQuery>().returns::<Topic>());
@@ -57,6 +58,13 @@ struct Topic {
     partition_reassignments: Link,
     /// Empty unless the request sets `include_authorized_operations`.
     authorized_operations: Vec<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct TopicListQuery {
+    /// Only false is supported.
+    include_authorized_operations: Option<bool>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -184,6 +192,11 @@ impl Replica {
 }
 
 async fn list_topics(call: Call) -> Outcome {
+    if call.query::<TopicListQuery>()?.include_authorized_operations == Some(true) {
+        return Err(ApiError::bad_request(
+            "`includeAuthorizedOperations` must be false; use `include_authorized_operations` on a single topic",
+        ));
+    }
     let cluster = Location::of_cluster(&call).await?;
     let topics = topic::list(&mut *call.caller.client().await?, false).await?;
     reply_list(&call, "KafkaTopicList", topics.into_iter().map(|listed| Topic::new(&cluster, listed)))

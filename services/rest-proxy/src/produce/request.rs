@@ -164,6 +164,11 @@ impl SchemaMembers {
         u8::from(self.id.is_some()) + u8::from(self.version.is_some()) + u8::from(self.text.is_some())
     }
 
+    /// Clients with a fixed struct for all formats send the id 0 and an empty text in place of null.
+    pub(super) fn names_schema(&self) -> bool {
+        self.id.is_some_and(|id| id != 0) || self.text.as_ref().is_some_and(|text| !text.is_empty())
+    }
+
     /// An id comes first: callers of v2 add it to their text after the first response.
     pub(super) fn into_source(self, format: Option<Format>) -> Result<Option<SchemaSource>, ApiError> {
         Ok(Some(match (self.id, self.version, self.text) {

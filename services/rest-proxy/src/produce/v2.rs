@@ -100,7 +100,7 @@ pub(super) fn parse(target: &Target, format: Format, dialect: Dialect, body: &[u
         return Err(invalid(r#"expected at least one record, as in {"records":[{"value":...}]}"#));
     }
     if !format.has_schema() {
-        if key.count() + value.count() > 0 {
+        if key.names_schema() || value.names_schema() {
             return Err(invalid("a schema needs the `Content-Type` of avro, jsonschema or protobuf"));
         }
         return Ok(request);

@@ -49,6 +49,7 @@ fn v3_changes_a_topic_and_both_apis_describe_it() -> Result<()> {
     assert_eq!(call("GET", "/t/configs/retention.ms", Value::Null)?.1["is_default"], true);
     assert_eq!(call("GET", "/-/configs", Value::Null)?.1["data"][0]["topic_name"], "t");
 
+    assert_eq!(call("GET", "?includeAuthorizedOperations=false", Value::Null)?.0, 200);
     let root = api.get(&cluster)?;
     let (topic, broker) = (first(&api, &root["topics"])?, first(&api, &root["brokers"])?);
     assert_eq!(topic["partitions_count"], 3);

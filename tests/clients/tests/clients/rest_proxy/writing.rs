@@ -62,7 +62,8 @@ fn json_keeps_its_bytes_and_records_have_headers_and_timestamps() -> Result<()> 
     );
     let offsets = [0, 1].map(|offset| json!({"partition": 0, "offset": offset, "error_code": null, "error": null}));
     assert_eq!(post(&api, V2, body, 200)?, json!({"offsets": offsets, "key_schema_id": null, "value_schema_id": null}));
-    post(&api.with_type(BINARY), "POST /topics/t/partitions/0", r#"{"records":[{"key":"aw","value":""}]}"#, 200)?;
+    let body = r#"{"key_schema":"","value_schema_id":0,"records":[{"key":"aw","value":""}]}"#;
+    post(&api.with_type(BINARY), "POST /topics/t/partitions/0", body, 200)?;
     let text = api.with_type("application/vnd.kafka.text.v2+json; charset=utf-8");
     post(&text, "POST /topics/t?async=true", r#"{"records":[{"value":"\u00e9\n"}]}"#, 204)?;
     let parts = format!(r#""key":{{"type":"BINARY","data":"aw=="}},"value":{{"data":{EXACT},"type":"JSON"}}"#);
