@@ -29,25 +29,51 @@ impl IntoResponse for Confirmation {
     }
 }
 
+#[derive(Debug)]
+struct Message {
+    key: String,
+    account: Option<String>,
+    content: Markup,
+}
+
 /// The messages that wait, each with a random key, which the browser has in a cookie.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting(Mutex<VecDeque<(String, Markup)>>);
+pub(crate) struct Waiting(Mutex<VecDeque<Message>>);
 
 impl Waiting {
-    /// Returns the key. `None` if the system has no random numbers.
-    pub(crate) fn insert(&self, content: Markup) -> Option<String> {
+    /// Returns the key. `None` if the system has no random numbers. A full list drops the oldest message of the
+    /// account with the most messages.
+    pub(crate) fn insert(&self, account: Option<String>, content: Markup) -> Option<String> {
         let key = format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?);
         let mut waiting = self.0.lock();
         if waiting.len() == MAX_WAITING {
-            waiting.pop_front();
+            let count = |index: &usize| waiting.iter().filter(|one| one.account == waiting[*index].account).count();
+            let displaced = (0..MAX_WAITING).rev().max_by_key(count)?;
+            waiting.remove(displaced);
         }
-        waiting.push_back((key.clone(), content));
+        waiting.push_back(Message { key: key.clone(), account, content });
         Some(key)
     }
 
     pub(crate) fn take(&self, key: &str) -> Option<Markup> {
         let mut waiting = self.0.lock();
-        let index = waiting.iter().position(|(known, _)| known == key)?;
-        waiting.remove(index).map(|(_, content)| content)
+        let index = waiting.iter().position(|message| message.key == key)?;
+        waiting.remove(index).map(|message| message.content)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_account_with_many_changes_displaces_only_its_own_messages() {
+        let waiting = Waiting::default();
+        let insert = |account: &str| waiting.insert(Some(account.to_owned()), maud::html! { "done" }).unwrap();
+        let keys = [insert("alice"), insert("script")];
+        for _ in 0..MAX_WAITING {
+            insert("script");
+        }
+        assert_eq!(keys.map(|key| waiting.take(&key).is_some()), [true, false]);
     }
 }

@@ -56,7 +56,7 @@ pub(crate) async fn render(
 
     let (mut head, body) = next.run(request).await.into_parts();
     if let Some(Confirmation { content, .. }) = head.extensions.remove()
-        && let Some(key) = waiting.insert(content)
+        && let Some(key) = waiting.insert(head.extensions.get::<Account>().map(|account| account.0.clone()), content)
         && let Ok(cookie) =
             format!("{CONFIRMATION_COOKIE}={key}; Path=/; Max-Age=60; HttpOnly; SameSite=Strict").parse()
     {
