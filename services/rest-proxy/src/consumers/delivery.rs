@@ -39,16 +39,26 @@ struct Report {
     is_certain: AtomicBool,
 }
 
-/// The report of each [`Delivery`] of this replica, by its id. An instance has at most one.
+/// The report of each [`Delivery`] of this replica, by its id. An instance has at most two.
 #[derive(Default)]
 struct Unconfirmed(Mutex<HashMap<HeaderValue, Arc<Report>>>);
 
-/// A response that no further poll has replaced yet.
+/// A response whose loss can still be reported.
 struct Delivery {
     /// The id of the holder, a dot, and a random number.
     id: HeaderValue,
     report: Arc<Report>,
     table: Arc<Unconfirmed>,
+}
+
+impl Delivery {
+    fn new(proxy: &Proxy, response: &mut Response) -> Self {
+        let id = HeaderValue::try_from(format!("{}.{}", proxy.replicas.own, random_id())).expect("digits are ASCII");
+        let (table, report) = (proxy.part::<Unconfirmed>(), Arc::new(Report::default()));
+        table.0.lock().insert(id.clone(), Arc::clone(&report));
+        response.headers_mut().insert(DELIVERY_HEADER, id.clone());
+        Self { id, report, table }
+    }
 }
 
 impl Drop for Delivery {
@@ -61,17 +71,21 @@ impl Drop for Delivery {
 #[derive(Default)]
 pub(super) struct Deliveries {
     last: Option<Delivery>,
+    /// The response to the last subscription or assignment. A caller that had lost it would have repeated the request.
+    /// So its reset shows that healthy connections are reset, as HAProxy does by default without adding any header.
+    probe: Option<Delivery>,
     consecutive_losses: u32,
 }
 
 impl Deliveries {
     /// Gives an id to a response with records.
     pub(super) fn begin(&mut self, proxy: &Proxy, response: &mut Response) {
-        let id = HeaderValue::try_from(format!("{}.{}", proxy.replicas.own, random_id())).expect("digits are ASCII");
-        let (table, report) = (proxy.part::<Unconfirmed>(), Arc::new(Report::default()));
-        table.0.lock().insert(id.clone(), Arc::clone(&report));
-        response.headers_mut().insert(DELIVERY_HEADER, id.clone());
-        self.last = Some(Delivery { id, report, table });
+        self.last = Some(Delivery::new(proxy, response));
+    }
+
+    /// Gives an id to the response to a subscription or an assignment.
+    pub(super) fn begin_probe(&mut self, proxy: &Proxy, response: &mut Response) {
+        self.probe = Some(Delivery::new(proxy, response));
     }
 
     /// Treats the last response as received.
@@ -91,6 +105,9 @@ impl Deliveries {
         let Some(last) = self.last.take_if(|last| last.report.lost.is_cancelled()) else { return false };
         if last.report.is_certain.load(Ordering::Acquire) {
             return true;
+        }
+        if self.probe.as_ref().is_some_and(|probe| probe.report.lost.is_cancelled()) {
+            return false;
         }
         self.consecutive_losses = self.consecutive_losses.saturating_add(1);
         self.consecutive_losses <= MAX_REPEATS
@@ -151,6 +168,20 @@ async fn report_loss(proxy: Arc<Proxy>, account: Arc<Account>, holder: ReplicaId
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn resets_are_ignored_if_the_connection_of_the_subscription_was_reset_too() {
+        let lost = |is_certain: bool| {
+            let report = Arc::new(Report { is_certain: is_certain.into(), ..Report::default() });
+            report.lost.cancel();
+            Delivery { id: HeaderValue::from_static("0.0"), report, table: Arc::default() }
+        };
+        let mut deliveries = Deliveries { probe: Some(lost(false)), ..Deliveries::default() };
+        for is_certain in [false, true] {
+            deliveries.last = Some(lost(is_certain));
+            assert_eq!(deliveries.take_loss(), is_certain);
+        }
+    }
 
     #[test]
     fn a_caller_that_resets_every_connection_advances_unless_the_loss_is_certain() {

@@ -174,7 +174,11 @@ impl Instance {
                 self.commit_before_leaving().await?;
                 self.delete().await.and_then(|()| no_content())
             }
-            Command::SetSource(source) => self.set_source(source).await.and_then(|()| no_content()),
+            Command::SetSource(source) => self.set_source(source).await.and_then(|()| {
+                let mut response = no_content()?;
+                self.deliveries.begin_probe(&call.proxy, &mut response);
+                Ok(response)
+            }),
             Command::GetSubscription => call.reply(&self.describe_subscription().await?),
             Command::GetAssignment => call.reply(&self.describe_assignment().await?),
             Command::Poll(query) => self.poll(call, *query, requests).await,
