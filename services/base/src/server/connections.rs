@@ -138,6 +138,7 @@ async fn serve(stream: TcpStream, peer: Peer, port: Arc<Port>) {
     };
     let mut stream = connection.into_parts().io.into_inner();
     if lingers {
+        stream.finish_probe().await;
         let mut discarded = sink();
         tokio::select! {
             _ = timeout(LINGER_TIMEOUT, copy(&mut stream, &mut discarded)) => {}

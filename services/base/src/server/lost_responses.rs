@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use axum::http::{HeaderValue, header::CONNECTION};
+use axum::response::Response;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
@@ -48,12 +50,22 @@ pub enum Loss {
 /// In the extensions of a response. It is called if the connection fails before its next request, or ends before the
 /// response is written. A load balancer may hide the failures of its own connections.
 #[derive(Clone)]
-pub struct LossHandler(Arc<dyn Fn(Loss) + Send + Sync>);
+pub struct LossHandler {
+    handle: Arc<dyn Fn(Loss) + Send + Sync>,
+    is_probe: bool,
+}
 
 impl LossHandler {
     /// `handle` is called at most once, and must not block.
     pub fn new(handle: impl Fn(Loss) + Send + Sync + 'static) -> Self {
-        Self(Arc::new(handle))
+        Self { handle: Arc::new(handle), is_probe: false }
+    }
+
+    /// Uses `response` to find out how the peer ends a healthy connection. The response asks the peer to close, and the
+    /// server lets it close first, because HAProxy resets only a connection that is still open.
+    pub fn probe(self, response: &mut Response) {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        response.extensions_mut().insert(Self { is_probe: true, ..self });
     }
 }
 
@@ -82,6 +94,19 @@ pub(super) struct WatchedStream {
 }
 
 impl WatchedStream {
+    /// Follows the last response. See [`LossHandler::probe`].
+    pub(super) async fn finish_probe(&mut self) {
+        if self.is_probing() && timeout(RESET_TIMEOUT, self.read(&mut [0])).await.is_err() {
+            // This peer reads until the connection ends.
+            self.last.set(None);
+            let _ = self.shutdown().now_or_never();
+        }
+    }
+
+    fn is_probing(&self) -> bool {
+        self.is_flushed && self.last.0.lock().as_ref().is_some_and(|handler| handler.is_probe)
+    }
+
     /// Ends the connection. Java's sockets and most TLS clients first close in the regular way, and only then reset the
     /// connection because of unread bytes. A response that was still on its way also causes such a late reset.
     pub(super) async fn close(mut self) {
@@ -101,7 +126,7 @@ impl WatchedStream {
 
     fn report_loss(&self) {
         let handler = self.last.0.lock().take();
-        if let Some(LossHandler(handle)) = handler {
+        if let Some(LossHandler { handle, .. }) = handler {
             handle(if self.is_flushed { Loss::Possible } else { Loss::Certain });
         }
     }
@@ -159,8 +184,8 @@ impl AsyncWrite for WatchedStream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.awaits_reset() {
-            // A connection that both sides have closed can no longer be reset, so `close` shuts it down later.
+        if self.awaits_reset() || self.is_probing() {
+            // A connection that both sides have closed can no longer be reset, so it is shut down later.
             return Poll::Ready(Ok(()));
         }
         if !self.is_flushed {

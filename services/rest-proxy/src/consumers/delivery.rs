@@ -31,6 +31,8 @@ const MAX_REPEATS: u32 = 10;
 const LOAD_BALANCER_HEADERS: [&str; 3] = ["x-forwarded-for", "forwarded", "via"];
 /// Marks the report of a [`Loss::Certain`].
 const CERTAIN_HEADER: &str = "odradek-certain-loss";
+/// Ends the id of a probe, for the replica to which the caller is connected.
+const PROBE_SUFFIX: &str = ".probe";
 
 /// What has been reported about one response.
 #[derive(Default)]
@@ -45,15 +47,16 @@ struct Unconfirmed(Mutex<HashMap<HeaderValue, Arc<Report>>>);
 
 /// A response whose loss can still be reported.
 struct Delivery {
-    /// The id of the holder, a dot, and a random number.
+    /// The id of the holder, a dot, a random number, and for a probe [`PROBE_SUFFIX`].
     id: HeaderValue,
     report: Arc<Report>,
     table: Arc<Unconfirmed>,
 }
 
 impl Delivery {
-    fn new(proxy: &Proxy, response: &mut Response) -> Self {
-        let id = HeaderValue::try_from(format!("{}.{}", proxy.replicas.own, random_id())).expect("digits are ASCII");
+    fn new(proxy: &Proxy, response: &mut Response, suffix: &str) -> Self {
+        let id =
+            HeaderValue::try_from(format!("{}.{}{suffix}", proxy.replicas.own, random_id())).expect("digits are ASCII");
         let (table, report) = (proxy.part::<Unconfirmed>(), Arc::new(Report::default()));
         table.0.lock().insert(id.clone(), Arc::clone(&report));
         response.headers_mut().insert(DELIVERY_HEADER, id.clone());
@@ -80,12 +83,19 @@ pub(super) struct Deliveries {
 impl Deliveries {
     /// Gives an id to a response with records.
     pub(super) fn begin(&mut self, proxy: &Proxy, response: &mut Response) {
-        self.last = Some(Delivery::new(proxy, response));
+        self.last = Some(Delivery::new(proxy, response, ""));
     }
 
-    /// Gives an id to the response to a subscription or an assignment.
+    /// Makes a probe of the response to a subscription or an assignment.
     pub(super) fn begin_probe(&mut self, proxy: &Proxy, response: &mut Response) {
-        self.probe = Some(Delivery::new(proxy, response));
+        self.probe = Some(Delivery::new(proxy, response, PROBE_SUFFIX));
+    }
+
+    /// An instance that was taken over has no probe. It uses its next response without records.
+    pub(super) fn ensure_probe(&mut self, proxy: &Proxy, response: &mut Response) {
+        if self.probe.is_none() && !response.headers().contains_key(DELIVERY_HEADER) {
+            self.begin_probe(proxy, response);
+        }
     }
 
     /// Treats the last response as received.
@@ -139,7 +149,8 @@ pub(super) fn watch(call: &Call, response: &mut Response) {
     let has_load_balancer = LOAD_BALANCER_HEADERS.iter().any(|name| call.headers.contains_key(*name));
     let Some(holder) = holder_of(&id) else { return };
     let (proxy, account, runtime) = (Arc::clone(&call.proxy), Arc::clone(&call.account), Handle::current());
-    response.extensions_mut().insert(LossHandler::new(move |loss| {
+    let probes = id.as_bytes().ends_with(PROBE_SUFFIX.as_bytes()) && !has_load_balancer && !call.is_forwarded();
+    let handler = LossHandler::new(move |loss| {
         if has_load_balancer && loss == Loss::Possible {
             return;
         }
@@ -148,7 +159,12 @@ pub(super) fn watch(call: &Call, response: &mut Response) {
         } else {
             runtime.spawn(report_loss(Arc::clone(&proxy), Arc::clone(&account), holder, id.clone(), loss));
         }
-    }));
+    });
+    if probes {
+        handler.probe(response);
+    } else {
+        response.extensions_mut().insert(handler);
+    }
 }
 
 fn holder_of(id: &HeaderValue) -> Option<ReplicaId> {

@@ -168,7 +168,7 @@ impl Instance {
             self.mark_received(named);
         }
         self.rewind_if_lost();
-        let outcome = match command {
+        let mut outcome = match command {
             Command::Create(_) => call.reply(&self.describe(call)),
             Command::Delete => {
                 self.commit_before_leaving().await?;
@@ -192,6 +192,9 @@ impl Instance {
                 self.seek(&assignment, targets).await.and_then(|()| no_content())
             }
         };
+        if let (Command::Poll(_) | Command::Commit(_), Ok(response)) = (command, &mut outcome) {
+            self.deliveries.ensure_probe(&call.proxy, response);
+        }
         self.last_use = Instant::now();
         outcome
     }

@@ -18,11 +18,13 @@ use odradek_client_tests::{kills, native};
 use odradek_harness::{
     BrokerProcesses, Process, ProxyApi, ProxyProcess, Random, TIMEOUT, TestFolder, eventually, ports,
 };
+use serde_json::json;
 
 use super::callers::{History, Instance, QUEUE, REQUEST_TIMEOUT, Stream, TOPIC, Writer, work};
 use super::checkers::Log;
 use crate::numbered::seed;
 use crate::rest_proxy::cluster::odradek;
+use crate::rest_proxy::consumers::{self, cluster_with};
 
 const PARTITIONS: usize = 6;
 const BEGINNING: [usize; PARTITIONS] = [0; PARTITIONS];
@@ -236,4 +238,19 @@ fn nothing_is_lost_when_two_proxies_and_a_broker_are_killed() -> Result<()> {
 #[ignore = "long: make check-rest-proxy"]
 fn nothing_is_lost_in_five_minutes_of_kills() -> Result<()> {
     run(kills::count_or(30)?, Duration::from_secs(10))
+}
+
+#[test]
+#[ignore = "needs HAProxy: make test-all"]
+fn the_resets_of_haproxy_repeat_no_records() -> Result<()> {
+    let (cluster, folder) = (cluster_with(1, "0\n")?, TestFolder::create()?);
+    let proxies: [_; 2] = ProxyProcess::start_replicas(&[], &["-b", &cluster.bootstrap()])?;
+    let (_haproxy, api) = start_haproxy(&proxies, &folder)?;
+    // HAProxy keeps its first connections for reuse, and resets later ones.
+    for group in ["a", "b", "c"] {
+        let instance = consumers::Instance::subscribed(&api, group, &json!({}))?;
+        assert_eq!(instance.poll()?, [0], "{group}");
+        assert_eq!(instance.get("/records?timeout=500")?, json!([]), "{group}");
+    }
+    Ok(())
 }
