@@ -23,7 +23,7 @@ pub(super) struct Place<'a> {
 }
 
 /// The dynamic anchors of the resources on the way from the root to a schema: an index of [`Resources::scopes`], or
-/// `None` if there are no such anchors.
+/// `None` if none of these anchors can replace another one.
 pub(super) type Scope = Option<usize>;
 
 type Anchors<'a> = HashMap<&'a str, Place<'a>>;
@@ -39,6 +39,8 @@ pub(super) struct Resources<'a> {
     anchors: HashMap<(usize, String), Place<'a>>,
     /// By resource. `$recursiveAnchor` has an empty name.
     dynamic_anchors: HashMap<usize, Anchors<'a>>,
+    /// How often each name of a dynamic anchor is defined.
+    anchor_counts: HashMap<&'a str, usize>,
     /// For each [`Scope`], the outermost dynamic anchor of each name.
     scopes: Vec<Anchors<'a>>,
     /// The scope that results when a resource is entered from another scope.
@@ -97,7 +99,8 @@ impl<'a> Resources<'a> {
             self.anchors.insert((place.resource, anchor.to_owned()), place);
         }
         if let Some(anchor) = dynamic_anchor(schema) {
-            budget.spend_bytes(3 * ENTRY_BYTES)?;
+            budget.spend_bytes(4 * ENTRY_BYTES)?;
+            *self.anchor_counts.entry(anchor).or_default() += 1;
             self.dynamic_anchors.entry(place.resource).or_default().entry(anchor).or_insert(place);
         }
         let mut visit = |json| self.find_ids(Place { json, ..place }, budget);
@@ -172,7 +175,9 @@ impl<'a> Resources<'a> {
         let inherited = outer.map(|index| self.scopes[index].clone()).unwrap_or_default();
         budget.spend_bytes(own.keys().chain(inherited.keys()).map(|name| 2 * ENTRY_BYTES + name.len()).sum())?;
         let mut inner = outer;
-        if own.keys().any(|name| !inherited.contains_key(name)) {
+        // An anchor with a unique name replaces no other anchor. Scopes for such anchors would multiply the nodes by
+        // the number of orders in which the resources can be entered.
+        if own.keys().any(|name| self.anchor_counts[name] > 1 && !inherited.contains_key(name)) {
             let mut anchors = own.clone();
             anchors.extend(inherited);
             inner = Some(self.scopes.len());

@@ -123,6 +123,19 @@ fn the_target_of_a_dynamic_reference_depends_on_the_way_to_it() {
 }
 
 #[test]
+fn resources_with_their_own_dynamic_anchors_may_all_refer_to_each_other() {
+    let names = || (0..12).map(|index| format!("t{index}"));
+    let properties: Map<String, Value> =
+        names().map(|name| (name.clone(), json!({"$dynamicRef": format!("{name}#{name}")}))).collect();
+    let resource =
+        |name: &str| json!({"$id": name, "$dynamicAnchor": name, "type": "object", "properties": properties});
+    let resources = Value::Object(names().map(|name| (name.clone(), resource(&name))).collect());
+    let schema = parse(&format!(r#"{{V2020,"$ref":"t0","$defs":{resources}}}"#));
+    assert_eq!(validate(&schema, r#"{"t5":{"t0":{}}}"#), Ok(()));
+    assert!(matches!(validate(&schema, r#"{"t5":{"t0":1}}"#), Err(Error::Invalid(_))));
+}
+
+#[test]
 fn a_reference_to_a_meta_schema_accepts_only_schemas() {
     for (draft, valid, invalid) in [
         ("draft-04", r#"{"minimum":1,"exclusiveMinimum":true}"#, "true"),
