@@ -23,6 +23,11 @@ const STEPS_PER_TABLE: usize = 1000;
 /// With the flag `i`, a class may need a lookup for each of a million characters.
 const STEPS_PER_FOLDED_CLASS: usize = 50_000;
 
+/// The characters with which the library's flags can begin, as in `(?i)`.
+const FLAGS: [char; 8] = ['i', 'm', 's', 'u', 'x', 'R', 'U', '-'];
+/// A hyphen next to one of these escapes forms no range.
+const CLASS_ESCAPES: [&str; 6] = ["\\d", "\\D", "\\s", "\\S", "\\w", "\\W"];
+
 /// The patterns that one call has compiled.
 #[derive(Default)]
 pub(super) struct Patterns<'a>(HashMap<&'a str, Matcher>);
@@ -65,7 +70,7 @@ fn compile(pattern: &str, budget: &mut Budget) -> Result<Matcher, Error> {
 /// Compiles `source`, which is the translation of `pattern` or of a part of it.
 fn build_automaton(pattern: &str, source: &str, captures: WhichCaptures, budget: &mut Budget) -> Result<NFA, Error> {
     let tables = source.matches("\\p").count() + source.matches("\\P").count();
-    let has_flags = source.split("(?").skip(1).any(|rest| !rest.starts_with([':', '<']) && !rest.starts_with("-u:"));
+    let has_flags = source.split("(?").skip(1).any(|rest| rest.starts_with(FLAGS) && !rest.starts_with("-u:"));
     let folded = if has_flags { tables + source.matches('[').count() } else { 0 };
     budget.spend(source.len() * STEPS_PER_BYTE + (1 + tables) * STEPS_PER_TABLE + folded * STEPS_PER_FOLDED_CLASS)?;
     let limits = Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES)).which_captures(captures);
@@ -84,8 +89,12 @@ fn unsupported(pattern: &str) -> Error {
 pub(super) fn translate(pattern: &str) -> Result<String, Error> {
     let invalid = || Error::invalid(format!("the pattern {pattern} is not a regular expression"));
     let (mut out, mut rest) = (String::new(), pattern.chars());
-    let (mut groups, mut is_in_class) = (0_usize, false);
+    let (mut groups, mut is_in_class, mut class_start) = (0_usize, false, 0_usize);
     while let Some(next) = rest.next() {
+        if !is_in_class {
+            class_start = out.len();
+        }
+        let is_first_in_class = matches!(&out[class_start..], "[" | "[^");
         let is_literal = match next {
             '\\' => {
                 match rest.next().ok_or_else(invalid)? {
@@ -95,15 +104,25 @@ pub(super) fn translate(pattern: &str) -> Result<String, Error> {
                     'W' => out.push_str("[^0-9A-Za-z_]"),
                     'b' if is_in_class => out.push('\x08'),
                     'b' => out.push_str("(?-u:\\b)"),
+                    'B' if !is_in_class => out.push_str("(?-u:\\B)"),
+                    'c' if rest.as_str().starts_with(|c: char| c.is_ascii_alphabetic()) => {
+                        out.extend(rest.next().and_then(|letter| char::from_u32(u32::from(letter) % 32)));
+                    }
                     '0' => out.push('\0'),
                     literal @ ('<' | '>' | '\u{80}'..) => out.push(literal),
                     other => out.extend(['\\', other]),
                 }
                 continue;
             }
-            ']' => !std::mem::take(&mut is_in_class),
+            ']' => {
+                // `[]` matches no character and `[^]` matches any, but the library has no empty classes.
+                if is_first_in_class {
+                    out.push_str("[^\\s\\S]");
+                }
+                !std::mem::take(&mut is_in_class)
+            }
             '[' => std::mem::replace(&mut is_in_class, true),
-            '-' => is_in_class && (out.ends_with('-') || out.ends_with("\\s")),
+            '-' => is_in_class && (is_first_in_class || is_literal_hyphen(&out, rest.as_str())),
             '&' | '~' => true,
             _ if is_in_class => false,
             '{' => {
@@ -119,4 +138,16 @@ pub(super) fn translate(pattern: &str) -> Result<String, Error> {
         out.extend(is_literal.then_some('\\').into_iter().chain([next]));
     }
     if groups > 0 || is_in_class { Err(invalid()) } else { Ok(out) }
+}
+
+/// Whether a hyphen within a class stands for itself: it ends a range, or is next to an escape such as `\w`.
+fn is_literal_hyphen(before: &str, after: &str) -> bool {
+    (before.ends_with('-') && !before.ends_with("\\-"))
+        || CLASS_ESCAPES.into_iter().any(|escape| ends_with_escape(before, escape) || after.starts_with(escape))
+}
+
+/// The class `[\\d-f]` contains a backslash and a range, but not the escape `\d`.
+fn ends_with_escape(text: &str, escape: &str) -> bool {
+    let backslashes = |rest: &str| rest.len() - rest.trim_end_matches('\\').len();
+    text.strip_suffix(escape).is_some_and(|rest| backslashes(rest).is_multiple_of(2))
 }
