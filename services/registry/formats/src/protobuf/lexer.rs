@@ -64,10 +64,12 @@ impl<'a, 'b> Lexer<'a, 'b> {
         if self.accept(token)? { Ok(()) } else { Err(self.expected(&format!("'{token}'"))) }
     }
 
-    /// Whether `word` comes after the next token, with only white space between them.
-    pub(super) fn is_followed_by(&self, word: &str) -> bool {
-        let rest = self.text[self.offset + self.token.len()..].trim_ascii_start();
-        rest.starts_with(word) && token_length(rest) == Some(word.len())
+    /// Returns the token that follows the next one, and takes neither.
+    pub(super) fn peek(&mut self) -> Result<&'a str, Error> {
+        let offset = self.offset;
+        let token = self.advance()?;
+        self.offset = offset;
+        Ok(std::mem::replace(&mut self.token, token))
     }
 
     pub(super) fn is_at_identifier(&self) -> bool {

@@ -115,7 +115,7 @@ impl Parser<'_, '_> {
     fn skip_visibility(&mut self) -> Result<(), Error> {
         if self.edition >= Some(2024)
             && matches!(self.lexer.token, "export" | "local")
-            && (self.lexer.is_followed_by("message") || self.lexer.is_followed_by("enum"))
+            && matches!(self.lexer.peek()?, "message" | "enum")
         {
             self.lexer.advance()?;
         }

@@ -141,6 +141,7 @@ fn an_edition_is_stored_in_the_syntax_of_proto2() {
     for text in [BASE64_STANDARD.encode(compiled).as_str(), "edition = '2023'; message M { int32 a = 1; }"] {
         assert_eq!(parse(text).unwrap().canonical_text(), "\nmessage M {\n  optional int32 a = 1;\n}\n");
     }
+    assert!(parse("edition = '2024'; export /* shared */ message local { local next = 1; }").is_ok());
     assert!(parse(&BASE64_STANDARD.encode(b"\x62\x08editions\x70\xe8\x07")).is_ok());
 }
 
