@@ -11,6 +11,9 @@ const FROM_MEMORY: &str = r#"
     GET /schemas/ids/1 -> {"schema":$RECORD}
     GET /subjects -> ["a"]
     POST /subjects/a/versions {"schema":$RECORD} -> {"id":1}
+    GET /schemas/ids/1?subject=a -> {"schema":$RECORD}
+    GET /schemas/ids/1?subject=unread -> !50001
+    GET /schemas/ids/1/versions?subject=unread -> !50001
     GET /schemas/ids/2 -> !50001"#;
 
 fn refusal(api: &RegistryApi) -> String {

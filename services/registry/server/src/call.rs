@@ -180,6 +180,11 @@ impl Call {
         self.staleness.get().is_some()
     }
 
+    /// Fails if the store may lack acknowledged writes, unless `found` is an exact match for `wanted`.
+    pub(crate) fn check_fallback(&self, wanted: &Subject, found: &Version) -> Result<(), Error> {
+        self.staleness.get().filter(|_| !is_exact_match(wanted, found)).cloned().map_or(Ok(()), Err)
+    }
+
     /// The store, and the subject of the path or the target of its alias, if the caller has this access to it.
     pub(crate) async fn open_subject(&self, access: Access) -> Result<(Store, Subject), ApiError> {
         let named = self.qualify(self.segment("subject"))?;
@@ -276,6 +281,12 @@ impl Call {
         }
         Ok(fields)
     }
+}
+
+/// Whether the store has found this version without falling back to another subject or context. Otherwise, a better
+/// match may not have been read yet.
+pub(crate) fn is_exact_match(wanted: &Subject, found: &Version) -> bool {
+    found.subject == *wanted || (wanted.is_context() && found.subject.context() == wanted.context())
 }
 
 /// The fields of a version, optionally with those of Confluent's version 8.

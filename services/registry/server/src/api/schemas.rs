@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use odradek_registry::{Deleted, Error, ErrorCode, Guid, Store, Subject, Version};
 use serde_json::{Value, json};
 
-use crate::call::{Call, Outcome, respond, text_response, version_fields};
+use crate::call::{Call, Outcome, is_exact_match, respond, text_response, version_fields};
 use crate::error::ApiError;
 use crate::forwarding::NEW_FIELDS_HEADER;
 
@@ -17,10 +17,15 @@ pub(crate) const MAX_LIST_BYTES: usize = 28 << 20;
 fn candidates<'a>(call: &Call, store: &'a Store) -> Result<Vec<&'a Version>, Error> {
     let malformed = || Error::new(ErrorCode::SchemaNotFound, "Schema not found");
     let hint = call.qualify(call.parameter("subject"))?;
-    match call.segment("id") {
+    let versions = match call.segment("id") {
         Some(id) => store.by_id(id.parse().map_err(|_| malformed())?, &hint),
         None => store.by_guid(call.segment("guid").and_then(Guid::parse).ok_or_else(malformed)?, &hint),
+    }?;
+    // A GUID without references means the same in every context.
+    if call.segment("id").is_some() || !versions[0].schema.references.is_empty() {
+        call.check_fallback(&store.resolve_alias(&hint), versions[0])?;
     }
+    Ok(versions)
 }
 
 /// A version with the first schema and context, if the caller is known to be allowed to read it. Thousands of subjects
@@ -56,10 +61,7 @@ async fn all_readable<'a>(call: &Call, versions: Vec<&'a Version>) -> Result<Vec
 async fn find(call: &Call) -> Result<(Store, Version), ApiError> {
     let store = call.instance.log.snapshot();
     let hint = store.resolve_alias(&call.qualify(call.parameter("subject"))?);
-    // The store falls back to other subjects and contexts. A better match may not have been read yet.
-    let is_exact = |version: &&Version| {
-        version.subject == hint || (hint.is_context() && version.subject.context() == hint.context())
-    };
+    let is_exact = |version: &&Version| is_exact_match(&hint, version);
     if !call.flag("fetchMaxId")
         && let Ok(versions) = candidates(call, &store)
         && let Ok(version) = first_readable(call, versions.into_iter().filter(is_exact).collect()).await

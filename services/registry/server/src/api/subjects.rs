@@ -38,12 +38,16 @@ pub(super) async fn versions(call: &Call) -> Outcome {
 
 pub(super) async fn version(call: &Call) -> Outcome {
     let (store, subject) = call.open_version().await?;
-    respond(call.describe(&store, store.find_version(&subject, call.version()?, call.deleted())?).await?)
+    let version = store.find_version(&subject, call.version()?, call.deleted())?;
+    call.check_fallback(&subject, version)?;
+    respond(call.describe(&store, version).await?)
 }
 
 pub(super) async fn text(call: &Call) -> Outcome {
     let (store, subject) = call.open_version().await?;
-    Ok(text_response(call.schema_text(&store, store.find_version(&subject, call.version()?, call.deleted())?).await?))
+    let version = store.find_version(&subject, call.version()?, call.deleted())?;
+    call.check_fallback(&subject, version)?;
+    Ok(text_response(call.schema_text(&store, version).await?))
 }
 
 pub(super) async fn find_by_metadata(call: &Call) -> Outcome {
@@ -100,8 +104,9 @@ async fn may_see_reasons(call: &Call, store: Store, subject: Subject) -> Result<
 pub(super) async fn look_up(call: &Call) -> Outcome {
     let (store, subject) = call.open_subject(Access::Read).await?;
     let (request, _held) = read_schema(call, &store, &subject).await?;
-    let (deleted, searched) = (call.deleted(), store.clone());
-    let version = call.compute(move |_, formats| searched.look_up(&subject, &request, deleted, formats)).await?;
+    let (deleted, searched, name) = (call.deleted(), store.clone(), subject.clone());
+    let version = call.compute(move |_, formats| searched.look_up(&name, &request, deleted, formats)).await?;
+    call.check_fallback(&subject, &version)?;
     respond(call.describe(&store, &version).await?)
 }
 
