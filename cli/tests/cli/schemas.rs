@@ -228,6 +228,7 @@ fn another_context_cannot_rename_a_masked_field() {
     let (renamed, masked) = (ORDER.replace("card", "note"), LARGE.replace("secret-card", "***"));
     // Each of them gets id 1.
     dev.register("shop.Order", "avro", ORDER);
+    dev.register("untouched-value", "avro", ORDER);
     dev.register(":.x:renamed-value", "avro", &renamed);
     dev.set_alias("aliased-value", ":.x:renamed-value");
     let config = folder.path().join("client.properties");
@@ -247,6 +248,12 @@ fn another_context_cannot_rename_a_masked_field() {
     dev.ok(&["produce", "renamed", "--value-schema=1", "--header=__dlq.errors.topic=untouched", "--value", &repaired]);
     assert_eq!(dev.records("renamed", &[])[1]["value"], repaired.as_str());
     assert_eq!(console.get("/topics/renamed/records/0/1/value", NOTHING).body, "***");
+
+    // Without its alias, a topic falls back to an unrelated subject of the default context.
+    dev.set_alias("removed-value", ":.x:renamed-value");
+    dev.ok(&["produce", "removed", "--create", "--value-schema=1", "--value", &repaired]);
+    assert_eq!(dev.call_registry("DELETE /config/removed-value", &Value::Null).0, 200);
+    assert_eq!(console.get("/topics/removed/records/0/0/value", NOTHING).body, "***");
 
     // The target of an alias exists in two contexts, and has id 2 in both.
     dev.register(":.x:shop", "avro", ORDER);

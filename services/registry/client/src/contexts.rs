@@ -181,9 +181,9 @@ impl Registry {
             let target = self.preferred_subject(hint).await?;
             names.extend([name_of(hint).to_owned(), name_of(&target).to_owned()]);
         }
-        // A writer of the topic can create a context with any id, and lead readers there from any other context. Readers
-        // that stay in the default context could otherwise only have come to a subject with one of these names.
-        let (is_redirected, mut candidates) = (context_of(found).is_some(), Vec::new());
+        // A writer of the topic can lead readers away from any context, by creating a context or by setting or removing
+        // an alias. Only the topic's own subject in the default context limits the search to these names.
+        let (is_redirected, mut candidates) = (!hints.contains(&found), Vec::new());
         for place in places {
             let scope = place.scope();
             if scope == scope_of(found) {
