@@ -162,11 +162,9 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
         IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
     });
-    let decoder = if arguments.raw {
-        RecordDecoder::default()
-    } else {
-        RecordDecoder::new(arguments.registry.find(&arguments.cluster).await?, &arguments.topic)
-    };
+    let registry = if arguments.raw { None } else { arguments.registry.find(&arguments.cluster).await? };
+    let lacks_registry = registry.is_none() && !arguments.raw;
+    let decoder = if arguments.raw { RecordDecoder::default() } else { RecordDecoder::new(registry, &arguments.topic) };
     let mut stop = StopSignals::listen()?;
     let format = match arguments.output {
         Output::Text => arguments.format.unwrap_or_else(|| RecordFormat::lines(arguments.key_separator.as_deref())),
@@ -187,6 +185,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         filter: arguments.filter.unwrap_or_default(),
         format,
         decoder,
+        lacks_registry,
         lookup: None,
         blocked: BTreeMap::new(),
         consumer: Consumer::new(BTreeMap::new()),
@@ -232,6 +231,8 @@ struct Reader {
     filter: Filter,
     format: RecordFormat,
     decoder: RecordDecoder,
+    /// Whether no registry was found. It may only be down, so the filter must not skip records that name a schema.
+    lacks_registry: bool,
     /// Loads the schemas of the next record. It outlasts a heartbeat, which cancels [`Self::print_next`].
     lookup: Option<Lookup>,
     /// For each partition, the last offset at which the filter had to wait for a schema, and since when.
@@ -433,14 +434,14 @@ impl Reader {
                 match self.filter.evaluate(&record) {
                     Verdict::Match => self.decoder.explain_bytes(&fetched.partition, &record),
                     Verdict::Mismatch => return Ok(ControlFlow::Continue(())),
-                    Verdict::Retry(reason) => {
+                    Verdict::Undecodable(reason) if !self.lacks_registry => {
+                        Unchecked::new(fetched.partition.partition, record.offset, reason).add_to(&mut unchecked);
+                        return Ok(ControlFlow::Continue(()));
+                    }
+                    Verdict::Retry(reason) | Verdict::Undecodable(reason) => {
                         end = record.offset;
                         blocked = Some((fetched.partition.clone(), record.offset, reason));
                         return Ok(ControlFlow::Break(()));
-                    }
-                    Verdict::Undecodable(reason) => {
-                        Unchecked::new(fetched.partition.partition, record.offset, reason).add_to(&mut unchecked);
-                        return Ok(ControlFlow::Continue(()));
                     }
                 }
                 check_output(format.write(&mut out, is_terminal, &fetched.partition, &record, None))?;
@@ -464,8 +465,14 @@ impl Reader {
         blocked.map_or(Ok(()), |(partition, offset, reason)| self.wait_for_schema(partition, offset, reason))
     }
 
-    /// Delays the next fetch, which returns this record again. Fails after [`SCHEMA_TIMEOUT`].
+    /// Delays the next fetch, which returns this record again. Fails after [`SCHEMA_TIMEOUT`], or at once
+    /// without a registry.
     fn wait_for_schema(&mut self, partition: TopicPartition, offset: Offset, reason: String) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            !self.lacks_registry,
+            "stopped at offset {offset} of {partition}: {reason}; name the registry with --registry, or use --raw to \
+             filter the stored bytes"
+        );
         match self.blocked.get(&partition.partition).copied().filter(|(known, _)| *known == offset) {
             Some((_, since)) if since.elapsed() > SCHEMA_TIMEOUT => {
                 return Err(odradek_admin::Error::SchemaUnavailable { partition, offset, reason }.into());

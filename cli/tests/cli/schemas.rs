@@ -55,7 +55,7 @@ impl Dev {
         self.ok(&words(
             "group alter q --set share.auto.offset.reset=earliest --set errors.deadletterqueue.topic.name=dlq.t",
         ));
-        self.ok(&words(&format!("consume t --raw --queue q --acknowledge reject -n {count}")));
+        self.ok(&words(&format!("consume t --raw --queue q --acknowledge reject -n {count} -o json")));
         wait_until("the dead letters", || self.records("dlq.t", &["--raw"]).len() == count);
     }
 
@@ -164,6 +164,11 @@ fn a_filter_reports_what_it_cannot_decode_and_does_not_pass_a_failed_lookup() {
     assert_eq!(String::from_utf8_lossy(&consumed.stdout).trim(), LARGE);
     assert_has(&String::from_utf8_lossy(&consumed.stderr), "skipped offsets 2 to 3 of t-0");
 
+    // Nothing on the default port belongs to this cluster, as if its registry were down.
+    let undiscovered = run("consume t -e --group g --registry=");
+    assert_eq!(undiscovered.status.code(), Some(1), "{undiscovered:?}");
+    assert_eq!(String::from_utf8_lossy(&run("consume t -e --group g").stdout).trim(), LARGE);
+
     dev.reject_jobs(4);
     for command in ["queue peek q --dead", "queue redrive q --yes"] {
         let output = run(&format!("{command} --registry http://127.0.0.1:1"));
@@ -258,7 +263,7 @@ fn another_context_cannot_rename_a_masked_field() {
     // The target of an alias exists in two contexts, and has id 2 in both.
     dev.register(":.x:shop", "avro", ORDER);
     dev.set_alias("twin-value", "shop");
-    dev.ok(&["produce", "twin", "--create", "--value-schema=2", "--value", LARGE]);
+    dev.ok(&["produce", "twin", "--create", "--value-schema=id:2", "--value", LARGE]);
     dev.register("shop", "avro", &renamed);
     assert_eq!(console.get("/topics/twin/records/0/0/value", NOTHING).body, "***");
 }
