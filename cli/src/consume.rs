@@ -10,7 +10,8 @@ use clap::{Args, ValueEnum};
 use odradek_admin::records::{Filter, Lookup, Ranges, Unchecked, Verdict};
 use odradek_assembly::signals::StopSignals;
 use odradek_client::{
-    Client, ConsumedRecord, Consumer, HEARTBEAT_INTERVAL, Isolation, Membership, Position, Subject, must_rejoin,
+    Client, ConsumedRecord, Consumer, Fetched, HEARTBEAT_INTERVAL, Isolation, Membership, Position, Subject,
+    must_rejoin,
 };
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
@@ -187,6 +188,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         decoder,
         lacks_registry,
         lookup: None,
+        unread: Vec::new(),
         blocked: BTreeMap::new(),
         consumer: Consumer::new(BTreeMap::new()),
         committed: BTreeMap::new(),
@@ -235,6 +237,8 @@ struct Reader {
     lacks_registry: bool,
     /// Loads the schemas of the next record. It outlasts a heartbeat, which cancels [`Self::print_next`].
     lookup: Option<Lookup>,
+    /// The rest of the response that waits for `lookup`. In a new response, an unknown id would need another lookup.
+    unread: Vec<Fetched>,
     /// For each partition, the last offset at which the filter had to wait for a schema, and since when.
     blocked: BTreeMap<i32, (Offset, Instant)>,
     consumer: Consumer,
@@ -405,7 +409,12 @@ impl Reader {
             lookup.await;
             self.lookup = None;
         }
-        let fetched = self.consumer.next(client).await?;
+        let mut fetched = std::mem::take(&mut self.unread);
+        // A rebalance may have moved or removed positions.
+        fetched.retain(|rest| self.consumer.positions().get(&rest.partition) == Some(&rest.offset));
+        if fetched.is_empty() {
+            fetched = self.consumer.next(client).await?;
+        }
         for skipped in self.consumer.take_skipped() {
             let (partition, from, to) = (skipped.partition, skipped.from, skipped.to);
             writeln!(io::stderr(), "odradek: partition {partition} has no offset {from} any more, continuing at {to}")?;
@@ -415,9 +424,13 @@ impl Reader {
         let mut out = BufWriter::new(io::stdout().lock());
         let (format, left) = (&self.format, &mut self.left);
         let (mut positions, mut unchecked, mut blocked) = (Vec::new(), Vec::new(), None);
-        for fetched in fetched {
-            if *left == Some(0) || self.lookup.is_some() || blocked.is_some() {
+        for mut fetched in fetched {
+            if *left == Some(0) || blocked.is_some() {
                 break;
+            }
+            if self.lookup.is_some() {
+                self.unread.push(fetched);
+                continue;
             }
             let mut end = self.ends.get(&fetched.partition).copied().unwrap_or(Offset::MAX);
             let next = fetched.for_each(|record: ConsumedRecord<'_>| {
@@ -426,7 +439,7 @@ impl Reader {
                 }
                 self.lookup = self.decoder.load_schemas(&record);
                 if self.lookup.is_some() {
-                    // This record is fetched again.
+                    // This record is read again.
                     end = record.offset;
                     return Ok(ControlFlow::Break(()));
                 }
@@ -454,7 +467,11 @@ impl Reader {
                     ControlFlow::Continue(())
                 })
             })?;
-            positions.push((fetched.partition, next.min(end)));
+            fetched.offset = next.min(end);
+            if self.lookup.is_some() {
+                self.unread.push(fetched.clone());
+            }
+            positions.push((fetched.partition, fetched.offset));
         }
         check_output(out.flush())?;
         for range in unchecked {

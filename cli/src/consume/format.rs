@@ -155,7 +155,14 @@ mod tests {
         let (batch, mask) = (builder.build(), TopicMask::default());
         let records = Batch::parse(&batch).unwrap().records().unwrap();
         let odradek_records::Record { key, value, headers, .. } = records.iter().next().unwrap().unwrap();
-        let record = mask.apply(ConsumedRecord { offset: 0, timestamp: 0, key, value, headers });
+        let record = mask.apply(ConsumedRecord {
+            offset: 0,
+            timestamp: 0,
+            key,
+            value,
+            headers,
+            received: tokio::time::Instant::now(),
+        });
         let partition = TopicPartition { topic: TopicName::new("t").unwrap(), partition: 0 };
         for (is_terminal, expected) in [(true, "\\u{1b}[2J\n\n"), (false, "\u{1b}[2J\n\n")] {
             let mut out = Vec::new();

@@ -129,7 +129,13 @@ impl PartitionClient {
         let found = found.ok_or_else(|| self.no_leader())?;
         check(|| self.subject(), found.error_code, None)?;
         let batches = found.records.and_then(Records::into_bytes).unwrap_or_default();
-        Ok(Fetched { partition: self.partition.clone(), offset, batches, aborted: Vec::new() })
+        Ok(Fetched {
+            partition: self.partition.clone(),
+            offset,
+            batches,
+            aborted: Vec::new(),
+            received: tokio::time::Instant::now(),
+        })
     }
 
     async fn list_offset(&mut self, client: &mut Client, timestamp: i64) -> Result<Offset, Error> {

@@ -26,7 +26,14 @@ fn with_mask<T>(mask: &TopicMask, key: Option<&[u8]>, value: Option<&[u8]>, read
     let bytes = builder.build();
     let records = Batch::parse(&bytes).unwrap().records().unwrap();
     let stored = records.iter().next().unwrap().unwrap();
-    read(&mask.apply(ConsumedRecord { offset: i64::MAX, timestamp: 7, key, value, headers: stored.headers }))
+    read(&mask.apply(ConsumedRecord {
+        offset: i64::MAX,
+        timestamp: 7,
+        key,
+        value,
+        headers: stored.headers,
+        received: tokio::time::Instant::now(),
+    }))
 }
 
 fn matches(filter: &str, masks: &[&str], value: Option<&[u8]>) -> bool {

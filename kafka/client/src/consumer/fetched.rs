@@ -12,6 +12,7 @@ use odradek_records::{
 };
 use odradek_wire::Records;
 use odradek_wire::messages::{AbortedTransaction, PartitionData};
+use tokio::time::Instant;
 
 use crate::error::{Error, Subject};
 use crate::isolation::AbortedBatches;
@@ -32,6 +33,7 @@ pub struct Fetched {
     pub(crate) batches: Bytes,
     /// The transactions whose records must not be read, by their first offset.
     pub(crate) aborted: Vec<AbortedTransaction>,
+    pub(crate) received: Instant,
 }
 
 /// A record and its position. Its slices refer to the decompressed batch.
@@ -46,6 +48,8 @@ pub struct ConsumedRecord<'a> {
     /// The value, or null.
     pub value: Option<&'a [u8]>,
     pub headers: RecordHeaders<'a>,
+    /// When the response arrived. The record was written before that, whatever its timestamp says.
+    pub received: Instant,
 }
 
 /// A batch that needs a larger [`Reservation`].
@@ -63,7 +67,7 @@ impl Fetched {
         let batches = data.records.and_then(Records::into_bytes).filter(|batches| !batches.is_empty())?;
         let mut aborted = data.aborted_transactions.unwrap_or_default();
         aborted.sort_unstable_by_key(|transaction| transaction.first_offset);
-        Some(Self { partition, offset, batches, aborted })
+        Some(Self { partition, offset, batches, aborted, received: Instant::now() })
     }
 
     /// Whether the first wanted record belongs to an aborted transaction. Only a response for `read_committed` shows that.
@@ -147,7 +151,8 @@ impl Fetched {
                     }
                     let timestamp = header.record_timestamp(record.timestamp_delta);
                     let (key, value, headers) = (record.key, record.value, record.headers);
-                    let flow = read(ConsumedRecord { offset, timestamp, key, value, headers })?;
+                    let flow =
+                        read(ConsumedRecord { offset, timestamp, key, value, headers, received: self.received })?;
                     next = offset + 1;
                     if flow.is_break() {
                         return Ok((next, None));
@@ -216,7 +221,13 @@ mod tests {
                 batches.extend(batch);
             }
             let partition = TopicPartition { topic: TopicName::new("t").unwrap(), partition: 0 };
-            let mut fetched = Fetched { partition, offset: 0, batches: batches.into(), aborted: Vec::new() };
+            let mut fetched = Fetched {
+                partition,
+                offset: 0,
+                batches: batches.into(),
+                aborted: Vec::new(),
+                received: Instant::now(),
+            };
             let read = |fetched: &Fetched, reservation| {
                 let mut sizes = Vec::new();
                 let outcome = fetched.for_each_within(&reservation, |record| {

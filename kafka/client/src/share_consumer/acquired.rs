@@ -171,7 +171,7 @@ impl Acquired {
     ) -> Self {
         ranges.sort_by_key(|range| range.first_offset);
         let (mut acquired, mut batch_bytes) = (Self::default(), RecordMemory::SMALL_BATCH_BYTES);
-        let mut fetched = Fetched { partition, offset: 0, batches, aborted: Vec::new() };
+        let mut fetched = Fetched { partition, offset: 0, batches, aborted: Vec::new(), received: Instant::now() };
         while let Some(first) = range_from(&ranges, fetched.offset) {
             fetched.offset = fetched.offset.max(first.first_offset);
             let source = Arc::new(Source { fetched: fetched.clone(), memory: memory.clone(), batch_bytes });

@@ -41,6 +41,15 @@ pub(crate) struct Entry<S = Schema> {
     pub(crate) bytes: usize,
     /// When the registry is asked again. The entry stays in use until it is replaced.
     pub(crate) expires: Instant,
+    /// When the lookup began.
+    pub(crate) requested: Instant,
+}
+
+impl Entry {
+    /// Whether the registry rejected the id before a record was received. The id may have been registered in between.
+    pub(crate) fn was_rejected_before(&self, received: Instant) -> bool {
+        matches!(self.schema, Err(Error::Refused { status: 403 | 404, .. })) && self.requested < received
+    }
 }
 
 /// A key whose entry belongs to one account.
@@ -126,7 +135,8 @@ mod tests {
         let key = |account: &str, id: i32| (Some(account.to_owned()), id);
         let mut cache: Cache<(Option<String>, i32), ()> = Cache::default();
         for id in 0..100 {
-            let entry = Entry { schema: Ok(Arc::new(())), bytes: 0, expires: Instant::now() };
+            let entry =
+                Entry { schema: Ok(Arc::new(())), bytes: 0, expires: Instant::now(), requested: Instant::now() };
             cache.insert(key(if id == 0 { "alice" } else { "mallory" }, id), entry, 5 * ENTRY_BYTES);
         }
         assert!(cache.entries.len() == 5 && cache.get(&key("alice", 0)).is_some());
@@ -146,7 +156,12 @@ mod tests {
         for id in 1..100 {
             cache.insert(
                 key(id),
-                Entry { schema: Err(Error::Invalid(String::new())), bytes: 0, expires: Instant::now() },
+                Entry {
+                    schema: Err(Error::Invalid(String::new())),
+                    bytes: 0,
+                    expires: Instant::now(),
+                    requested: Instant::now(),
+                },
                 5 * ENTRY_BYTES,
             );
             assert!(cache.get(&key(1)).is_some());

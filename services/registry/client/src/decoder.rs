@@ -82,7 +82,7 @@ impl TopicDecoder {
     /// Fails if the schema could not be loaded, or if the payload does not match it or is too complex to decode.
     pub fn decode_part(&self, record: &ConsumedRecord<'_>, part: RecordPart) -> Result<Option<Vec<u8>>, Error> {
         let Some((key, frame)) = &self.frames(record)[part as usize] else { return Ok(None) };
-        let (schema, payload) = (self.loaded_schema(key)?, frame.payload());
+        let (schema, payload) = (self.loaded_schema(key, record.received)?, frame.payload());
         if schema.format() == Format::Json {
             return Ok(Some(payload.into_owned()));
         }
@@ -112,8 +112,12 @@ impl TopicDecoder {
         self.failures.lock()[key.part].as_ref().filter(|failures| failures.expires > Instant::now())?.pause.clone()
     }
 
-    fn needs_lookup(&self, key: &Key) -> bool {
-        let is_fresh = self.loader.cache().get(key).is_some_and(|entry| entry.expires > Instant::now());
+    fn needs_lookup(&self, key: &Key, received: Instant) -> bool {
+        let is_fresh = self
+            .loader
+            .cache()
+            .get(key)
+            .is_some_and(|entry| entry.expires > Instant::now() && !entry.was_rejected_before(received));
         !is_fresh && self.pause(key).is_none()
     }
 
@@ -128,25 +132,29 @@ impl TopicDecoder {
     }
 
     async fn look_up(&self, key: Key) {
+        let requested = Instant::now();
         let loaded = in_time(self.load(&key)).await;
-        let entry = match loaded {
-            Ok((schema, bytes)) => {
-                Entry { schema: Ok(Arc::new(schema)), bytes, expires: Instant::now() + SCHEMA_LIFETIME }
+        let (now, mut cache) = (Instant::now(), self.loader.cache());
+        let (schema, bytes, expires) = match (loaded, cache.get(&key)) {
+            (Ok((schema, bytes)), _) => (Ok(Arc::new(schema)), bytes, now + SCHEMA_LIFETIME),
+            // Another reader has a newer result.
+            (Err(error), Some(old)) if old.requested > requested && !error.affects_all_requests() => return,
+            // An unknown id is looked up for each response of a broker, but counts as one failure until it expires.
+            (Err(error), Some(old)) if old.schema.is_err() && old.expires > now && !error.affects_all_requests() => {
+                (Err(error.shortened()), 0, old.expires)
             }
-            Err(error) => {
+            (Err(error), old) => {
                 self.count_failure(&key, &error);
-                match self.loader.cache().get(&key) {
+                match old {
                     // Known schemas stay in use while the registry is down.
-                    Some(old) if old.schema.is_ok() && error.affects_all_requests() => Entry {
-                        expires: Instant::now() + SCHEMA_LIFETIME,
-                        schema: old.schema.clone(),
-                        bytes: old.bytes,
-                    },
-                    _ => Entry { schema: Err(error.shortened()), bytes: 0, expires: Instant::now() + FAILURE_LIFETIME },
+                    Some(old) if old.schema.is_ok() && error.affects_all_requests() => {
+                        (old.schema.clone(), old.bytes, now + SCHEMA_LIFETIME)
+                    }
+                    _ => (Err(error.shortened()), 0, now + FAILURE_LIFETIME),
                 }
             }
         };
-        self.loader.cache().insert(key, entry, self.loader.max_bytes);
+        cache.insert(key, Entry { schema, bytes, expires, requested }, self.loader.max_bytes);
     }
 
     fn count_failure(&self, key: &Key, error: &Error) {
@@ -167,19 +175,30 @@ impl TopicDecoder {
         }
     }
 
-    fn loaded_schema(&self, key: &Key) -> Result<Arc<Schema>, Error> {
-        let cached = self.loader.cache().get(key).map(|entry| (entry.schema.clone(), entry.expires));
+    fn loaded_schema(&self, key: &Key, received: Instant) -> Result<Arc<Schema>, Error> {
+        let cached = self
+            .loader
+            .cache()
+            .get(key)
+            .filter(|entry| !entry.was_rejected_before(received))
+            .map(|entry| (entry.schema.clone(), entry.expires));
         let evicted = || Error::Unavailable("too many schemas are in use at the same time".to_owned());
         match cached {
-            // An id that was unknown may have been registered since then.
+            // The cause may have been repaired since then.
             Some((Err(error), expires)) if expires <= Instant::now() => Err(self.pause(key).unwrap_or(error)),
             Some((schema, _)) => schema,
             None => Err(self.pause(key).unwrap_or_else(evicted)),
         }
     }
 
-    fn decode_frame(&self, key: &Key, frame: &Frame<'_>, budget: &mut Budget) -> Result<Decoded, Error> {
-        let schema = self.loaded_schema(key)?;
+    fn decode_frame(
+        &self,
+        key: &Key,
+        frame: &Frame<'_>,
+        received: Instant,
+        budget: &mut Budget,
+    ) -> Result<Decoded, Error> {
+        let schema = self.loaded_schema(key, received)?;
         let value = schema.decode(&frame.payload(), budget)?;
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let id = if let SchemaId::Number(id) = frame.id { Some(id) } else { None };
@@ -190,12 +209,13 @@ impl TopicDecoder {
 impl Decoder for TopicDecoder {
     fn load_schemas(&self, record: &ConsumedRecord<'_>) -> Option<Lookup> {
         let keys = self.frames(record).into_iter().flatten().map(|(key, _)| key);
-        let keys: Vec<Key> = keys.filter(|key| self.needs_lookup(key)).collect();
+        let received = record.received;
+        let keys: Vec<Key> = keys.filter(|key| self.needs_lookup(key, received)).collect();
         let decoder = (!keys.is_empty()).then(|| self.clone())?;
         Some(Box::pin(async move {
             for key in keys {
                 // An earlier lookup may have loaded the schema, or found the registry down.
-                if decoder.needs_lookup(&key) {
+                if decoder.needs_lookup(&key, received) {
                     decoder.look_up(key).await;
                 }
             }
@@ -207,7 +227,7 @@ impl Decoder for TopicDecoder {
         let decode_both = |budget: &mut Budget| {
             frames.each_ref().map(|frame| {
                 let (key, frame) = frame.as_ref()?;
-                Some(self.decode_frame(key, frame, budget).map_err(|error| DecodeError {
+                Some(self.decode_frame(key, frame, record.received, budget).map_err(|error| DecodeError {
                     reason: format!("schema {}: {}", key.id, error.brief()),
                     is_retriable: error.affects_all_requests(),
                 }))

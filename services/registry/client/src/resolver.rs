@@ -125,6 +125,7 @@ impl Resolver {
         if let Some(result) = self.cached(registry, selector) {
             return result;
         }
+        let requested = Instant::now();
         let found = in_time(self.look_up(registry, selector)).await;
         let (key, mut results) = ((registry.caller.clone(), Arc::clone(selector)), self.results());
         let known = results.get(&key).and_then(|entry| entry.schema.clone().ok());
@@ -137,7 +138,7 @@ impl Resolver {
         };
         let bytes = selector.memory_bytes() + result.as_ref().map_or(0, |schema| schema.bytes);
         let schema = result.clone().map_err(Error::shortened);
-        results.insert(key, Entry { schema, bytes, expires: Instant::now() + lifetime }, self.max_bytes);
+        results.insert(key, Entry { schema, bytes, expires: Instant::now() + lifetime, requested }, self.max_bytes);
         result
     }
 

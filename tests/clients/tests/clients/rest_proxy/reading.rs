@@ -75,6 +75,13 @@ fn a_filter_waits_for_the_registry_and_reports_what_it_cannot_decode() -> Result
     let skipped = stream.expect("skipped")?;
     assert_eq!(json!([skipped["from"], skipped["to"], stream.value()?]), json!([1, 2, r#"{"n":3}"#]));
     assert_eq!(proxy.api.get(&format!("{path}&from=1"))?["skipped"], json!([skipped]));
+
+    // A record that uses an id before its registration does not hide later records.
+    odradek(&bootstrap, "produce t", "\0\0\0\0\x02{\"n\":4}\n")?;
+    stream.expect("skipped")?;
+    assert_eq!(registry.api.register("other", "JSON", r#"{"type":"object"}"#)?, 2);
+    odradek(&bootstrap, "produce t", "\0\0\0\0\x02{\"n\":5}\n")?;
+    assert_eq!(stream.value()?, r#"{"n":5}"#);
     Ok(())
 }
 
