@@ -27,7 +27,7 @@ pub(super) use self::stop_proof::logs_after_restart;
 use super::partition_updates::{self, PartitionUpdates, Restart};
 use super::{ControllerSettings, Decision, cordoning};
 use crate::records::{EndpointRecord, RegisterBrokerRecord};
-use crate::{BrokerCapacity, BrokerImage, Endpoint, Feature, Image};
+use crate::{BrokerCapacity, BrokerImage, Endpoint, Feature, Image, PartitionImage};
 
 /// Registers a broker that started.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -147,13 +147,7 @@ pub(super) fn decide(
             return Decision { records: Vec::new(), reply: Ok(registered.epoch) };
         }
         let is_damaged = newly_damaged(image, command);
-        // The last member of an ISR stays the leader, unless a member of the ELR, which has all committed records, can lead.
-        let is_last = |key| {
-            image.partition(key).is_some_and(|partition| {
-                let is_active = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.is_active());
-                partition.isr == [command.broker_id] && !partition.elr.iter().any(is_active)
-            })
-        };
+        let is_last = |key| image.partition(key).is_some_and(|partition| is_last_leader(image, partition, registered));
         let PartitionUpdates { records, complete } =
             partition_updates::mark_logs_lost(image, settings, command.broker_id, |key| {
                 is_damaged(key) && !is_last(key)
@@ -257,6 +251,20 @@ fn hand_over(
         metadata: command.metadata_at_start,
     };
     partition_updates::after_restart(image, settings, &restart, newly_damaged(image, command))
+}
+
+/// Whether this process of the broker was the last to lead the partition, and no other replica can take over. Its replica
+/// then stays eligible when it goes offline, since the cause may pass.
+fn is_last_leader(image: &Image, partition: &PartitionImage, registered: &BrokerImage) -> bool {
+    if partition.isr == [registered.id] {
+        // A member of the ELR has all committed records.
+        return !partition.elr.iter().any(|id| image.broker(*id).is_some_and(|broker| broker.is_active()));
+    }
+    // A full disk both keeps a log from opening and gets the broker fenced, in either order.
+    let left = partition.last_known_isr.iter().find(|replica| replica.broker == registered.id);
+    partition.isr.is_empty()
+        && partition.elr == [registered.id]
+        && left.is_some_and(|left| left.was_leader && left.left_at.end > registered.registered_at)
 }
 
 /// A test for logs that the command reports as damaged and the image does not know as lost yet.

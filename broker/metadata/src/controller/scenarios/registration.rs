@@ -133,6 +133,17 @@ fn an_offline_replica_of_a_running_broker_loses_its_leadership_unless_it_is_the_
 }
 
 #[test]
+fn the_last_leader_stays_eligible_if_it_is_fenced_before_it_reports_an_offline_replica() {
+    let mut cluster = Cluster::of(2);
+    cluster.topic("t", &[&[1, 2]], &[]);
+    cluster.set(2, BrokerState::Fenced);
+    cluster.set(1, BrokerState::Fenced);
+    cluster.register(&RegisterBroker { damaged_logs: vec![cluster.key("t", 0)], ..start_of(1) }).expect("accepted");
+    cluster.set(1, BrokerState::Unfenced);
+    assert_eq!(cluster.show("t"), "1,2 | 1 @ 2.3 | 1 | ");
+}
+
+#[test]
 fn a_damaged_follower_of_a_running_broker_raises_the_leader_epoch_once() {
     let mut cluster = Cluster::of(3);
     cluster.topic("t", &[&[1, 2, 3]], &[]);
@@ -299,7 +310,10 @@ fn damaged_logs_may_exceed_one_batch() {
     assert_eq!(reply, ControllerReply::BrokerState(Ok(CommandProgress::Incomplete)));
     cluster.set(1, BrokerState::Fenced);
     let damaged_logs = cluster.image.partitions_on(broker_id).map(|(key, ..)| key).collect();
-    let report = RegisterBroker { damaged_logs, ..start_of(1) };
+    // The next process finds the damage during its start.
+    let incarnation = Uuid::from_u128(99);
+    cluster.restart(1, |start| start.incarnation = incarnation);
+    let (report, broker_epoch) = (RegisterBroker { incarnation, damaged_logs, ..start_of(1) }, cluster.epoch(1));
     assert_eq!(cluster.register(&report), Err(RegisterBrokerError::HandingOver));
     assert_eq!(cluster.register(&report), Ok(broker_epoch));
     assert!(cluster.image.partitions_on(broker_id).all(|(.., partition)| partition.lost_logs.contains(&broker_id)));
