@@ -106,10 +106,12 @@ impl World {
                 if !earlier.lost_logs.is_empty() || earlier.replicas.iter().any(|broker| self.is_restored(*broker)) {
                     continue;
                 }
-                // The last leader returns while its successor, which has never led, stays unreachable. No record is given
-                // up, so `check_eligible` demands all committed ones from it.
+                // The last leader returns while its successor, which has never led, stays unreachable. The controller
+                // elects it or a replica with a longer log. No record is given up, so `check_eligible` demands all
+                // committed ones from the new leader.
                 let last_leader = earlier.last_known_isr.iter().rfind(|replica| replica.was_leader);
-                if has_timed_out && last_leader.is_some_and(|replica| replica.broker == leader) {
+                let is_present = |id| id == leader || image.broker(id).is_some_and(|broker| broker.is_active());
+                if has_timed_out && last_leader.is_some_and(|replica| is_present(replica.broker)) {
                     continue;
                 }
                 self.sim.violate(
