@@ -101,6 +101,9 @@ def generate_requests():
         # Three of four requests get the names of existing objects, which must stay.
         if next(numbers) % 4 and case.method.upper() not in ("DELETE", "PATCH"):
             case.path_parameters = {key: names[key] for key in case.path_parameters or {}}
+        # Schemathesis learns names from responses. Once it has changed the registry's topic, status 503 is correct.
+        if case.method.upper() != "GET" and (case.path_parameters or {}).get("topic") == "_schemas":
+            case.path_parameters["topic"] = "payments"
         # Valid numbers that would only make the run long.
         for values in case.query, case.body:
             for key, limit in ("timeout", 2**64), ("waitMs", 2**64), ("partitions_count", 2**16):
