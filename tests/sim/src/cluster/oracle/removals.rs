@@ -51,6 +51,8 @@ pub(in crate::cluster) struct CommittedLog {
     /// The first offset in the active segment, which no pass cleans. A truncation can make a compacted segment active.
     active_start: Offset,
     items: BTreeMap<Offset, Item>,
+    /// The producers whose first marker above the high watermark is a commit. Their coordinators have stored that decision.
+    committing: BTreeSet<ProducerId>,
 }
 
 impl CommittedLog {
@@ -79,10 +81,17 @@ impl CommittedLog {
                 items.insert(offset, item(kind, record.key.unwrap_or_default().to_vec(), number));
             }
         }
+        let mut first_markers = BTreeMap::new();
+        for (_, item) in items.range(high_watermark..) {
+            if let (Kind::Marker { is_commit }, Some(producer)) = (item.kind, item.producer) {
+                first_markers.entry(producer).or_insert(is_commit);
+            }
+        }
+        first_markers.retain(|_, is_commit| *is_commit);
         items.retain(|offset, _| (start..high_watermark).contains(offset));
         let first_active = segments.last().and_then(|segment| Batches::new(segment).next()?.ok());
         let active_start = first_active.map_or(Offset::MAX, |batch| batch.header.base_offset);
-        Self { broker, start, high_watermark, active_start, items }
+        Self { broker, start, high_watermark, active_start, items, committing: first_markers.into_keys().collect() }
     }
 
     /// The tombstones, and the markers without batches, that an earlier pass has covered and that have expired.
@@ -112,6 +121,8 @@ struct History {
     records: BTreeMap<Offset, Item>,
     /// Whether each marker commits.
     markers: BTreeMap<(ProducerId, Offset), bool>,
+    /// The records whose commit marker was seen above a high watermark. After a restart, a replica treats them as stable.
+    decided: BTreeSet<Offset>,
 }
 
 impl History {
@@ -128,6 +139,12 @@ impl History {
                 (Kind::Marker { .. } | Kind::Header, _) => {}
             }
         }
+        for (offset, item) in &log.items {
+            if item.producer.is_some_and(|id| log.committing.contains(&id) && self.marker_after(id, *offset).is_none())
+            {
+                self.decided.insert(*offset);
+            }
+        }
     }
 
     /// The offset of the marker that ends a producer's transaction at this offset, and whether it commits.
@@ -140,8 +157,9 @@ impl History {
     fn visible(&self) -> impl Iterator<Item = (Offset, &Item)> {
         let records = self.records.range(self.start..).map(|(offset, item)| (*offset, item));
         records.filter(|(offset, item)| {
-            item.producer
-                .is_none_or(|producer| self.marker_after(producer, *offset).is_some_and(|(_, commits)| commits))
+            item.producer.is_none_or(|producer| {
+                self.marker_after(producer, *offset).map_or(self.decided.contains(offset), |(_, commits)| commits)
+            })
         })
     }
 
@@ -311,7 +329,14 @@ mod tests {
             let number = Some(record::number(1, offset as u64, u64::from(key), kind == Kind::Tombstone));
             (offset, Item { kind, key: vec![key], producer, delete_horizon_ms: Some(100), number })
         });
-        CommittedLog { broker: 0, start: 0, high_watermark, active_start: 6, items: items.collect() }
+        CommittedLog {
+            broker: 0,
+            start: 0,
+            high_watermark,
+            active_start: 6,
+            items: items.collect(),
+            committing: BTreeSet::new(),
+        }
     }
 
     fn with_all_records() -> Removals {
@@ -330,6 +355,16 @@ mod tests {
         check(&[2, 4, 5], 6).expect_err("the aborted record is committed");
         check(&[4], 6).expect_err("the transaction stays open");
         check(&[5], 6).expect_err("key 2 is missing");
+    }
+
+    #[test]
+    fn a_record_replaces_older_ones_once_its_commit_marker_is_in_the_log() {
+        for committing in [BTreeSet::new(), BTreeSet::from([7])] {
+            let (mut removals, is_allowed) = (Removals::default(), !committing.is_empty());
+            removals.check_log(KEY, &log(&[0], 1)).expect("nothing is removed");
+            assert_eq!(removals.check_log(KEY, &CommittedLog { committing, ..log(&[2], 3) }).is_ok(), is_allowed);
+            removals.check_log(KEY, &log(&[2, 3], 4)).expect_err("the transaction was aborted after all");
+        }
     }
 
     #[test]
