@@ -34,7 +34,7 @@ impl Store {
         Ok(Resolved { schema: schema.clone(), dependencies: search.dependencies })
     }
 
-    /// The subjects that [`Self::resolve`] reads, also if it fails. Those that the schema names come first. As in a
+    /// The subjects that [`Self::resolve`] reads, even if it fails. The direct references come first. As in a
     /// request, a schema without a text stands for the latest version.
     pub fn referenced_subjects(&self, subject: &Subject, schema: &Schema) -> Vec<Subject> {
         let schema = match self.latest(subject) {
