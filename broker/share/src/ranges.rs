@@ -54,13 +54,16 @@ pub(crate) struct Range {
     pub(crate) delivery_count: i16,
     /// Offsets of a delayed range that are known to be finished. Only for counts.
     pub(crate) holes: u32,
+    /// If this is the remainder of a halved range, the size of a half; otherwise 0. It is not stored, so a new leader
+    /// halves the remainder again.
+    pub(crate) half: u16,
 }
 
 const _: () = assert!(size_of::<Range>() <= 48);
 
 impl Range {
     pub(crate) fn new(first: Offset, last: Offset, state: State, delivery_count: i16) -> Self {
-        Self { first, last, state, delivery_count, holes: 0 }
+        Self { first, last, state, delivery_count, holes: 0, half: 0 }
     }
 
     pub(crate) fn finished(first: Offset, last: Offset) -> Self {
@@ -233,6 +236,13 @@ impl Ranges {
             .iter()
             .take_while(move |range| range.first <= last)
             .map(move |range| range.within(first, last))
+    }
+
+    /// Sets [`Range::half`] of the range that begins at `first`.
+    pub(crate) fn set_half(&mut self, first: Offset, records: i64) {
+        if let Ok(index) = self.list.binary_search_by_key(&first, |range| range.first) {
+            self.list[index].half = u16::try_from(records).unwrap_or(u16::MAX);
+        }
     }
 
     /// `changes` are ascending and disjoint, and leave no gap above the end.

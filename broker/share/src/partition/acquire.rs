@@ -28,6 +28,8 @@ struct Acquisition<'a> {
     spare_waiting_ranges: i64,
     largest_timestamp: Timestamp,
     changes: Vec<Range>,
+    /// The first offset of the range that this acquisition halves, and the size of a half.
+    halved: Option<(Offset, i64)>,
 }
 
 impl SharePartition {
@@ -45,13 +47,17 @@ impl SharePartition {
             spare_waiting_ranges: self.spare_waiting_ranges(),
             largest_timestamp: self.largest_timestamp,
             changes: Vec::new(),
+            halved: None,
         };
         for source in self.sources(offer.plan.from, offer.end) {
             if self.ready_at(&source, now) <= now.monotonic && !acquisition.take_source(source, offer) {
                 break;
             }
         }
-        let Acquisition { mut changes, largest_timestamp, .. } = acquisition;
+        let Acquisition { mut changes, largest_timestamp, halved, .. } = acquisition;
+        if let Some((first, records)) = halved {
+            self.ranges.set_half(first, records);
+        }
         // Delayed records that arrive one by one become one run.
         if let (Some(previous), Some(next)) = (self.ranges.all().last(), changes.first_mut())
             && previous.last + 1 == next.first
@@ -76,6 +82,7 @@ impl Acquisition<'_> {
                 return false;
             }
             self.spare_locks = self.spare_locks.min(records);
+            self.halved = (!is_last_attempt).then_some((source.first, records));
         }
         if source.offsets() == 1 && !partition.is_unread(&source) {
             // The result replaces the source.

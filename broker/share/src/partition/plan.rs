@@ -115,12 +115,13 @@ impl SharePartition {
             return Some(1);
         }
         (range.delivery_count >= ((self.config.delivery_count_limit + 1) / 2).clamp(2, MAX_ATTEMPTS_AS_BATCH))
-            .then(|| (range.offsets() + 1) / 2)
+            .then(|| if range.half > 0 { range.offsets().min(range.half.into()) } else { (range.offsets() / 2).max(1) })
     }
 
-    /// False for a first attempt, even if it is the only one: those records are under no suspicion.
+    /// False for the first two attempts, whatever the limit is (`SharePartition.java`). Otherwise a single crash of a worker
+    /// would cost one round trip for each of its records.
     pub(super) fn is_last_attempt(&self, range: &Range) -> bool {
-        range.delivery_count >= (self.config.delivery_count_limit - 1).max(1)
+        range.delivery_count >= (self.config.delivery_count_limit - 1).max(2)
     }
 
     pub(super) fn spare_locks(&self) -> i64 {

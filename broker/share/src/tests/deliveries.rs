@@ -121,7 +121,7 @@ fn a_late_acknowledgement_counts_until_another_worker_receives_the_job() {
 
 #[test]
 fn a_poison_job_takes_no_other_to_the_dead_letters() {
-    for (limit, expected) in [(2, vec![16, 1]), (3, vec![16, 16, 1]), (7, vec![16, 16, 16, 16, 8, 4, 1])] {
+    for (limit, expected) in [(3, vec![16, 16, 1]), (7, vec![16, 16, 16, 16, 8, 4, 1])] {
         let (mut queue, a) = Queue::new(16);
         queue.config.delivery_count_limit = limit;
         let mut sizes = Vec::new();
@@ -135,6 +135,20 @@ fn a_poison_job_takes_no_other_to_the_dead_letters() {
         }
         assert_eq!((sizes, queue.stored.start_offset, queue.stored.dead), (expected, 16, 1));
         assert_eq!(queue.letter_attempts, [[Letter { first: 2, last: 2, delivery_count: limit, is_rejected: false }]]);
+    }
+}
+
+#[test]
+fn each_attempt_halves_a_range_once_and_the_second_one_never_does() {
+    for (limit, attempt, expected) in [(2, 2, vec![16]), (5, 4, vec![8, 8]), (7, 6, vec![4, 4, 4, 4])] {
+        let (mut queue, a) = Queue::new(16);
+        queue.config.delivery_count_limit = limit;
+        let mut sizes = Vec::new();
+        while let [(first, last, count)] = queue.fetch(a, 500)[..] {
+            sizes.extend((count == attempt).then_some(last - first + 1));
+            queue.acknowledge(a, first, last, &[if count == attempt { ACCEPT } else { RELEASE }]).unwrap();
+        }
+        assert_eq!(sizes, expected, "limit {limit}");
     }
 }
 
@@ -155,17 +169,19 @@ fn a_job_can_have_one_attempt_or_a_thousand() {
 #[test]
 fn the_last_attempt_is_alone_in_its_response_and_survives_its_leader() {
     let (mut queue, a) = Queue::new(2);
-    queue.config.delivery_count_limit = 2;
+    queue.config.delivery_count_limit = 3;
+    queue.fetch(a, 9);
+    queue.acknowledge(a, 0, 1, &[RELEASE]).unwrap();
     let mut demand = Demand::new(500, false);
     queue.fetch_for(a, &mut demand);
     queue.acknowledge(a, 0, 0, &[RELEASE]).unwrap();
     assert_eq!(queue.fetch_for(a, &mut demand), []);
     let mut demand = Demand::new(500, false);
-    assert_eq!(queue.fetch_for(a, &mut demand), [(0, 0, 2)]);
+    assert_eq!(queue.fetch_for(a, &mut demand), [(0, 0, 3)]);
     assert!(demand.is_met());
     queue.acknowledge(a, 1, 1, &[ACCEPT]).unwrap();
     queue.writer.leader_epoch += 1;
-    assert_eq!(queue.fetch(a, 9), [(0, 0, 2)]);
+    assert_eq!(queue.fetch(a, 9), [(0, 0, 3)]);
 }
 
 #[test]
