@@ -250,6 +250,14 @@ impl Replica {
         self.lock().view(requested_epoch)
     }
 
+    /// Like [`Self::view`], but a follower also returns its view.
+    ///
+    /// # Errors
+    /// Fails if this replica is closed, is neither leader nor follower, or is not in the requested leader epoch.
+    pub fn replica_view(&self, requested_epoch: Option<LeaderEpoch>) -> Result<PartitionView, LeadershipError> {
+        self.lock().replica_view(requested_epoch)
+    }
+
     /// The end offset of an epoch (`LeaderEpochFileCache`).
     ///
     /// # Errors

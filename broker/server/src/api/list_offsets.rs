@@ -31,6 +31,18 @@ use crate::request::{HandlerOutcome, RequestContext};
 const LONGEST_WAIT: Duration = Duration::from_secs(20);
 /// After this time, and at least one lookup, it is the turn of the next client.
 const TURN: Duration = Duration::from_millis(20);
+/// The replica id of tools that inspect one replica (`ListOffsetsRequest.DEBUGGING_REPLICA_ID`).
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
+/// The kind of client that sent a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sender {
+    Consumer,
+    /// Gets the log end offset as the latest offset.
+    Follower,
+    /// Gets the log end offset too, and may ask any replica.
+    DebuggingTool,
+}
 
 /// A request whose partitions are resolved to replicas.
 struct ResolvedRequest {
@@ -49,8 +61,7 @@ struct Lookup {
 struct Target {
     replica: Arc<Replica>,
     spec: OffsetSpec,
-    /// Whether a follower sent the request. Followers see offsets above the high watermark.
-    is_follower: bool,
+    sender: Sender,
     current_epoch: Option<LeaderEpoch>,
 }
 
@@ -71,8 +82,12 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: ListOffsetsRequest,
 ) -> HandlerOutcome<ListOffsetsResponse> {
-    let is_follower = context.connection.auth.follower(request.replica_id).is_some();
-    let mut resolved = resolve(broker, context.version, &request, is_follower);
+    let sender = match context.connection.auth.follower(request.replica_id) {
+        Some(_) => Sender::Follower,
+        None if request.replica_id == DEBUGGING_REPLICA_ID => Sender::DebuggingTool,
+        None => Sender::Consumer,
+    };
+    let mut resolved = resolve(broker, context.version, &request, sender);
     let may_block = |lookup: &Lookup| {
         let target = lookup.target.as_ref();
         target.is_ok_and(|target| matches!(target.spec, OffsetSpec::AtTime(_) | OffsetSpec::MaxTimestamp))
@@ -97,7 +112,7 @@ pub(crate) fn handle(
     })
 }
 
-fn resolve(broker: &Broker, version: i16, request: &ListOffsetsRequest, is_follower: bool) -> ResolvedRequest {
+fn resolve(broker: &Broker, version: i16, request: &ListOffsetsRequest, sender: Sender) -> ResolvedRequest {
     let mut seen = HashSet::new();
     let mut duplicates = HashSet::new();
     for topic in &request.topics {
@@ -117,7 +132,7 @@ fn resolve(broker: &Broker, version: i16, request: &ListOffsetsRequest, is_follo
                 spec(partition, version).and_then(|spec| {
                     let replica = replica_of(replicas.as_deref(), partition.partition_index)?;
                     let current_epoch = Some(partition.current_leader_epoch).filter(|epoch| *epoch >= 0);
-                    Ok(Target { replica: Arc::clone(replica), spec, is_follower, current_epoch })
+                    Ok(Target { replica: Arc::clone(replica), spec, sender, current_epoch })
                 })
             };
             Lookup { index: partition.partition_index, target, found: None }
@@ -177,8 +192,12 @@ fn find_offset(
     version: i16,
     isolation: Isolation,
 ) -> ListOffsetsPartitionResponse {
-    let listed = match target.replica.view(target.current_epoch) {
-        Ok(view) if target.is_follower && target.spec == OffsetSpec::Latest => {
+    let view = match target.sender {
+        Sender::Consumer | Sender::Follower => target.replica.view(target.current_epoch),
+        Sender::DebuggingTool => target.replica.replica_view(target.current_epoch),
+    };
+    let listed = match view {
+        Ok(view) if target.sender != Sender::Consumer && target.spec == OffsetSpec::Latest => {
             Ok(ListedOffset { timestamp: -1, offset: view.log_end_offset(), leader_epoch: Some(view.leader_epoch()) })
         }
         Ok(view) => view.list_offset(target.spec, isolation),

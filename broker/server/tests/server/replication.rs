@@ -410,6 +410,14 @@ async fn other_clients_with_the_replica_id_of_a_follower_are_consumers() {
     let latest = answered::<ListOffsetsRequest>(start(&broker, &request, ListOffsetsRequest::MAX_VERSION)).await;
     let latest = &latest.topics[0].partitions[0];
     assert_eq!((latest.error_code, latest.offset), (0, 1), "the high watermark, not the log end offset");
+    // Only the replica id for debugging reveals the log end offset, and is answered by a follower.
+    for (replica_id, id, expected) in [(-2, 0, (0, 2)), (-2, 1, (0, cluster.log_end(1).unwrap())), (-1, 1, (6, -1))] {
+        let request = ListOffsetsRequest { replica_id, ..request.clone() };
+        let started = start(&cluster.broker(id), &request, ListOffsetsRequest::MAX_VERSION);
+        let listed = answered::<ListOffsetsRequest>(started).await;
+        let listed = &listed.topics[0].partitions[0];
+        assert_eq!((listed.error_code, listed.offset), expected, "replica id {replica_id} at broker {id}");
+    }
     cluster.stop().await;
 }
 
