@@ -128,6 +128,9 @@ fn respond(
             }
         }
     }
+    if version == 0 {
+        remove_unlisted_replicas(&mut response);
+    }
     if version < 12 {
         // The name is nullable from version 12 on.
         for topic in &mut response.topics {
@@ -144,6 +147,19 @@ fn respond(
         response.cluster_authorized_operations = cluster_operations(access);
     }
     response
+}
+
+/// Clients of version 0 expect to find each replica among the brokers of the response (`KRaftMetadataCache`).
+fn remove_unlisted_replicas(response: &mut MetadataResponse) {
+    let listed: HashSet<i32> = response.brokers.iter().map(|broker| broker.node_id).collect();
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        let replicas = partition.replica_nodes.len();
+        partition.replica_nodes.retain(|id| listed.contains(id));
+        partition.isr_nodes.retain(|id| listed.contains(id));
+        if partition.error_code == 0 && partition.replica_nodes.len() < replicas {
+            partition.error_code = ErrorCode::ReplicaNotAvailable.code();
+        }
+    }
 }
 
 /// The operations on the cluster that the client is allowed; none if it may not describe the cluster.

@@ -11,8 +11,8 @@ use odradek_server::broker::Broker;
 use odradek_wire::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, CreatePartitionsAssignment, CreatePartitionsRequest,
     CreatePartitionsTopic, ElectLeadersRequest, ElectLeadersResponse, FeatureUpdateKey, IncrementalAlterConfigsRequest,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, ReassignablePartition, ReassignableTopic,
-    TopicPartitions, UnregisterBrokerRequest, UpdateFeaturesRequest,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, MetadataRequest, ReassignablePartition,
+    ReassignableTopic, TopicPartitions, UnregisterBrokerRequest, UpdateFeaturesRequest,
 };
 
 use crate::settings::{SET, TOPIC, changes};
@@ -77,6 +77,18 @@ async fn create_partitions_adds_partitions_or_returns_an_error() {
     assert_eq!(create_partitions(&cluster, twice, false).await, one("t", 42));
     assert_eq!(create_partitions(&cluster, vec![new_partitions("t", 20_000, None)], false).await, one("t", 44));
     assert_eq!(count(), 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_0_of_metadata_omits_the_replicas_of_fenced_brokers() {
+    let cluster = Cluster::new(2);
+    cluster.topic("t", &[&[0, 1]]).await;
+    cluster.set(1, BrokerState::Fenced);
+    for (version, topics, expected) in [(0, Some(Vec::new()), (9, 1)), (1, None, (0, 2))] {
+        let response = cluster.ask(&MetadataRequest { topics, ..MetadataRequest::default() }, version).await;
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!((partition.error_code, partition.replica_nodes.len()), expected, "version {version}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
