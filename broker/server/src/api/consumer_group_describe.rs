@@ -69,7 +69,7 @@ fn describe_member<'a>(
         client_id: member.client_id.into(),
         client_host: member.client_host.into(),
         subscribed_topic_names: member.topic_names.iter().filter_map(|name| topics.allowed_name(name)).collect(),
-        subscribed_topic_regex: member.topic_regex.map(Into::into),
+        subscribed_topic_regex: Some(member.topic_regex.unwrap_or_default().into()),
         assignment: topics.assignment(&member.assignment)?,
         target_assignment: topics.assignment(&member.target)?,
         member_type: if member.is_classic { MemberType::Classic } else { MemberType::Consumer }.into(),

@@ -118,7 +118,9 @@ pub(super) fn describe_groups<G: Field>(
             // The Java client requests the group again, without those that were answered.
             Err(Failure::new(ErrorCode::CoordinatorLoadInProgress, Text::from_static(ASK_FOR_FEWER)))
         } else {
-            enabled.clone().and_then(|()| describe(id))
+            enabled
+                .clone()
+                .and_then(|()| if id.is_empty() { Err(ErrorCode::InvalidGroupId.into()) } else { describe(id) })
         };
         let described = described.unwrap_or_else(|failure| failed(id.clone(), failure));
         space.take(&described);

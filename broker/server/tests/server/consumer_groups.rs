@@ -198,6 +198,8 @@ async fn heartbeats_obey_the_settings_of_the_broker_and_the_group() {
     let without_id = ConsumerGroupHeartbeatRequest { member_id: "".into(), ..join(&["open"]) };
     let joined = cluster.ask(&without_id, 0).await;
     assert_eq!((joined.heartbeat_interval_ms, joined.member_id.unwrap().is_empty()), (77, false));
+    assert_eq!(describe(&cluster, "ANONYMOUS", "g").await.members[0].subscribed_topic_regex.as_deref(), Some(""));
+    assert_eq!(describe(&cluster, "ANONYMOUS", "").await.error_code, 24);
 
     for (request, code) in [
         (without_id, 42),
