@@ -127,7 +127,7 @@ fn add_partitions(
     let assignments = match &request.assignments {
         Some(assignments) => check_assignments(image, assignments, more, replication_factor)?,
         None => placer.place(more, replication_factor).map_err(|error| {
-            CreatePartitionsError::InvalidReplicationFactor(placement_message(replication_factor, error))
+            CreatePartitionsError::InvalidReplicationFactor(placement_message(image, replication_factor, error))
         })?,
     };
     let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
@@ -186,9 +186,14 @@ pub(super) fn first_record(image: &Image, topic_id: &Bytes, index: i32, replicas
     Some(record.into())
 }
 
-/// Kafka's message for a placement error.
-pub(super) fn placement_message(replication_factor: usize, error: PlacementError) -> String {
+/// Kafka's message for a placement error, unless that would count cordoned or stopping brokers as unregistered.
+pub(super) fn placement_message(image: &Image, replication_factor: usize, error: PlacementError) -> String {
+    let registered = image.brokers().count();
     let reason = match error {
+        PlacementError::TooFewBrokers(available) if available < registered => format!(
+            "The target replication factor of {replication_factor} cannot be reached because only {available} of \
+             {registered} broker(s) accept new replicas. The others are cordoned or shutting down."
+        ),
         PlacementError::TooFewBrokers(available) => format!(
             "The target replication factor of {replication_factor} cannot be reached because only {available} \
              broker(s) are registered."

@@ -307,16 +307,18 @@ impl Request<'_> {
             return Placer::new(brokers, self.placement_seed)
                 .with_capacity(|broker| self.headroom.free_replicas(broker))
                 .place(partitions as usize, factor)
-                .map_err(|error| CreateTopicError::InvalidReplicationFactor(placement_message(factor, error)));
+                .map_err(|error| {
+                    CreateTopicError::InvalidReplicationFactor(placement_message(self.image, factor, error))
+                });
         }
         let factor = match (topic.replication_factor, self.settings.default_replication_factor) {
             (-1, Some(default)) => default,
             (-1, None) => default_replication_factor(self.image),
             (given, _) => given,
         };
-        self.placer
-            .place(partitions as usize, factor as usize)
-            .map_err(|error| CreateTopicError::InvalidReplicationFactor(placement_message(factor as usize, error)))
+        self.placer.place(partitions as usize, factor as usize).map_err(|error| {
+            CreateTopicError::InvalidReplicationFactor(placement_message(self.image, factor as usize, error))
+        })
     }
 
     fn check_assignments(&self, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {

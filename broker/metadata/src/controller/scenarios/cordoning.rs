@@ -35,6 +35,7 @@ fn a_cordoned_broker_gets_no_new_replicas() {
     assert_eq!(cluster.image.replica_count(BrokerId(1)), 0);
     let error = cluster.create("too-many", 3, &[]).expect_err("only two are left");
     assert!(matches!(error, CreateTopicError::InvalidReplicationFactor(_)));
+    assert!(error.to_string().contains("only 2 of 3 broker(s) accept new replicas"), "{error}");
     let error = cluster.create("by-hand", -1, &[1]).expect_err("cordoned");
     assert!(matches!(error, CreateTopicError::InvalidAssignment(_)) && error.to_string().contains("cordoned"));
     cluster.cordon(1, None).expect("accepted");
