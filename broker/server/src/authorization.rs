@@ -131,6 +131,12 @@ impl Access {
         name.is_none_or(|name| self.is_visible(Operation::Describe, ResourceType::Topic, name))
     }
 
+    /// Whether no topic has this name, and ACLs allow the client to know that. An empty name stands for a topic id.
+    pub(crate) fn may_see_topic_missing(&self, name: &str) -> bool {
+        let is_missing = !name.is_empty() && self.0.as_ref().is_some_and(|client| client.image.topic(name).is_none());
+        is_missing && self.is_visible(Operation::Describe, ResourceType::Topic, name)
+    }
+
     /// The name of a topic, if it exists.
     pub(crate) fn topic_name(&self, id: Uuid) -> Option<&str> {
         let topic = self.0.as_ref()?.image.topic_by_id(TopicId(id))?;

@@ -22,9 +22,14 @@ impl Authorize for DeleteTopicsRequest {
             return Authorization::Granted;
         }
         let refused = |name: Option<Text>, topic_id| {
-            let code = access.topic_refusal(name.as_deref().unwrap_or_default(), topic_id);
-            let is_unknown = code == ErrorCode::UnknownTopicId;
-            let message = if is_unknown { "no topic has this id" } else { "Topic authorization failed." };
+            let text = name.as_deref().unwrap_or_default();
+            let (code, message) = match access.topic_refusal(text, topic_id) {
+                ErrorCode::UnknownTopicId => (ErrorCode::UnknownTopicId, "no topic has this id"),
+                _ if access.may_see_topic_missing(text) => {
+                    (ErrorCode::UnknownTopicOrPartition, "no topic has this name")
+                }
+                code => (code, "Topic authorization failed."),
+            };
             DeletableTopicResult { name, topic_id, error_code: code.code(), error_message: Some(message.into()) }
         };
         if version < 6 {

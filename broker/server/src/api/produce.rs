@@ -40,7 +40,7 @@ const PARTITION_WORK_BYTES: u64 = 4 * 1024;
 const ADMIN_CLIENT: &str = "__admin_client";
 
 impl Authorize for ProduceRequest {
-    fn authorize(&mut self, access: &Access, _version: i16) -> Authorization<ProduceResponse> {
+    fn authorize(&mut self, access: &Access, version: i16) -> Authorization<ProduceResponse> {
         let may_write = |id: &Text| access.allows(Operation::Write, ResourceType::TransactionalId, id);
         if has_transactional_records(self) && !self.transactional_id.as_ref().is_some_and(may_write) {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
@@ -49,10 +49,22 @@ impl Authorize for ProduceRequest {
             }
             return Authorization::all_or(false, || refuse_all(std::mem::take(&mut self.topic_data), code));
         }
-        let is_allowed = |topic: &TopicProduceData| access.topic_by_id(Operation::Write, &topic.name, topic.topic_id);
+        // Before version 13 there are no topic ids, so an empty name is checked like any other.
+        let has_ids = version >= 13;
+        let is_allowed = |topic: &TopicProduceData| {
+            if has_ids {
+                access.topic_by_id(Operation::Write, &topic.name, topic.topic_id)
+            } else {
+                access.topic(Operation::Write, &topic.name)
+            }
+        };
         let refused = refuse(&mut self.topic_data, is_allowed, |topic| {
             record_denied(access, &topic);
-            let code = access.topic_refusal(&topic.name, topic.topic_id);
+            let code = if has_ids {
+                access.topic_refusal(&topic.name, topic.topic_id)
+            } else {
+                ErrorCode::TopicAuthorizationFailed
+            };
             let indexes = topic.partition_data.iter().map(|partition| partition.index);
             let partitions = indexes.map(|index| failed(index, code, None));
             TopicProduceResponse {

@@ -121,6 +121,16 @@ async fn topics_are_deleted_by_id_only_if_the_broker_knows_whose_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_denied_deletion_reports_a_missing_topic_to_clients_that_may_describe_it() {
+    let cluster = cluster().await;
+    let topics = vec![DeleteTopicState { name: Some("open".into()), topic_id: uuid::Uuid::nil() }];
+    let request = DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() };
+    for (user, code) in [("alice", 29), ("ANONYMOUS", 0), ("alice", 3), ("bob", 29)] {
+        assert_eq!(ask_as(&cluster, user, request.clone()).await.responses[0].error_code, code, "{user}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn lists_show_only_what_the_client_may_see() {
     let cluster = cluster().await;
     let names = |topics: &[odradek_wire::messages::MetadataResponseTopic]| {
@@ -189,6 +199,7 @@ async fn a_batch_that_is_refused_before_its_partition_is_not_overtaken() {
     assert_eq!(send("alice", "open", 1, 0, true).await, ErrorCode::CorruptMessage.code());
     assert_eq!(send("ANONYMOUS", "new", 2, 0, false).await, ErrorCode::UnknownTopicOrPartition.code());
     cluster.topic("new", &[&[0]]).await;
+    assert_eq!(send("bob", "", 5, 0, false).await, ErrorCode::TopicAuthorizationFailed.code());
     assert_eq!(send("bob", "open", 3, 0, false).await, ErrorCode::TopicAuthorizationFailed.code());
     assert_eq!(send("bob", "open", 4, 0, false).await, ErrorCode::TopicAuthorizationFailed.code());
     assert_eq!(send("alice", "open", 4, 9, false).await, 0, "a refusal concerns only its own principal");
