@@ -89,6 +89,12 @@ async fn refused_clients_learn_no_reason_and_wait_for_it() {
     assert!(begun.elapsed() >= REFUSAL_DELAY);
     assert!(choose(&mut connection, "PLAIN").await.is_err(), "the connection is closed");
 
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(&frame_of(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1)).await.unwrap();
+    assert_eq!(response_to::<SaslHandshakeRequest>(&mut stream, 1).await.error_code, 0);
+    stream.write_all(&frame_of(&ApiVersionsRequest::default(), 0)).await.unwrap();
+    assert_eq!(response_to::<ApiVersionsRequest>(&mut stream, 0).await.error_code, ErrorCode::IllegalSaslState.code());
+
     let mut messages = Vec::new();
     for (user, password) in [("alice", "wrong"), ("nobody", "secret")] {
         let mut connection = connect(address).await;

@@ -13,7 +13,7 @@ use odradek_net::sasl_session::{SaslSession, SaslState};
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, StartedRequest};
 use odradek_security::sasl::{SaslExchange, SaslMechanism, SaslStep, ScramMechanism};
 use odradek_wire::messages::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use odradek_wire::{ApiKey, ErrorCode, Message, RequestHeader};
 use tokio::time::{Instant, sleep_until};
@@ -65,9 +65,13 @@ pub(super) fn start(
             let is_removed = !has_credential(&dispatcher.broker().image(), *mechanism, &connection.principal().name);
             is_removed.then(|| close(CloseReason::UserRemoved))
         }
-        SaslState::Exchange { .. } if key == Some(ApiKey::SaslHandshake) => {
+        SaslState::Exchange { .. } if matches!(key, Some(ApiKey::SaslHandshake | ApiKey::ApiVersions)) => {
             drop(state);
             Some(match dispatcher.parse(frame.clone(), connection) {
+                Ok(request) if key == Some(ApiKey::ApiVersions) => {
+                    let error_code = ErrorCode::IllegalSaslState.code();
+                    refuse(dispatcher, &request.header, ApiVersionsResponse { error_code, ..Default::default() })
+                }
                 Ok(request) => refuse(dispatcher, &request.header, illegal_handshake()),
                 Err(outcome) => StartedRequest::Complete(outcome),
             })
