@@ -13,7 +13,7 @@ use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
 
 /// Kafka's features that follow from the feature level, with their levels in Kafka.
-const KAFKA_FEATURES: [(Feature, &str, i16); 4] = [
+pub(super) const KAFKA_FEATURES: [(Feature, &str, i16); 4] = [
     // Each transaction has its own producer epoch. Java clients start to use that at their next transaction (KIP-890).
     (Feature::Transactions, "transaction.version", 2),
     (Feature::ConsumerGroups, "group.version", 1),

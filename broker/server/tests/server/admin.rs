@@ -107,6 +107,9 @@ async fn the_feature_level_is_a_feature_that_cannot_be_lowered() {
         assert_eq!(update("odradek.level", LEVEL).await, 0);
         assert_eq!((update("odradek.level", 2).await, update("odradek.level", LEVEL + 1).await), (96, 96));
         assert_eq!(update("metadata.version", 2).await, 95);
+        for (feature, level) in [("share.version", 2), ("eligible.leader.replicas.version", 1)] {
+            assert_eq!((update(feature, level).await, update(feature, 0).await), (0, 95), "{feature}");
+        }
     }
     let request = ApiVersionsRequest {
         client_software_name: "test".into(),
