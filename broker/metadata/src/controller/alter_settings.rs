@@ -254,6 +254,10 @@ fn alter_broker(
     let mut records: Vec<Record> = Vec::new();
     let mut new_settings = image.broker_settings(of).cloned().unwrap_or_default();
     for (name, operation) in changes {
+        // As in Kafka, deleting a setting that is not set succeeds, whatever its name is.
+        if *operation == SettingOperation::Delete && !new_settings.contains_key(name) {
+            continue;
+        }
         let refuse = |reason: String| Err(AlterSettingsError::InvalidChange(reason));
         let kind = kind_in_scope(name, of).map_err(AlterSettingsError::InvalidChange)?;
         let present = new_settings.get(name).cloned();

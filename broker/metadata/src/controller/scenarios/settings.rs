@@ -88,6 +88,7 @@ fn throttles_are_topic_lists_and_broker_rates() {
     let absent = "replica.alter.log.dirs.io.max.bytes.per.second";
     assert_eq!(alter(&mut cluster, vec![changes(one.clone(), &[(absent, SettingOperation::Delete)])]), [Ok(())]);
     assert_eq!(alter(&mut cluster, vec![changes(one.clone(), &[(absent, set("1"))])]), [Ok(())], "without effect");
+    assert_eq!(alter(&mut cluster, vec![changes(one.clone(), &[("unknown", SettingOperation::Delete)])]), [Ok(())]);
 
     // All other settings are deleted.
     let replaced = ResourceChanges { replace_all: true, ..changes(one, &[(rate, set("7"))]) };
