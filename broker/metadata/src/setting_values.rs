@@ -138,9 +138,6 @@ impl<'a> BrokerLayers<'a> {
     pub fn group_setting(&self, setting: &GroupSetting, own: Option<&String>) -> SettingValue {
         let broker = &setting.default;
         let mut value = self.broker_setting(broker.name, broker.kind, &[(broker.name, Some(broker.default))]);
-        if setting.broker_default().is_none() {
-            value.synonyms.clear();
-        }
         if let Some(own) = own {
             value.value = Some(own.clone());
             value.synonyms.insert(0, Synonym { name: setting.name, value: own.clone(), source: Source::Group });

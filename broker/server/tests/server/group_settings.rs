@@ -34,6 +34,8 @@ async fn a_setting_of_a_group_overrides_that_of_the_broker() {
     assert_eq!(alter_one(&cluster, set("g", SESSION, " 055000")).await.0, 0);
     assert_eq!(session("g").await, "55000 from 8 of [8, 4, 5]");
     assert_eq!(session("other").await, "50000 from 4 of [4, 5]");
+    let without_broker_setting = described(&cluster, GROUP, "g", "share.auto.offset.reset").await.unwrap();
+    assert_eq!(without_broker_setting.synonyms[0].source, 5);
     assert_eq!(listed().await, ["g"]);
     assert!(cluster.image().size() > size);
 
