@@ -58,8 +58,14 @@ pub(crate) fn validate_heartbeat(request: &ConsumerHeartbeat, settings: &Consume
     validate_topic_names(request.topic_names.as_deref().unwrap_or_default())?;
     request.check_regex_length()?;
     let assignors = || settings.assignors.iter().map(|assignor| assignor.name());
-    if request.assignor.as_deref().is_some_and(|wanted| assignors().all(|name| name != wanted)) {
-        let message = format!("Set group.remote.assignor to one of: {}.", assignors().collect::<Vec<_>>().join(", "));
+    if let Some(wanted) = request.assignor.as_deref()
+        && assignors().all(|name| name != wanted)
+    {
+        let message = format!(
+            "ServerAssignor {wanted:.100} is not supported. Supported assignors: {}. Set group.remote.assignor to one \
+             of them.",
+            assignors().collect::<Vec<_>>().join(", ")
+        );
         return Err(Refusal::new(GroupError::UnsupportedAssignor, message));
     }
     Ok(())

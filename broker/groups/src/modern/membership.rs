@@ -32,6 +32,9 @@ pub(crate) enum Admission {
 impl Sender<'_> {
     pub(crate) fn validate(&self) -> Result<(), Refusal> {
         let invalid = |message: &str| Err(Refusal::new(GroupError::InvalidRequest, message));
+        if self.group_id.is_empty() {
+            return invalid("GroupId can't be empty.");
+        }
         let ids = [
             ("member", Some(self.member_id), MAX_ID_BYTES),
             ("group", Some(self.group_id), MAX_KEY_TEXT),
@@ -71,7 +74,14 @@ impl<K: GroupKind> Draft<'_, '_, K> {
         let (id, epoch) = (sender.member_id, sender.member_epoch);
         if epoch == ConsumerHeartbeat::JOIN_EPOCH {
             return Ok(Admission::Stays { replaced: self.replaced_member(sender)? });
-        } else if self.find_member(id, sender.instance_id.map(Arc::as_ref))?.is_classic() {
+        }
+        let member = self.find_member(id, sender.instance_id.map(Arc::as_ref)).map_err(|error| match error {
+            GroupError::UnknownMemberId => {
+                Refusal::new(error, format!("Member {id} is not a member of group {}.", sender.group_id))
+            }
+            _ => error.into(),
+        })?;
+        if member.is_classic() {
             return Err(GroupError::UnknownMemberId.into());
         } else if epoch < 0 {
             if self.leave(id, epoch) {

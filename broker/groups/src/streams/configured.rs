@@ -145,9 +145,17 @@ impl ConfiguredTopology {
         if let Some((name, size)) = first
             && let Some((other, other_size)) = fixed.find(|(_, other)| *other != size)
         {
-            let detail = format!(
-                "Topics {name} and {other} need the same number of partitions, but have {size} and {other_size}."
-            );
+            let detail = if subtopology.source_topics.contains(name) && !subtopology.source_topics.contains(other) {
+                // Kafka Streams reports this case with the same first sentence under the classic protocol.
+                format!(
+                    "Number of partitions [{other_size}] of repartition topic [{other}] doesn't match number of \
+                     partitions [{size}] of the source topic. That source topic is {name}."
+                )
+            } else {
+                format!(
+                    "Topics {name} and {other} need the same number of partitions, but have {size} and {other_size}."
+                )
+            };
             return Err(Status::new(StatusCode::IncorrectlyPartitionedTopics, detail));
         }
         if let Some(size) = first.map(|(_, size)| size).or(internal.clone().map(|topic| self.sizes[&topic.name]).max())

@@ -359,14 +359,20 @@ fn group_value(name: &str, value: &str) -> Result<String, String> {
         let known: Vec<_> = GROUP_SETTINGS.iter().map(|setting| setting.name).collect();
         return Err(format!("unknown group setting \"{name:.100}\"; supported: {}", known.join(", ")));
     };
-    setting.kind().normalize(value).map_err(|allowed| format!("{name} {allowed}"))
+    setting.kind().normalize(value).map_err(|allowed| match name {
+        "streams.assignor.name" => format!("'{value:.100}' is not a registered task assignor: {name} {allowed}"),
+        _ => format!("{name} {allowed}"),
+    })
 }
 
 /// The type of a broker setting, or why it cannot be changed in this scope.
 fn kind_in_scope(name: &str, of: BrokerSettingsScope) -> Result<SettingKind, String> {
     let unknown = || {
         let name: String = name.chars().take(100).collect();
-        format!("broker setting {name:?} does not exist, or cannot be changed without a restart")
+        format!(
+            "Cannot update these configs dynamically: [{name}]. The setting does not exist, or cannot be changed \
+             without a restart."
+        )
     };
     if of == BrokerSettingsScope::Operator {
         return operator_setting(name).or((name == LOG_LEVEL).then_some(SettingKind::Text)).ok_or_else(unknown);

@@ -155,7 +155,11 @@ fn check_assignments(
 ) -> Result<Vec<Vec<BrokerId>>, CreatePartitionsError> {
     let refuse = CreatePartitionsError::InvalidAssignment;
     if assignments.len() != more {
-        return Err(refuse(format!("{more} partitions are to be added, {} assignments are given", assignments.len())));
+        let given = assignments.len();
+        let only = if given < more { "only " } else { "" };
+        return Err(refuse(format!(
+            "Attempted to add {more} additional partition(s), but {only}{given} assignment(s) were specified."
+        )));
     }
     let check = |replicas: &Vec<i32>| {
         if replicas.len() != replication_factor {

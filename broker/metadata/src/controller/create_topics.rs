@@ -72,7 +72,7 @@ pub struct CreatedTopic {
 #[derive(PartialEq, Eq, Debug, Error)]
 pub enum CreateTopicError {
     /// `TOPIC_ALREADY_EXISTS`.
-    #[error("topic {0:?} already exists")]
+    #[error("Topic '{0}' already exists.")]
     AlreadyExists(String),
     /// `INVALID_TOPIC_EXCEPTION`.
     #[error("{0}")]
@@ -192,7 +192,7 @@ struct Request<'a> {
 impl Request<'_> {
     fn create(&mut self, topic: &NewTopic) -> Result<(CreatedTopic, Vec<Record>), CreateTopicError> {
         if topic.name == METADATA_TOPIC {
-            let reason = format!("creation of the internal topic {METADATA_TOPIC} is prohibited");
+            let reason = format!("Creation of internal topic {METADATA_TOPIC} is prohibited.");
             return Err(CreateTopicError::InvalidRequest(reason));
         }
         let name = TopicName::new(&topic.name)?;

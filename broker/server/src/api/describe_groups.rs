@@ -96,8 +96,8 @@ fn failed(broker: &Broker, version: i16, id: &str, error: GroupError) -> Describ
         return dead;
     }
     let message = match broker.groups.coordinators.group_type(id) {
-        Some(other) => format!("group {id} is a {} group", other.name()),
-        None => format!("group {id} not found"),
+        Some(other) => format!("Group {id} is a {} group.", other.name()),
+        None => format!("Group {id} not found."),
     };
     DescribedGroup { error_code: group_code(Some(error)), error_message: Some(message.into()), ..dead }
 }

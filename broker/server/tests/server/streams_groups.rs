@@ -140,7 +140,7 @@ async fn a_group_gets_its_topics_and_is_described_and_listed() {
     let list = ListGroupsRequest { states_filter: Vec::new(), types_filter: vec!["Streams".into()] };
     assert_eq!(cluster.ask(&list, 5).await.groups[0].protocol_type, "streams");
     let classic = DescribeGroupsRequest { groups: vec!["g".into()], include_authorized_operations: false };
-    assert_eq!(cluster.ask(&classic, 6).await.groups[0].error_message.as_deref(), Some("group g is a streams group"));
+    assert_eq!(cluster.ask(&classic, 6).await.groups[0].error_message.as_deref(), Some("Group g is a streams group."));
 }
 
 #[tokio::test(flavor = "multi_thread")]

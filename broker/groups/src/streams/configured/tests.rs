@@ -65,7 +65,11 @@ fn internal_topics_get_their_sizes_from_the_inputs() {
         ("6 >_2, _2", "Internal topic _2 has 2 partitions, but needs 6. Reset the application."),
         (&format!("2{}", " =".repeat(4_001)), "A topology can have at most 4000 topics and 2097152 bytes."),
         ("2 3 +2 +c", "c:3"),
-        ("2 >r, 3 r:4 =", "Topics 3 and r need the same number of partitions, but have 3 and 4."),
+        (
+            "2 >r, 3 r:4 =",
+            "Number of partitions [4] of repartition topic [r] doesn't match number of partitions [3] of the source \
+             topic. That source topic is 3.",
+        ),
         ("2 +3", "Internal topic 3 has 3 partitions, but needs 2. Reset the application."),
         ("1a 1b 1c 1d 1e", "Source topics 1a, 1b, 1c and 2 more are missing."),
         ("s >r, r >s", "Subtopology 0 reads only from a cycle of repartition topics."),
