@@ -15,6 +15,10 @@ Examples:
   List the brokers of the running `odradek dev`:
     odradek dev broker list
 
+  Shut a broker down cleanly and start it again, as in a rolling restart:
+    odradek dev broker stop 0
+    odradek dev broker restart 0
+
   Kill a broker like kill -9, and restart it:
     odradek dev broker kill 1
     odradek dev broker restart 1
@@ -28,7 +32,7 @@ Examples:
 
 If several `odradek dev` are running, choose one with --control. The JSON ready line has the path.";
 
-/// List, kill, pause and restart the brokers of a running `odradek dev`.
+/// List, stop, kill, pause and restart the brokers of a running `odradek dev`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -46,6 +50,11 @@ pub(crate) struct Arguments {
 enum Command {
     /// List the brokers with rack, state, address, active controller and number of partition leaders.
     List,
+    /// Shut a broker down cleanly, like SIGTERM, and wait until it has stopped. Other brokers take over first.
+    Stop {
+        /// Broker id.
+        id: i32,
+    },
     /// Kill a broker, like kill -9.
     Kill {
         /// Broker id.
@@ -71,6 +80,7 @@ enum Command {
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let request = match arguments.command {
         Command::List => Request::List {},
+        Command::Stop { id } => Request::Stop { broker: id },
         Command::Kill { id } => Request::Kill { broker: id },
         Command::Pause { id } => Request::Pause { broker: id },
         Command::Resume { id } => Request::Resume { broker: id },

@@ -17,6 +17,9 @@ use super::security::User;
 /// How long a restart waits until the broker is ready. Recovery after a kill takes seconds, and a controller may
 /// have to be elected first. After the timeout the broker continues to start.
 pub(super) const RESTART_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long a controlled shutdown may take before the broker is killed. The broker waits up to 20 s for the handover, 15 s
+/// for requests in flight and 10 s for its metadata node, and then flushes its logs.
+const SHUTDOWN_TIMEOUT: Duration = RESTART_TIMEOUT;
 
 /// How long a start waits until the brokers are voters, which takes a quarter of a second each. A timeout is no
 /// error.
@@ -60,6 +63,8 @@ enum State {
     Starting,
     Running,
     Paused,
+    /// In a controlled shutdown.
+    Stopping,
     /// Stopped, with the error if the broker has failed.
     Stopped(Option<String>),
 }
@@ -197,6 +202,7 @@ impl Cluster {
                     State::Starting => "starting",
                     State::Running => "running",
                     State::Paused => "paused",
+                    State::Stopping => "stopping",
                     State::Stopped(_) => "stopped",
                 }
                 .to_owned(),
@@ -214,6 +220,33 @@ impl Cluster {
         let broker = self.brokers.iter().find(|broker| broker.id() == id);
         let [first, last] = [0, self.brokers.len() - 1].map(|index| self.brokers[index].id());
         broker.with_context(|| format!("there is no broker {id}; ids are {first} to {last}"))
+    }
+
+    /// Performs a controlled shutdown of one broker, like SIGTERM, even if it is paused; returns when it has stopped.
+    pub(super) async fn stop_broker(&self, id: i32) -> anyhow::Result<()> {
+        let broker = self.broker(id)?;
+        let _transition = broker.transition.lock().await;
+        ensure!(*broker.state.borrow() != State::Starting, "broker {id} is still starting; wait for it, or kill it");
+        let serving = broker.instance().take_if(|instance| instance.broker.is_some());
+        let Some(Instance { process, broker: Some(running), monitor }) = serving else {
+            bail!("broker {id} is not running");
+        };
+        monitor.abort();
+        broker.state.send_replace(State::Stopping);
+        process.resume();
+        let failed = running.failed();
+        let outcome = tokio::select! {
+            biased;
+            error = failed => Err(anyhow!(error)),
+            joined = process.spawn(running.shutdown()) => joined.map_err(anyhow::Error::from),
+            () = tokio::time::sleep(SHUTDOWN_TIMEOUT) => Err(anyhow!("timed out after {} s", SHUTDOWN_TIMEOUT.as_secs())),
+        };
+        // Like the exit of a process, this ends the remaining threads and releases all ports and locks for a restart.
+        let ended = process.kill(()).await;
+        broker.state.send_replace(State::Stopped(None));
+        outcome.with_context(|| format!("broker {id} did not shut down cleanly, and was killed"))?;
+        ensure!(ended, "broker {id} has shut down, but some of its threads have not ended");
+        Ok(())
     }
 
     /// Kills a broker, like kill -9.

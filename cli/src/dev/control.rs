@@ -26,7 +26,7 @@ const MAX_RESPONSE_BYTES: u64 = 128 * 1024;
 /// Timeout for sending or receiving a message between processes of one machine.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a request. The longest one is a restart: up to 11 s for the kill, then the wait until the broker is
-/// ready.
+/// ready. A stop can take equally long.
 const REQUEST_TIMEOUT: Duration = RESTART_TIMEOUT.saturating_add(Duration::from_secs(20));
 /// Maximum number of concurrent requests, one per broker. Further connections wait.
 const MAX_CONNECTIONS: usize = super::MAX_BROKERS as usize;
@@ -37,6 +37,7 @@ const EXTENSION: &str = ".sock";
 #[serde(tag = "verb", rename_all = "camelCase", deny_unknown_fields)]
 pub(super) enum Request {
     List {},
+    Stop { broker: i32 },
     Kill { broker: i32 },
     Pause { broker: i32 },
     Resume { broker: i32 },
@@ -178,6 +179,7 @@ async fn handle_connection(stream: UnixStream, cluster: &Cluster) -> anyhow::Res
 async fn execute(request: Request, cluster: &Cluster) -> anyhow::Result<()> {
     match request {
         Request::List {} => Ok(()),
+        Request::Stop { broker } => cluster.stop_broker(broker).await,
         Request::Kill { broker } => cluster.kill(broker).await,
         Request::Pause { broker } => cluster.pause(broker).await,
         Request::Resume { broker } => cluster.resume(broker).await,
@@ -248,6 +250,7 @@ mod tests {
     fn requests_have_the_documented_format() {
         for (text, request) in [
             (r#"{"verb":"list"}"#, Request::List {}),
+            (r#"{"verb":"stop","broker":2}"#, Request::Stop { broker: 2 }),
             (r#"{"verb":"kill","broker":1}"#, Request::Kill { broker: 1 }),
             (r#"{"verb":"restart","broker":0}"#, Request::Restart { broker: 0 }),
         ] {

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tests of `odradek dev broker`: kills, pauses and restarts brokers.
+//! Tests of `odradek dev broker`: stops, kills, pauses and restarts brokers.
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::time::Duration;
 
 use odradek_harness::{DevBuilder, TIMEOUT};
@@ -94,6 +95,22 @@ async fn a_killed_broker_closes_its_connections_and_restarts_with_its_records() 
 }
 
 #[tokio::test]
+async fn the_only_broker_stops_cleanly_even_if_it_is_paused() {
+    let dev = Dev::start(&[]);
+    let mut client = connect(&dev).await;
+    create(&mut client, "t").await;
+    produce(&mut client, "t", b"kept").await;
+    dev.brokers(&["pause", "0"]);
+    let brokers = dev.brokers(&["stop", "0"]);
+    assert_eq!(brokers[0]["state"], "stopped");
+    assert!(Path::new(brokers[0]["dataDir"].as_str().unwrap()).join(".kafka_cleanshutdown").exists());
+    assert!(error_line(&dev.broker(&["stop", "0"])).contains("is not running"));
+    dev.brokers(&["restart", "0"]);
+    assert_eq!(count(&mut connect(&dev).await, "t").await, 1);
+    assert_eq!(dev.stop(), Some(0));
+}
+
+#[tokio::test]
 async fn a_paused_broker_accepts_connections_and_responds_after_it_is_resumed() {
     let dev = Dev::start(&[]);
     let mut client = connect(&dev).await;
@@ -176,7 +193,7 @@ fn invalid_requests_are_refused_and_the_socket_is_removed_at_exit() {
     assert!(ask(b"{\"verb\":\"list\"}").starts_with("{\"brokers\":[{\"id\":0,"));
     assert!(error_line(&dev.broker(&["kill", "1"])).contains("no broker 1"));
     assert_eq!(dev.terminate(), Some(0));
-    assert!(!std::path::Path::new(&control).exists());
+    assert!(!Path::new(&control).exists());
     let gone = run(&["dev", "broker", "list", "--control", &control]);
     assert!(error_line(&gone).contains(&control));
 }

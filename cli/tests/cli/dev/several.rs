@@ -2,7 +2,7 @@
 //! Tests of `odradek dev --brokers 3` with failing brokers.
 use std::collections::BTreeSet;
 
-use odradek_harness::{TIMEOUT, eventually};
+use odradek_harness::{TIMEOUT, eventually, wait_until};
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest};
 use serde_json::Value;
@@ -123,4 +123,21 @@ async fn a_cluster_of_three_brokers_survives_the_failure_of_each() {
     let again = Dev::start(&arguments);
     assert_eq!(leaders(&again.brokers(&["list"])).iter().sum::<i64>(), 30);
     assert_eq!(again.stop(), Some(0));
+}
+
+#[test]
+fn each_broker_of_a_rolling_restart_leads_nothing_when_its_stop_returns() {
+    let dev = Dev::start(&["--brokers", "3"]);
+    dev.ok(&["topic", "create", "t", "--partitions", "3", "--replicas", "3"]);
+    for index in 0..3_usize {
+        let id = index.to_string();
+        wait_until("the previous broker is in sync", || {
+            let topic = dev.json(&["broker", "describe", &((index + 2) % 3).to_string()])["topics"][0].take();
+            topic["outOfSync"] == 0
+        });
+        let stopped = dev.brokers(&["stop", &id])[index].take();
+        assert!(stopped["state"] == "stopped" && stopped["leaders"] == 0, "{stopped}");
+        assert_eq!(states(&dev.brokers(&["restart", &id])), ["running"; 3]);
+    }
+    assert_eq!(dev.stop(), Some(0));
 }
