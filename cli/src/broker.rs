@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek broker`: lists and describes the brokers of a cluster.
+//! `odradek broker`: lists and describes the brokers of a cluster, and changes their log levels.
+mod log_level;
+
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
@@ -17,9 +19,10 @@ const EXAMPLES: &str = "\
 Examples:
   odradek broker list
   odradek broker describe 1
-  odradek broker settings 1";
+  odradek broker settings 1
+  odradek broker log-level 1 debug --duration 10m";
 
-/// List and describe brokers.
+/// List and describe brokers, and change their log levels.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -50,6 +53,8 @@ enum Command {
         /// Id of the broker.
         id: i32,
     },
+    /// Show the log levels of running brokers, or change them without a restart.
+    LogLevel(log_level::LogLevelArguments),
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
@@ -69,6 +74,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Settings { id } => {
             output::print_result(output, &broker_settings(&mut client, id).await?, |all| settings::table(all))?;
         }
+        Command::LogLevel(arguments) => log_level::run(&mut client, arguments, output).await?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -70,7 +70,7 @@ enum Command {
     Dev(Box<dev::Arguments>),
     /// Show whether all partitions are available, and otherwise what is wrong.
     Health(health::Arguments),
-    /// List and describe brokers.
+    /// List and describe brokers, and change their log levels.
     Broker(broker::Arguments),
     /// List, describe, create, change and delete topics.
     #[command(alias = "topics")]

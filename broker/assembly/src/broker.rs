@@ -156,5 +156,6 @@ fn new_broker(
         runtime: process.runtime.clone(),
         health: Arc::clone(&process.health),
         failure: Arc::clone(&process.failure),
+        loggers: log_levels::start_loggers(process),
     })
 }

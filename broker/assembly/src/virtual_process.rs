@@ -115,6 +115,11 @@ pub(crate) fn spawn_thread(
     std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
 }
 
+/// The name of the calling thread's virtual process, if there are several.
+pub(crate) fn name() -> Option<Arc<str>> {
+    THREAD_STATE.with_borrow(|state| state.as_ref()?.shared.name.clone())
+}
+
 /// Whether the calling thread belongs to a killed virtual process.
 pub(crate) fn is_killed() -> bool {
     THREAD_STATE

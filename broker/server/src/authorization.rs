@@ -279,6 +279,12 @@ pub(crate) trait Authorize: Request {
     fn authorize(&mut self, _access: &Access, _version: i16) -> Authorization<Self::Response> {
         Authorization::Granted
     }
+
+    /// Whether the allowed parts include one that only the receiving broker can execute. Then the request is not forwarded,
+    /// even if the controller answers its API.
+    fn needs_receiving_broker(&self) -> bool {
+        false
+    }
 }
 
 /// Moves the items for which `is_allowed` is false out of the list, as `refused` shows them in the response.

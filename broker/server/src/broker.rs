@@ -35,6 +35,7 @@ use crate::consumer_lag::ConsumerLag;
 use crate::fetch_limits::FetchLimits;
 use crate::fetch_sessions::FetchSessions;
 use crate::groups::Groups;
+use crate::loggers::Loggers;
 use crate::metrics::Metrics;
 use crate::producer_limit::ProducerLimit;
 use crate::queues::{Queues, QueuesParts};
@@ -87,6 +88,8 @@ pub struct Platform {
     pub health: Arc<Health>,
     /// Stops the process after a fatal error.
     pub failure: Arc<FatalFailure>,
+    /// The levels of the log lines.
+    pub loggers: Arc<Loggers>,
     /// Runs the background tasks.
     runtime: Handle,
 }
@@ -112,6 +115,7 @@ pub struct BrokerParts {
     pub runtime: Handle,
     pub health: Arc<Health>,
     pub failure: Arc<FatalFailure>,
+    pub loggers: Arc<Loggers>,
 }
 
 impl BrokerParts {
@@ -191,7 +195,7 @@ impl Broker {
             id,
             settings,
             listeners: parts.listeners,
-            platform: Platform { clock, random, health, failure, runtime },
+            platform: Platform { clock, random, health, failure, loggers: parts.loggers, runtime },
             metrics,
             replicas,
             replica_manager,

@@ -207,6 +207,11 @@ impl ClientQuotas {
     fn throttle(&self, client: &QuotaClient, key: QuotaKey, time_ms: i64) {
         if time_ms > 0 {
             client.connection.throttle.throttle(time_ms);
+            let connection = &client.connection;
+            tracing::debug!(
+                principal = %connection.principal(), address = %connection.address, quota = key.name(), time_ms,
+                "client exceeded its quota; throttling its connection"
+            );
             self.metrics.throttled(key.name(), time_ms as u64);
         }
     }

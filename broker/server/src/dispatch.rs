@@ -116,8 +116,10 @@ impl Dispatcher {
                 }
             }
         };
-        let forwards =
-            requires_controller && !request.is_answered_here && !self.broker.cluster.controller_client.is_controller();
+        let forwards = requires_controller
+            && !request.is_answered_here
+            && !body.needs_receiving_broker()
+            && !self.broker.cluster.controller_client.is_controller();
         if forwards {
             return forwarding::forward(self, request, connection);
         }

@@ -45,6 +45,7 @@
 //! - `error_table` maps the errors of the other crates to Kafka's error codes.
 //! - `coordinator_kinds` describes each kind of coordinator in a table.
 //! - `shared_responses` answers a request between brokers without waiting for its slowest item.
+//! - [`loggers`] holds the log levels that administrators set at run time.
 //! - [`metrics`] holds the counters that requests and tasks update.
 //! - [`planted`] names the bugs that tests can switch on.
 //!
@@ -65,6 +66,7 @@ pub mod fetch_sessions;
 mod findings;
 pub mod groups;
 pub mod http;
+pub mod loggers;
 pub mod metrics;
 pub mod planted;
 mod producer_limit;

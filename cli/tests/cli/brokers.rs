@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek health`, `odradek broker` and `odradek topic move`, with three brokers of which one fails.
+use std::net::TcpStream;
+
 use odradek_harness::wait_until;
 use serde_json::{Value, json};
 
@@ -115,4 +117,40 @@ fn a_move_is_checked_and_can_be_cancelled() {
     wait_until("bytes are left", || moves()[0]["adding"][0]["bytesLeft"].as_i64().is_some_and(|left| left > 0));
     assert_eq!(dev.ok(&["topic", "move", "cancel", "t:0"]), "cancelled the move of partition t-0\n");
     wait_until("the old replicas are back", || moves() == json!([]) && replicas(&dev, "t") == before);
+}
+
+#[test]
+fn a_log_level_applies_to_one_broker_until_it_ends_or_the_broker_restarts() {
+    let dev = Dev::start(&["--brokers", "3"]);
+    let levels = || column(&dev.json(&["broker", "log-level", "all", "--logger", "odradek_net"]), "level");
+    let configured = levels();
+    let changed = dev.json(&["broker", "log-level", "1", "debug"]);
+    assert!(changed[0]["name"] == "root" && changed[0]["level"] == "DEBUG", "{changed}");
+    assert_eq!(levels(), json!([configured[0], "DEBUG", configured[2]]));
+    wait_until("a line of that level", || {
+        for address in dev.bootstrap().split(',') {
+            drop(TcpStream::connect(address));
+        }
+        let log = std::fs::read_to_string(dev.process.log()).unwrap();
+        let lines: Vec<_> =
+            log.lines().filter(|line| line.contains(" DEBUG ") && line.contains("odradek_net")).collect();
+        assert!(lines.iter().all(|line| line.contains(r#"id="1""#)), "{log}");
+        lines.len() > 3
+    });
+    for path in ["/brokers/1/loggers", "/api/v1/brokers/1/loggers"] {
+        assert!(Console::of(&dev).get(path, NOTHING).body.contains("until the broker restarts"), "{path}");
+    }
+    dev.ok(&["broker", "log-level", "all", "--reset"]);
+    assert_eq!(levels(), configured);
+
+    dev.ok(&["broker", "log-level", "all", "ERROR", "--logger", "odradek_net", "--duration", "200ms"]);
+    wait_until("the level ends", || levels() == configured);
+    assert!(dev.error(&["broker", "log-level", "0", "info", "--logger", "net"]).contains("odradek_net, "));
+    assert!(dev.error(&["broker", "log-level", "0", "--logger", "net"]).contains("odradek_net, "));
+    assert!(dev.error(&["broker", "log-level", "7", "info"]).contains("odradek broker list"));
+
+    dev.ok(&["broker", "log-level", "2", "error"]);
+    dev.brokers(&["stop", "2"]);
+    dev.brokers(&["restart", "2"]);
+    wait_until("the broker has its configured levels", || levels() == configured);
 }

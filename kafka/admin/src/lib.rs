@@ -20,6 +20,7 @@ pub mod group;
 mod invisible;
 pub mod json_scanner;
 mod letter_marks;
+pub mod log_level;
 pub mod overview;
 pub mod position;
 pub mod queue;

@@ -87,11 +87,54 @@ impl Client {
     /// # Errors
     /// Fails if the broker is not running or cannot be reached, or if the account may not read its settings.
     pub async fn broker_settings(&mut self, broker: i32) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
+        self.describe_on_broker(ConfigResourceType::Broker, broker).await
+    }
+
+    /// The loggers of a running broker, with their levels as values (KIP-412).
+    ///
+    /// # Errors
+    /// Fails if the broker is not running or cannot be reached, or if the account may not read its settings.
+    pub async fn broker_loggers(&mut self, broker: i32) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
+        self.describe_on_broker(ConfigResourceType::BrokerLogger, broker).await
+    }
+
+    /// Changes the levels of a running broker's loggers, or only checks whether that is possible. `None` removes a level.
+    ///
+    /// # Errors
+    /// Fails if the broker is not running, cannot be reached or rejects the request, for example because a logger does
+    /// not exist.
+    pub async fn change_log_levels(
+        &mut self,
+        broker: i32,
+        changes: &[(String, Option<String>)],
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        self.check_running(broker).await?;
+        let borrowed = changes.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
+        let mut request = requests::alter_settings(ConfigResourceType::BrokerLogger, &broker.to_string(), borrowed);
+        request.validate_only = validate_only;
+        let response = self.call_broker(broker, REQUEST_TIMEOUT, |_| request.clone()).await?;
+        for result in response.responses {
+            check(|| Subject::Broker(broker), result.error_code, result.error_message.as_deref())?;
+        }
+        Ok(())
+    }
+
+    async fn check_running(&mut self, broker: i32) -> Result<(), Error> {
         self.metadata(Some(&[])).await?;
         if !self.brokers().any(|running| running == broker) {
             return Err(Error::refused(Subject::Broker(broker), ErrorCode::BrokerNotAvailable));
         }
-        let request = |version| settings_request(ConfigResourceType::Broker, &broker.to_string(), version);
+        Ok(())
+    }
+
+    async fn describe_on_broker(
+        &mut self,
+        resource_type: ConfigResourceType,
+        broker: i32,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
+        self.check_running(broker).await?;
+        let request = |version| settings_request(resource_type, &broker.to_string(), version);
         settings_of(self.call_broker(broker, REQUEST_TIMEOUT, request).await?, &Subject::Broker(broker))
     }
 

@@ -3,6 +3,7 @@
 use axum::Extension;
 use axum::extract::{Path, Query, State};
 use maud::{Markup, Render, html};
+use odradek_admin::log_level::{BrokerLogger, broker_loggers};
 use odradek_admin::overview::{
     Broker, BrokerDetails, BrokerState, BrokerTopic, Findings, MovingPartition, Survey, Volume,
 };
@@ -31,6 +32,7 @@ pub(crate) fn register(routes: &mut Routes) {
     routes.page("/brokers", list_page);
     routes.page("/brokers/{id}", broker_page);
     routes.page("/brokers/{id}/settings", settings_page);
+    routes.page("/brokers/{id}/loggers", loggers_page);
     let list = Operation::get("/brokers", "listBrokers", "Lists the brokers, and the reassignments.");
     routes.api(list.returns::<BrokerList>(), |caller, history| async { read_list(caller, history).await.map(Json) });
     let one = Operation::get("/brokers/{id}", "describeBroker", "Describes a broker and its replicas.");
@@ -40,6 +42,10 @@ pub(crate) fn register(routes: &mut Routes) {
     let settings = Operation::get("/brokers/{id}/settings", "listBrokerSettings", "Lists the settings of a broker.");
     routes.api(settings.returns::<Vec<Setting>>(), |caller, Path(id)| async move {
         read_settings(caller, id).await.map(Json)
+    });
+    let loggers = Operation::get("/brokers/{id}/loggers", "listBrokerLoggers", "Lists the log levels of a broker.");
+    routes.api(loggers.returns::<Vec<BrokerLogger>>(), |caller, Path(id)| async move {
+        read_loggers(caller, id).await.map(Json)
     });
 }
 
@@ -78,6 +84,10 @@ async fn read_broker(
 
 async fn read_settings(caller: Caller, id: i32) -> Result<Vec<Setting>, Problem> {
     settings::read(broker_settings(&mut *caller.client().await?, id)).await
+}
+
+async fn read_loggers(caller: Caller, id: i32) -> Result<Vec<BrokerLogger>, Problem> {
+    settings::read(broker_loggers(&mut *caller.client().await?, id)).await
 }
 
 async fn list_page(
@@ -121,31 +131,54 @@ async fn broker_page(
         }
     };
     let page = page(id).subtitle(html! { @if let Some(address) = &broker.address { span.mono { (address) } } });
-    Ok(page.body(html! { (tabs(id, false)) (live("broker", REFRESH_SECONDS, content)) }))
+    Ok(page.body(html! { (tabs(id, "")) (live("broker", REFRESH_SECONDS, content)) }))
 }
 
 async fn settings_page(caller: Caller, Path(id): Path<i32>, Query(query): Query<SettingsQuery>) -> Page {
     match read_settings(caller, id).await {
         Ok(found) => {
             let url = format!("{}/settings", urls::broker(id));
-            page(id).body(html! { (tabs(id, true)) (settings::list(&found, &url, &query, "broker")) })
+            page(id).body(html! { (tabs(id, "/settings")) (settings::list(&found, &url, &query, "broker")) })
         }
         Err(problem) => page(id)
             .status(problem.status)
-            .body(html! { (tabs(id, true)) (notice(Tone::Bad, message(&problem.detail))) }),
+            .body(html! { (tabs(id, "/settings")) (notice(Tone::Bad, message(&problem.detail))) }),
     }
+}
+
+async fn loggers_page(caller: Caller, Path(id): Path<i32>) -> Page {
+    match read_loggers(caller, id).await {
+        Ok(loggers) => page(id).body(html! {
+            (tabs(id, "/loggers"))
+            p.muted { "To change a level, run " code { "odradek broker log-level " (id) " LEVEL" } "." }
+            (section("Loggers", loggers_table(&loggers)))
+        }),
+        Err(problem) => page(id)
+            .status(problem.status)
+            .body(html! { (tabs(id, "/loggers")) (notice(Tone::Bad, message(&problem.detail))) }),
+    }
+}
+
+fn loggers_table(loggers: &[BrokerLogger]) -> Table<'static> {
+    let row = |logger: &BrokerLogger| {
+        [html! { span.mono { (logger.name) } }, logger.level.render(), optional(logger.note.as_ref())]
+    };
+    Table::new("Loggers", [Column::long("Logger"), Column::text("Level"), Column::long("Note")])
+        .rows(loggers.iter().map(row))
 }
 
 fn page(id: i32) -> Page {
     Page::new(Section::Brokers, format!("Broker {id}")).crumb("Brokers", "/brokers")
 }
 
-fn tabs(id: i32, is_settings: bool) -> Markup {
-    let current = |is_current: bool| is_current.then_some("page");
+/// `current` is the end of the current tab's path.
+fn tabs(id: i32, current: &str) -> Markup {
+    const TABS: [(&str, &str); 3] = [("", "Replicas"), ("/settings", "Settings"), ("/loggers", "Log levels")];
     html! {
         nav.tabs aria-label="Broker" {
-            a href=(urls::broker(id)) aria-current=[current(!is_settings)] { "Replicas" }
-            a href={ (urls::broker(id)) "/settings" } aria-current=[current(is_settings)] { "Settings" }
+            @for (path, title) in TABS {
+                a href={ (urls::broker(id)) (path) } aria-current=[(path == current).then_some("page")] { (title) }
+            }
         }
     }
 }

@@ -23,9 +23,7 @@ pub(crate) struct SettingsQuery {
 }
 
 /// Waits a short time for settings.
-pub(crate) async fn read(
-    settings: impl Future<Output = Result<Vec<Setting>, odradek_admin::Error>>,
-) -> Result<Vec<Setting>, Problem> {
+pub(crate) async fn read<T>(settings: impl Future<Output = Result<T, odradek_admin::Error>>) -> Result<T, Problem> {
     let late = |_| Problem::unavailable("the broker does not report the settings; the page Health shows its state");
     Ok(timeout(READ_TIMEOUT, settings).await.map_err(late)??)
 }

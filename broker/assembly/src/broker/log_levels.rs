@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Changes the log levels while the broker runs.
 //!
-//! The levels come from two sources, and the most recent change wins. The operator's settings arrive at once, but need
-//! an active controller. The file in `log.levelFile` reaches even a broker that cannot register.
+//! The configured levels come from two sources, and the most recent change wins. The operator's settings arrive at once,
+//! but need an active controller. The file in `log.levelFile` reaches even a broker that cannot register.
+//! Administrators can override the configured levels through [`Loggers`].
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use odradek_disk::Disk;
 use odradek_metadata::BrokerSettingsScope;
 use odradek_model::LOG_LEVEL;
 use odradek_server::broker::Broker;
+use odradek_server::loggers::Loggers;
 
 use super::process::Process;
 use crate::config::ConfigError;
@@ -20,6 +22,16 @@ use crate::{followed_files, logging};
 const READ_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum size of the file, as that of the operator's settings.
 const MAX_FILE_BYTES: usize = 16 * 1024;
+
+/// Creates the loggers of the broker, and ends their temporary levels until the broker has stopped.
+pub(super) fn start_loggers(process: &Process) -> Arc<Loggers> {
+    let loggers = Arc::new(Loggers::new(Box::new(logging::BrokerFilter::of_this_thread())));
+    let (expiring, clock, stopped) = (Arc::clone(&loggers), Arc::clone(&process.clock), process.stopped.clone());
+    process.spawn("expiry of log levels", async move {
+        stopped.run_until_cancelled(expiring.run_expiry(&*clock)).await;
+    });
+    loggers
+}
 
 /// Applies `log.levelFile` and its changes, until the broker has stopped.
 pub(super) fn follow_file(process: &Process) {

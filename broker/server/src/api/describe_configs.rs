@@ -16,8 +16,8 @@ use odradek_wire::messages::{
 };
 use odradek_wire::{ErrorCode, Text};
 
-use super::ApiError;
 use super::setting_changes::refuse_settings;
+use super::{ApiError, broker_loggers};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
@@ -64,6 +64,7 @@ pub(crate) fn handle(
             _ if space.is_full() => Err((ErrorCode::InvalidRequest, ASK_FOR_FEWER.to_owned())),
             Ok(ConfigResourceType::Topic) => topic(broker, &resource.resource_name),
             Ok(ConfigResourceType::Broker) => this_broker(broker, &resource.resource_name),
+            Ok(ConfigResourceType::BrokerLogger) => broker_loggers::describe(broker, &resource.resource_name),
             Ok(ConfigResourceType::Group) => group(broker, &resource.resource_name),
             _ => {
                 let message = format!("resource type {} is not supported", resource.resource_type);

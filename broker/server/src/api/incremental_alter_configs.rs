@@ -1,16 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-//! IncrementalAlterConfigs (44): changes single settings of topics, brokers and groups.
+//! IncrementalAlterConfigs (44): changes single settings of topics, brokers and groups, and log levels.
 use std::sync::Arc;
 
 use odradek_metadata::SettingOperation;
+use odradek_net::CloseReason;
 use odradek_security::acl::Operation;
+use odradek_wire::frame;
 use odradek_wire::messages::{
-    AlterConfigOp, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    AlterConfigOp, AlterConfigsResource, AlterableConfig, ConfigResourceType, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
 };
 
-use super::ApiError;
 use super::dead_letter_settings::Administrator;
+use super::nested_request::{StartRequest, decode_response};
 use super::setting_changes::{RequestedChanges, alter, invalid, refuse_settings, refused, truncated};
+use super::{ApiError, broker_loggers};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
@@ -26,9 +30,48 @@ impl Authorize for IncrementalAlterConfigsRequest {
         );
         Authorization::without(refused, |response| &mut response.responses)
     }
+
+    fn needs_receiving_broker(&self) -> bool {
+        self.resources.iter().any(is_logger)
+    }
 }
 
+fn is_logger(resource: &AlterConfigsResource) -> bool {
+    resource.resource_type == i8::from(ConfigResourceType::BrokerLogger)
+}
+
+/// A request with log levels is not forwarded, so its other resources reach the controller in a request of their own.
 pub(crate) fn handle(
+    broker: &Arc<Broker>,
+    context: &RequestContext<'_>,
+    mut request: IncrementalAlterConfigsRequest,
+    start_request: StartRequest,
+) -> HandlerOutcome<IncrementalAlterConfigsResponse> {
+    let loggers: Vec<_> = request.resources.extract_if(.., |resource| is_logger(resource)).collect();
+    if loggers.is_empty() {
+        return alter_settings(broker, context, request);
+    }
+    let responses = broker_loggers::alter(broker, context.connection.principal(), &loggers, request.validate_only);
+    if request.resources.is_empty() {
+        return HandlerOutcome::ready(IncrementalAlterConfigsResponse { responses, throttle_time_ms: 0 });
+    }
+    let Ok(rest) = frame::encode_request(context.header, &request) else {
+        return HandlerOutcome::Close(CloseReason::Malformed);
+    };
+    let (started, version) = (start_request(broker, frame::join(rest), context.connection), context.version);
+    HandlerOutcome::PendingOutcome(Box::pin(async move {
+        let outcome = started.outcome().await;
+        HandlerOutcome::Expensive(Box::new(move || {
+            let Some(mut response) = decode_response::<IncrementalAlterConfigsRequest>(outcome, version) else {
+                return HandlerOutcome::Close(CloseReason::Malformed);
+            };
+            response.responses.extend(responses);
+            HandlerOutcome::ready(response)
+        }))
+    }))
+}
+
+fn alter_settings(
     broker: &Arc<Broker>,
     context: &RequestContext<'_>,
     request: IncrementalAlterConfigsRequest,

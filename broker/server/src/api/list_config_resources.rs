@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! ListConfigResources (74): all topics and brokers, and the groups that have settings. Client metrics subscriptions and
-//! broker loggers are not supported, so there are none.
+//! ListConfigResources (74): all topics, the brokers and their loggers, and the groups that have settings. Client metrics
+//! subscriptions are not supported, so there are none.
 use std::sync::Arc;
 
 use odradek_security::acl::Operation;
@@ -45,14 +45,17 @@ pub(crate) fn handle(
             |id: &str| ConfigResource { resource_name: id.into(), resource_type: ConfigResourceType::Group.into() };
         config_resources.extend(image.groups_with_settings().map(group));
     }
-    if is_wanted(ConfigResourceType::Broker) {
+    let kinds_of_brokers = [ConfigResourceType::Broker, ConfigResourceType::BrokerLogger];
+    for kind in kinds_of_brokers.into_iter().filter(|kind| is_wanted(*kind)) {
         let members = image
             .brokers()
             .filter(|member| !member.fenced && broker.endpoint(member, &context.connection.listener).is_some());
-        config_resources.extend(members.map(|member| ConfigResource {
-            resource_name: member.id.to_string().into(),
-            resource_type: ConfigResourceType::Broker.into(),
-        }));
+        config_resources.extend(
+            members.map(|member| ConfigResource {
+                resource_name: member.id.to_string().into(),
+                resource_type: kind.into(),
+            }),
+        );
     }
     if is_wanted(ConfigResourceType::Topic) {
         config_resources.extend(image.topics().map(|topic| ConfigResource {

@@ -135,7 +135,7 @@ fn resource(resource_type: i8, name: &str) -> Result<SettingsResource, ApiError>
             Ok(id) => Ok(SettingsResource::Broker(BrokerSettingsScope::Broker(BrokerId(id)))),
             Err(_) => Err(invalid(format!("invalid broker id {:?}", truncated(name)))),
         },
-        Ok(ConfigResourceType::BrokerLogger) => unsupported("broker loggers"),
+        Ok(ConfigResourceType::BrokerLogger) => Err(invalid("only IncrementalAlterConfigs can change broker loggers")),
         Ok(ConfigResourceType::ClientMetrics) => unsupported("client metrics subscriptions"),
         Ok(ConfigResourceType::Group) if name.is_empty() => Err(invalid("groups have no default settings")),
         Ok(ConfigResourceType::Group) => Ok(SettingsResource::Group(name.to_owned())),

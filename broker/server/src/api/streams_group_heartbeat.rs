@@ -12,9 +12,10 @@ use odradek_wire::messages::{
     StreamsTopicPartitions,
 };
 
-use self::internal_topics::{Member, StartRequest};
+use self::internal_topics::Member;
 use super::handle_sized_group_request;
 use super::modern_groups::{Failure, authorize_member};
+use super::nested_request::StartRequest;
 use super::streams_fields::{task_lists, user_endpoint};
 use crate::authorization::Authorize;
 use crate::broker::Broker;

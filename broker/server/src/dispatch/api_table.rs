@@ -3,11 +3,13 @@
 //! is a compile error.
 use std::sync::Arc;
 
+use bytes::Bytes;
 use odradek_metadata::Feature::{self, ConsumerGroups, ShareGroups, Transactions};
 use odradek_net::{ConnectionContext, StartedRequest};
 use odradek_wire::ApiKey;
 use odradek_wire::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    ApiVersionsRequest, ApiVersionsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
 
 use super::{Dispatcher, ParsedRequest};
@@ -88,7 +90,7 @@ api_table! {
     CreatePartitions => api::create_partitions::handle, Controller, BySize, None;
     DeleteGroups => api::delete_groups::handle, Broker, BySize, None;
     ElectLeaders => api::elect_leaders::handle, Controller, BySize, None;
-    IncrementalAlterConfigs => api::incremental_alter_configs::handle, Controller, BySize, None;
+    IncrementalAlterConfigs => incremental_alter_configs, Controller, BySize, None;
     AlterPartitionReassignments => api::alter_partition_reassignments::handle, Controller, BySize, None;
     ListPartitionReassignments => api::list_partition_reassignments::handle, Controller, High, None;
     OffsetDelete => api::offset_delete::handle, Broker, BySize, None;
@@ -117,17 +119,27 @@ api_table! {
     DeleteShareGroupOffsets => api::delete_share_group_offsets::handle, Broker, High, Some(ShareGroups);
 }
 
-/// The only handler that starts other requests in the name of its client.
+/// Lets the following two handlers start other requests in the name of their clients.
+fn start_request(broker: &Arc<Broker>, frame: Bytes, connection: &ConnectionContext) -> StartedRequest {
+    let dispatcher = Dispatcher::new(Arc::clone(broker));
+    let parsed = dispatcher.parse(frame, connection);
+    parsed.map_or_else(StartedRequest::Complete, |request| dispatcher.begin(request, connection))
+}
+
 fn streams_group_heartbeat(
     broker: &Arc<Broker>,
     context: &RequestContext<'_>,
     request: StreamsGroupHeartbeatRequest,
 ) -> HandlerOutcome<StreamsGroupHeartbeatResponse> {
-    api::streams_group_heartbeat::handle(broker, context, request, |broker, frame, connection| {
-        let dispatcher = Dispatcher::new(Arc::clone(broker));
-        let parsed = dispatcher.parse(frame, connection);
-        parsed.map_or_else(StartedRequest::Complete, |request| dispatcher.begin(request, connection))
-    })
+    api::streams_group_heartbeat::handle(broker, context, request, start_request)
+}
+
+fn incremental_alter_configs(
+    broker: &Arc<Broker>,
+    context: &RequestContext<'_>,
+    request: IncrementalAlterConfigsRequest,
+) -> HandlerOutcome<IncrementalAlterConfigsResponse> {
+    api::incremental_alter_configs::handle(broker, context, request, start_request)
 }
 
 /// The only handler that needs this table.

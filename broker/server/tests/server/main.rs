@@ -24,6 +24,7 @@ mod handlers;
 mod ignored_case;
 mod journal;
 mod large_responses;
+mod loggers;
 mod lost_leaders;
 mod memory;
 mod metrics;

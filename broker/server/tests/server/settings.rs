@@ -24,7 +24,7 @@ pub(crate) const TOPIC: i8 = ConfigResourceType::Topic as i8;
 const BROKER: i8 = ConfigResourceType::Broker as i8;
 pub(crate) const SET: i8 = AlterConfigOp::Set as i8;
 pub(crate) const DELETE: i8 = AlterConfigOp::Delete as i8;
-const APPEND: i8 = AlterConfigOp::Append as i8;
+pub(crate) const APPEND: i8 = AlterConfigOp::Append as i8;
 const SUBTRACT: i8 = AlterConfigOp::Subtract as i8;
 
 type Change<'a> = (&'a str, i8, Option<&'a str>);
@@ -183,7 +183,7 @@ async fn replication_throttles_are_settings_of_brokers() {
         (BROKER, "0", (rate, APPEND, Some("1")), 40, rate),
         (BROKER, "7", (rate, SET, Some("1")), 102, "7"),
         (BROKER, "zero", (rate, SET, Some("1")), 42, "zero"),
-        (8, "0", ("kafka.server", SET, Some("DEBUG")), 42, "loggers"),
+        (8, "0", ("kafka.server", SET, Some("DEBUG")), 40, "loggers"),
         (16, "all", ("interval.ms", SET, Some("1000")), 42, "metrics"),
         (77, "0", ("x", SET, Some("1")), 42, "77"),
     ] {
@@ -401,9 +401,10 @@ async fn resources_with_settings_are_listed_by_type() {
     };
     let (brokers, topic) = ([(BROKER, "0".to_owned()), (BROKER, "1".to_owned())], (TOPIC, "t".to_owned()));
     assert_eq!(listed(0, &[]).await, (0, Vec::new()), "client metrics subscriptions");
-    assert_eq!(listed(1, &[]).await, (0, [&brokers[..], std::slice::from_ref(&topic)].concat()));
+    let loggers = vec![(8, "0".to_owned()), (8, "1".to_owned())];
+    assert_eq!(listed(1, &[]).await, (0, [&brokers[..], &loggers[..], std::slice::from_ref(&topic)].concat()));
     assert_eq!(listed(1, &[TOPIC]).await, (0, vec![topic]));
-    assert_eq!(listed(1, &[8, 16, 32]).await, (0, Vec::new()));
+    assert_eq!(listed(1, &[8, 16, 32]).await, (0, loggers));
     assert_eq!(listed(1, &[TOPIC, 3]).await, (35, Vec::new()));
 }
 

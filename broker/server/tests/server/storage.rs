@@ -200,6 +200,7 @@ impl Rig {
             runtime: self.runtime.handle().clone(),
             health: Arc::default(),
             failure: Arc::clone(&failure),
+            loggers: Arc::default(),
         });
         let damaged = broker.recover(Arc::new(image.clone()))?;
         Ok((Started { broker, failure }, damaged))

@@ -218,6 +218,7 @@ impl Folder {
             runtime: Handle::current(),
             health: Arc::new(Health::default()),
             failure: Arc::new(FatalFailure::default()),
+            loggers: Arc::default(),
         })
     }
 }

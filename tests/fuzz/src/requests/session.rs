@@ -74,6 +74,7 @@ const STATEFUL: [ApiKey; 19] = [
 /// Types of resources with settings.
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
+const LOGGER_RESOURCE: i8 = 8;
 const GROUP_RESOURCE: i8 = 32;
 const REGEXES: [&str; 4] = ["", ".*", "(^a)|(^c.d)", r"(?i)\Qc.\E[^a]{1,3}"];
 
@@ -181,7 +182,10 @@ impl Session {
                     (topic.num_partitions, topic.replication_factor, topic.assignments) = (2, 1, Vec::new());
                 }
             }
-            AnyRequest::IncrementalAlterConfigs(alter) => alter.resources = vec![self.setting_change(input)?],
+            AnyRequest::IncrementalAlterConfigs(alter) => {
+                alter.resources = vec![self.setting_change(input)?];
+                alter.resources.extend(log_level_change(input.len()));
+            }
             AnyRequest::InitProducerId(init) => {
                 init.transactional_id = input.ratio(3, 4)?.then_some(name);
                 init.transaction_timeout_ms = *input.choose(&[60_000, 1])?;
@@ -364,4 +368,13 @@ fn sometimes_edited(input: &mut Unstructured<'_>, mut bytes: Vec<u8>) -> Result<
 
 fn setting_value(input: &mut Unstructured<'_>) -> Result<Option<Text>> {
     Ok(Some((*input.choose(&SETTING_VALUES)?).into()))
+}
+
+/// A change of a log level, for about half of all values of `choice`. Consumes no input, so that the corpus keeps its meaning.
+fn log_level_change(choice: usize) -> Option<AlterConfigsResource> {
+    const LOGGERS: [&str; 4] = ["root", "kafka", "odradek_log", ""];
+    const LEVELS: [&str; 5] = ["WARN", "DEFAULT", "ERROR for 1ms", "FATAL for 99999999999d", "INFO for é"];
+    let (name, level) = (LOGGERS[choice % LOGGERS.len()], *LEVELS.get(choice % 11)?);
+    let configs = vec![AlterableConfig { name: name.into(), config_operation: 0, value: Some(level.into()) }];
+    Some(AlterConfigsResource { resource_type: LOGGER_RESOURCE, resource_name: "0".into(), configs })
 }

@@ -9,12 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use odradek_groups::InternalTopic;
 use odradek_metadata::MAX_PARTITIONS_PER_REQUEST;
-use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, StartedRequest};
+use odradek_net::ConnectionContext;
 use odradek_platform::failure::catch_panic;
 use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse};
 use odradek_wire::{ApiKey, ErrorCode, RequestHeader, frame};
 use tokio::time::timeout;
 
+use crate::api::nested_request::{StartRequest, decode_response};
 use crate::broker::Broker;
 use crate::groups::CreationError;
 
@@ -24,9 +25,6 @@ const VERSION: i16 = 6;
 const MAX_TOPICS_PER_REQUEST: usize = 200;
 /// The `request.timeout.ms` of clients.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Starts the request in a frame without its size, as if the connection had received it.
-pub(crate) type StartRequest = fn(&Arc<Broker>, Bytes, &ConnectionContext) -> StartedRequest;
 
 /// The sender of a heartbeat.
 #[derive(Clone)]
@@ -81,7 +79,9 @@ impl Member {
         let request = threads.run(&flow, move || encode(&client_id, &missing)).await?;
         let outcome = (self.start_request)(&self.broker, request, &self.connection).outcome().await;
         let this = self.clone();
-        threads.run(&flow, move || decode(outcome).map(|response| this.check(&response))).await
+        let check =
+            move || decode_response::<CreateTopicsRequest>(outcome, VERSION).map(|response| this.check(&response));
+        threads.run(&flow, check).await
     }
 
     /// Logs the created topics, and returns the first error.
@@ -131,15 +131,4 @@ fn encode(client_id: &str, missing: &[InternalTopic]) -> Option<Bytes> {
         client_id: Some(client_id.into()),
     };
     Some(Bytes::from(frame::encode_request(&header, &request).ok()?.concat()).slice(frame::SIZE_LENGTH..))
-}
-
-fn decode(outcome: RequestOutcome) -> Option<CreateTopicsResponse> {
-    let RequestOutcome::Reply(reply) = outcome else { return None };
-    let mut bytes = Vec::new();
-    for part in &reply.parts {
-        let ResponsePart::Bytes(part) = part else { return None };
-        bytes.extend_from_slice(part);
-    }
-    let decoded = frame::decode_response(Bytes::from(bytes).slice(frame::SIZE_LENGTH..), ApiKey::CreateTopics, VERSION);
-    decoded.ok().map(|(_, response)| response)
 }

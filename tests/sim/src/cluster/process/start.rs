@@ -107,6 +107,7 @@ fn new_broker(host: &Arc<Host>, id: BrokerId, controller: ControllerHandle, fold
         runtime: Handle::current(),
         health: Arc::default(),
         failure: Arc::default(),
+        loggers: Arc::default(),
     })
 }
 
