@@ -2,6 +2,7 @@
 //! Implements `ssl.principal.mapping.rules`, which derives the user name from the distinguished name of a client
 //! certificate (`SslPrincipalMapper`, KIP-371).
 
+use odradek_pattern::{Alphabet, compile_java};
 use regex::{Captures, Regex};
 use thiserror::Error;
 
@@ -123,7 +124,8 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
 impl Rule {
     fn replace(pattern: &str, replacement: &str, case: Case) -> Result<Self, InvalidMapping> {
         // The pattern by itself must be valid too: `a)(b` is not.
-        let whole = Regex::new(pattern).and_then(|_| Regex::new(&format!(r"\A(?:{pattern})\z")));
+        let compile_whole = |text: &str| Regex::new(text).and_then(|_| Regex::new(&format!(r"\A(?:{text})\z")));
+        let whole = compile_java(pattern, Alphabet::Unicode, compile_whole);
         let pattern = whole.map_err(|_| InvalidMapping::Pattern(pattern.to_owned()))?;
         let parts = parse_replacement(replacement, pattern.captures_len() - 1);
         let replacement = parts.ok_or_else(|| InvalidMapping::Replacement(replacement.to_owned()))?;
@@ -210,6 +212,7 @@ mod tests {
         ] {
             assert_eq!(user(rules, name).as_deref(), Some(expected));
         }
+        assert_eq!(user(r"RULE:\QCN=\E([\w-.]+),O=\p{Alnum}+/$1/", "CN=a-b.c,O=Shop").as_deref(), Some("a-b.c"));
         // A name with an escaped comma.
         let rules = r"RULE:^CN=((\\, *|\w)+)(,.*|$)/$1/,DEFAULT";
         assert_eq!(user(rules, r"CN=Moser\, Eva,O=Shop").as_deref(), Some(r"Moser\, Eva"));

@@ -7,11 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_coordinator::ClusterMetadata;
+use odradek_pattern::{Alphabet, translate_re2};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{NFA, WhichCaptures};
-use regex_syntax::ast::parse::ParserBuilder;
-use regex_syntax::ast::{Ast, Flag, Visitor, visit};
-use regex_syntax::hir::translate::TranslatorBuilder;
+use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Hir, Look};
 
 use crate::messages::Requester;
@@ -33,14 +32,12 @@ const WORK_OF_FIRST_STEP: usize = WORK_PER_STEP / 32;
 pub(super) struct Matcher(PikeVM);
 
 impl Matcher {
-    /// Takes RE2's syntax without Unicode classes: topic names are ASCII. The error is for the client.
+    /// Takes RE2's syntax. The error is for the client.
     pub(super) fn new(regex: &str) -> Result<Self, String> {
-        let (regex, mut parser) =
-            (escape_quoted(regex), ParserBuilder::new().octal(true).nest_limit(MAX_NESTING).build());
-        let syntax = parser.parse(&regex).map_err(|error| error.kind().to_string())?;
-        visit(&syntax, RefuseUnicode)?;
-        let mut translator = TranslatorBuilder::new().unicode(false).utf8(false).build();
-        let parsed = translator.translate(&regex, &syntax).map_err(|error| error.kind().to_string())?;
+        let regex = translate_re2(regex, Alphabet::Ascii).map_err(|error| error.to_string())?;
+        let mut parser = ParserBuilder::new().nest_limit(MAX_NESTING).unicode(false).utf8(false).build();
+        // A translation has no syntax errors.
+        let parsed = parser.parse(&regex).map_err(|_| format!("more than {MAX_NESTING} levels of nesting"))?;
         let whole = Hir::concat(vec![Hir::look(Look::Start), parsed, Hir::look(Look::End)]);
         let config =
             NFA::config().utf8(false).which_captures(WhichCaptures::Implicit).nfa_size_limit(Some(MAX_NFA_BYTES));
@@ -51,48 +48,6 @@ impl Matcher {
     pub(super) fn bytes(&self) -> usize {
         self.0.get_nfa().memory_usage()
     }
-}
-
-/// RE2 has no flag `u`. With it, case folding of one class takes milliseconds.
-struct RefuseUnicode;
-
-impl Visitor for RefuseUnicode {
-    type Output = ();
-    type Err = &'static str;
-
-    fn finish(self) -> Result<(), Self::Err> {
-        Ok(())
-    }
-
-    fn visit_pre(&mut self, node: &Ast) -> Result<(), Self::Err> {
-        let flags = match node {
-            Ast::Flags(set) => Some(&set.flags),
-            Ast::Group(group) => group.flags(),
-            _ => None,
-        };
-        flags.and_then(|flags| flags.flag_state(Flag::Unicode)).map_or(Ok(()), |_| Err("unrecognized flag"))
-    }
-}
-
-/// Replaces `\Q…\E`, which RE2 accepts and Java's `Pattern.quote` writes.
-fn escape_quoted(mut regex: &str) -> String {
-    let mut escaped = String::with_capacity(regex.len());
-    while let Some((before, rest)) = regex.split_once('\\') {
-        escaped.push_str(before);
-        let mut rest = rest.chars();
-        match rest.next() {
-            Some('Q') => {
-                let quoted;
-                (quoted, regex) = rest.as_str().split_once("\\E").unwrap_or((rest.as_str(), ""));
-                regex_syntax::escape_into(quoted, &mut escaped);
-            }
-            next => {
-                escaped.extend(['\\'].into_iter().chain(next));
-                regex = rest.as_str();
-            }
-        }
-    }
-    escaped + regex
 }
 
 /// A search through topic names in bounded steps, so that other groups get their turn.
@@ -170,13 +125,15 @@ mod tests {
     #[test]
     fn a_regex_matches_whole_names() {
         let names = ["a.b", "a-b", "a", "ab", "xa"];
-        let cases: [(&str, &[&str]); 6] = [
+        let cases: [(&str, &[&str]); 8] = [
             ("a|ab", &["a", "ab"]),
             ("(^a.b)|(^x.*)", &["a.b", "a-b", "xa"]),
             (r"\Qa.\Eb", &["a.b"]),
             (r"\\Q|\Qa-b", &["a-b"]),
             (r"(?i)A\w", &["ab"]),
             ("[^.]{3}", &["a-b"]),
+            (r"a[\w-_]+|{env}", &["a-b", "ab"]),
+            (r"\pL{2}|[äö]", &["ab", "xa"]),
         ];
         for (regex, expected) in cases {
             let Matcher(matcher) = Matcher::new(regex).unwrap();
@@ -189,7 +146,7 @@ mod tests {
     #[test]
     fn invalid_and_large_regexes_are_refused() {
         let nested = format!("{}a{}", "(".repeat(100), ")".repeat(100));
-        for regex in ["[", "a)(b", "a\\", "(?!a)b", "(?iu)a", "(?u:a)", r"\pL", "((a{999}){999}){999}", &nested] {
+        for regex in ["[", "a)(b", "a\\", "(?!a)b", "(?iu)a", "(?u:a)", "a**", "((a{999}){999}){999}", &nested] {
             assert!(Matcher::new(regex).is_err(), "{regex}");
         }
         assert!(Matcher::new(&"a".repeat(MAX_REGEX_BYTES)).is_ok());

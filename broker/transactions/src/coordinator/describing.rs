@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use odradek_coordinator::JournalValue;
 use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp};
+use odradek_pattern::{Alphabet, translate_re2};
 use regex::{Regex, RegexBuilder};
 use thiserror::Error;
 
@@ -13,7 +14,7 @@ use super::TransactionCoordinator;
 use crate::TransactionError;
 use crate::metadata::{TopicPartitions, TransactionState};
 
-/// Maximum length of a pattern. The parser has no limit of its own: `\W` takes 15 KB, and `(?i)[\s\S]` milliseconds.
+/// Maximum length of a pattern. The parser has no limit of its own: `\pL` takes kilobytes, and `(?i)[\s\S]` milliseconds.
 const MAX_PATTERN_TEXT_BYTES: usize = 1024;
 /// Maximum size of a compiled pattern. The memory of a search is proportional to it.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
@@ -50,6 +51,7 @@ impl IdPattern {
         if pattern.len() > MAX_PATTERN_TEXT_BYTES {
             return Err(InvalidIdPattern(format!("longer than {MAX_PATTERN_TEXT_BYTES} bytes")));
         }
+        let pattern = translate_re2(pattern, Alphabet::Unicode).map_err(|error| InvalidIdPattern(error.to_string()))?;
         let whole_id = format!(r"\A(?:{pattern})\z");
         let regex = RegexBuilder::new(&whole_id).size_limit(MAX_PATTERN_BYTES).build();
         regex.map(Self).map_err(|error| InvalidIdPattern(error.to_string()))
@@ -154,6 +156,12 @@ mod tests {
     fn a_long_pattern_is_not_parsed() {
         assert!(IdPattern::new(&"a".repeat(1024)).is_ok());
         assert!(IdPattern::new(&"a".repeat(1025)).is_err());
+    }
+
+    #[test]
+    fn a_pattern_has_the_syntax_of_re2() {
+        assert!(IdPattern::new(r"\Qa.\E[\w-_]+{é}\B").expect("a pattern").0.is_match("a.b-1{é}"));
+        assert!(IdPattern::new("a)|(b").is_err());
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use odradek_client::{Client, Error, Subject};
 use odradek_model::{TopicId, TopicName, TopicPartition};
+use odradek_pattern::{Alphabet, compile_java};
 use odradek_wire::ErrorCode;
 use regex::bytes::RegexBuilder;
 
@@ -57,7 +58,8 @@ impl Topics {
         }
         let compile = |text: &str| RegexBuilder::new(text).unicode(false).size_limit(MAX_REGEX_BYTES).build();
         // The parentheses would make `a)(b` valid.
-        let regex = compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
+        let compile_whole = |text: &str| compile(text).and_then(|_| compile(&format!("^(?:{text})$")));
+        let regex = compile_java(pattern, Alphabet::Ascii, compile_whole);
         let regex = regex.map_err(|error| invalid(error.to_string().lines().last().unwrap_or_default()))?;
         let begun = Instant::now();
         self.0.retain(|name, _| begun.elapsed() < MATCH_TIMEOUT && regex.is_match(name.as_str().as_bytes()));

@@ -76,7 +76,7 @@ const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 const LOGGER_RESOURCE: i8 = 8;
 const GROUP_RESOURCE: i8 = 32;
-const REGEXES: [&str; 4] = ["", ".*", "(^a)|(^c.d)", r"(?i)\Qc.\E[^a]{1,3}"];
+const REGEXES: [&str; 4] = ["", ".*", "(^a)|(^c.d)", r"(?i)\Qc.\E[^a]{1,3}|(?P<n>[\w-[:digit:]]\p{Lu}\x{61})"];
 
 /// What a client knows about the broker before the first request.
 pub(super) struct Known {

@@ -194,7 +194,7 @@ fn a_pattern_finds_a_new_topic_and_latest_skips_none_of_its_records() -> Result<
     let cluster = cluster_with(1, "0\n")?;
     let instance = Instance::create(&cluster.rest_proxy(), "g", &json!({"auto.offset.reset": "latest"}))?;
     assert_eq!(instance.code("POST", "/subscription", &json!({"topic_pattern": "a)(b"}))?, 42204);
-    instance.post("/subscription", &json!({"topic_pattern": "t\\d?|_.*"}))?;
+    instance.post("/subscription", &json!({"topic_pattern": "t\\d?|_[\\w-.]*"}))?;
     instance.wait_for_partitions(1)?;
     for topic in ["t22", "t2"] {
         odradek(&cluster.bootstrap(), &format!("topic create {topic} --partitions 1"), "")?;
