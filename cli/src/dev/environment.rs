@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use odradek_assembly::config;
 use odradek_model::{BROKER_SETTINGS, ClusterId, TopicSettings};
 
+use super::files;
 use super::ports::{ListenAddress, MAX_HOST_BYTES};
 
 const PREFIX: &str = "KAFKA_";
 const CLUSTER_ID: &str = "CLUSTER_ID";
 const LISTENERS: &str = "KAFKA_LISTENERS";
 const ADVERTISED: &str = "KAFKA_ADVERTISED_LISTENERS";
+/// The limit of [`ClusterId`].
+const MAX_CLUSTER_ID_LENGTH: usize = 64;
 
 /// Testcontainers and scripts wait for one of these two lines of Kafka's log.
 pub(super) const READY_LINE: &str = "Kafka Server started (Transitioning from RECOVERY to RUNNING)";
@@ -83,8 +86,7 @@ impl Environment {
             // As in the image.
             None => 1,
         };
-        let cluster_id = self.0.remove(CLUSTER_ID).map(|id| ClusterId::new(&id)).transpose();
-        let cluster_id = cluster_id.map_err(|error| anyhow!("{CLUSTER_ID}: {error}"))?;
+        let cluster_id = self.0.remove(CLUSTER_ID).as_deref().map(cluster_id).transpose()?;
         let data_dir = if wants_data_dir { self.take_any(["KAFKA_LOG_DIRS", "KAFKA_LOG_DIR"]) } else { None };
         if let Some((name, folders)) = &data_dir {
             ensure!(!folders.contains(','), "{name}: a broker has one data directory; name only one");
@@ -146,6 +148,23 @@ impl Environment {
         ensure!(!listeners.is_empty(), "{LISTENERS} has no listener for clients");
         Ok(listeners)
     }
+}
+
+/// Kafka accepts any text as a cluster id. Ours are safe in URLs and files, so other characters are replaced. An id in
+/// standard Base64 becomes the URL-safe form of the same bytes.
+fn cluster_id(given: &str) -> Result<ClusterId> {
+    let replace = |character: char| match character {
+        '+' | '-' => '-',
+        _ if character.is_ascii_alphanumeric() => character,
+        _ => '_',
+    };
+    // Compose keeps the quotes of `- CLUSTER_ID='…'`.
+    let id: String = given.trim_matches(['"', '\'', '=']).chars().map(replace).take(MAX_CLUSTER_ID_LENGTH).collect();
+    let id = ClusterId::new(&id).context(CLUSTER_ID)?;
+    if id.as_str() != given {
+        files::print(&format!("{CLUSTER_ID} is too long or is not URL-safe; the cluster id is {id}"));
+    }
+    Ok(id)
 }
 
 fn entries(list: &str) -> impl Iterator<Item = &str> {

@@ -55,6 +55,15 @@ fn variables_configure_the_broker_and_the_ignored_ones_are_named() {
 }
 
 #[test]
+fn any_cluster_id_of_kafka_is_accepted() {
+    let long = "a".repeat(70);
+    for (given, id) in [("'b2Ry+WRl/y1jbHVzdGVyIQ=='", "b2Ry-WRl_y1jbHVzdGVyIQ"), (long.as_str(), &long[..64])] {
+        let [_, log] = texts(&run(&[("CLUSTER_ID", given)], &[], ":"));
+        assert!(log.contains(&format!("the cluster id is {id}\n")), "{log}");
+    }
+}
+
+#[test]
 fn options_take_precedence() {
     let options = ["--listen=127.0.0.1:0", "--set=num.partitions=2", "--set=log.retention.hours=1000"];
     let [out, log] = texts(&run(&[("KAFKA_NUM_PARTITIONS", "many"), ("KAFKA_LOG_RETENTION_MS", "1")], &options, ":"));
@@ -76,7 +85,7 @@ fn variables_that_cannot_be_followed_are_errors() {
         ("KAFKA_NODE_ID", "-1", "KAFKA_NODE_ID"),
         ("KAFKA_LOG_DIRS", "a,b", "one data directory"),
         ("KAFKA_NUM_PARTITIONS", "many", "num.partitions"),
-        ("CLUSTER_ID", "a b", "CLUSTER_ID"),
+        ("CLUSTER_ID", "==", "CLUSTER_ID"),
     ] {
         let output = run(&[(name, value)], &[], ":");
         assert!(output.status.code() == Some(2) && error_line(&output).contains(reason), "{name}: {output:?}");
