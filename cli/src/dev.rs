@@ -159,7 +159,8 @@ struct Options {
     /// temporary and removed at exit.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// A Kafka broker setting; may be repeated. Variables such as `KAFKA_NUM_PARTITIONS` are settings too.
+    /// A Kafka broker setting; may be repeated. If `KAFKA_LISTENERS` is set, variables such as `KAFKA_NUM_PARTITIONS`
+    /// are settings too.
     #[arg(long = "set", value_name = "NAME=VALUE")]
     set: Vec<String>,
     /// Log level on stderr: error, warn, info, debug, trace, or a filter such as odradek_log=debug.
@@ -194,7 +195,7 @@ impl Options {
     /// Adds what the `KAFKA_*` variables say. Options and files take precedence.
     fn with_environment(mut self) -> anyhow::Result<Self> {
         let mut environment = Environment::of_process();
-        if !self.files.is_used() {
+        if !self.files.is_used() && environment.describes_broker() {
             let settings = environment.take_settings(&plan::given_settings(&self.set)?)?;
             self.set.extend(settings.iter().map(|(name, value)| format!("{name}={value}")));
             let has_address = self.listen.is_some() || self.advertise.is_some() || self.extra_listener.is_some();

@@ -74,6 +74,12 @@ impl Environment {
         Ok(settings)
     }
 
+    /// Whether the variables are meant for a broker. Applications use names such as `KAFKA_COMPRESSION_TYPE` for their own
+    /// clients, and share their environment with `odradek dev --exec`.
+    pub(super) fn describes_broker(&self) -> bool {
+        self.0.contains_key(LISTENERS)
+    }
+
     /// `None` without `KAFKA_LISTENERS`.
     pub(super) fn take_node(&mut self, wants_data_dir: bool) -> Result<Option<Node>> {
         let Some(listeners) = self.0.remove(LISTENERS) else { return Ok(None) };

@@ -64,6 +64,13 @@ fn any_cluster_id_of_kafka_is_accepted() {
 }
 
 #[test]
+fn the_variables_of_an_application_reach_only_the_application() {
+    let variables = [("KAFKA_LISTENERS", ""), ("KAFKA_COMPRESSION_TYPE", "none")];
+    let [_, log] = texts(&run(&variables, &["--listen=127.0.0.1:0"], r#"test "$KAFKA_COMPRESSION_TYPE" = none"#));
+    assert!(log.contains(" KAFKA_COMPRESSION_TYPE,"), "{log}");
+}
+
+#[test]
 fn options_take_precedence() {
     let options = ["--listen=127.0.0.1:0", "--set=num.partitions=2", "--set=log.retention.hours=1000"];
     let [out, log] = texts(&run(&[("KAFKA_NUM_PARTITIONS", "many"), ("KAFKA_LOG_RETENTION_MS", "1")], &options, ":"));
