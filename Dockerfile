@@ -42,10 +42,12 @@ ENTRYPOINT ["/usr/bin/odradek-operator"]
 # Replaces apache/kafka in development and tests. The only image with a shell.
 FROM scratch AS odradek-dev
 LABEL org.opencontainers.image.title="odradek-dev" \
-      org.opencontainers.image.licenses="Apache-2.0 AND GPL-3.0-or-later"
+      org.opencontainers.image.licenses="Apache-2.0 AND GPL-2.0-only AND GPL-3.0-or-later"
 COPY --from=build /images/odradek-dev/ /
 # The account of apache/kafka, for mounted folders.
 USER 1000:1000
+# Testcontainers writes files into the working directory.
+WORKDIR /tmp
 EXPOSE 9092
 # No entry point: Testcontainers replaces the command by a shell.
 CMD ["/etc/kafka/docker/run"]

@@ -309,8 +309,8 @@ async fn serve(
         proxy: proxy.as_ref(),
     };
     ready::announce(options.output, ready)?;
-    if options.node.is_some() {
-        files::print(environment::READY_LINE);
+    if let Some(node) = &options.node {
+        files::print(&node.ready_line());
     }
     let outcome = {
         let end = async {

@@ -18,9 +18,6 @@ const ADVERTISED: &str = "KAFKA_ADVERTISED_LISTENERS";
 /// The limit of [`ClusterId`].
 const MAX_CLUSTER_ID_LENGTH: usize = 64;
 
-/// Testcontainers and scripts wait for one of these two lines of Kafka's log.
-pub(super) const READY_LINE: &str = "Kafka Server started (Transitioning from RECOVERY to RUNNING)";
-
 /// The variables that are not used yet. Has no `Debug`, since they can have passwords.
 pub(super) struct Environment(BTreeMap<String, String>);
 
@@ -32,6 +29,13 @@ pub(super) struct Node {
     /// Not empty.
     pub(super) listeners: Vec<Listener>,
     pub(super) data_dir: Option<PathBuf>,
+}
+
+impl Node {
+    /// Testcontainers and scripts wait for one of these three messages of Kafka's log. The last is from Kafka with ZooKeeper.
+    pub(super) fn ready_line(&self) -> String {
+        format!("Kafka Server started (Transitioning from RECOVERY to RUNNING; [KafkaServer id={}] started)", self.id)
+    }
 }
 
 #[derive(Debug)]

@@ -49,6 +49,7 @@ fn variables_configure_the_broker_and_the_ignored_ones_are_named() {
     assert!(out.contains(r#""broker":"kafka:9093""#) && out.contains(r#""id":1"#), "{out}");
     assert!(log.contains("odradek dev: ignoring KAFKA_HEAP_OPTS, KAFKA_SSL_KEY_PASSWORD\n"), "{log}");
     assert!(log.contains("Transitioning from RECOVERY to RUNNING") && !log.contains("secret"), "{log}");
+    assert!(log.contains("Kafka Server started") && log.contains("[KafkaServer id=1] started"), "{log}");
     assert!(std::fs::read_to_string(folder.path().join("odradek-meta.json")).unwrap().contains(VARIABLES[0].1));
     let [out, _] = texts(&run(&variables, &[], r#""$0" dev broker restart 1; "$0" consume t --group g -e"#));
     assert!(out.ends_with("hello\n"), "{out}");
