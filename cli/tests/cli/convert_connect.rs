@@ -73,3 +73,64 @@ fn a_login_that_is_not_converted_keeps_its_protocol() {
     assert_eq!(spec(&conversion, "inbound-east-records")["config"]["source.cluster.security.protocol"], "SASL_SSL");
     assert_eq!(conversion.count(Severity::Security), 1);
 }
+
+/// Adds a setting to the sample, and converts it for a new namespace. Returns the new settings of the resource with this
+/// name, and the messages about the added setting.
+fn with_setting((pointer, name): (&str, &str), key: &str, value: &str) -> (Value, String) {
+    let mut items = json!(sample());
+    items[3]["spec"]["config"]["transforms.drop.type"] =
+        json!("org.apache.kafka.connect.transforms.ReplaceField$Value");
+    items.pointer_mut(pointer).unwrap()["config"][key] = json!(value);
+    let file = File { name: "input".to_owned(), text: json!({"kind": "List", "items": items}).to_string() };
+    let target = Target { namespace: Some("new".to_owned()), cluster: None };
+    let conversion = strimzi::convert(&[file], &Options { target, has_new_credentials: true }).unwrap();
+    let findings = conversion.findings.iter().filter(|finding| finding.path.contains(key));
+    (spec(&conversion, name)["config"].clone(), findings.map(|finding| finding.message.as_str()).collect())
+}
+
+const WORKERS: (&str, &str) = ("/2/spec", "etl-workers");
+const CONNECTOR: (&str, &str) = ("/3/spec", "shop");
+const MIRROR: (&str, &str) = ("/5/spec/mirrors/0/sourceConnector", "inbound-east-records");
+
+#[test]
+fn a_setting_is_rewritten_to_keep_its_meaning() {
+    let [old, new] =
+        ["io.strimzi", "org.apache"].map(|vendor| format!("{vendor}.kafka.connect.mirror.IdentityReplicationPolicy"));
+    for (place, key, value, new_key, expected) in [
+        (MIRROR, "replication.policy.class", old.as_str(), "replication.policy.class", json!(new)),
+        (MIRROR, "topics.blacklist", "salaries", "topics.exclude", json!("salaries")),
+        (CONNECTOR, "transforms.drop.whitelist", "id", "transforms.drop.include", json!("id")),
+        (CONNECTOR, "producer.override.retries", "0", "producer.override.enable.idempotence", json!(false)),
+        (WORKERS, "producer.acks", "1", "producer.enable.idempotence", json!(false)),
+        (WORKERS, "consumer.interceptor.classes", "example.Audit", "consumer.interceptor.classes", Value::Null),
+    ] {
+        let (config, messages) = with_setting(place, key, value);
+        assert!(config[new_key] == expected && !messages.is_empty(), "{key}: {config}");
+    }
+}
+
+#[test]
+fn a_setting_is_reported_only_if_its_meaning_changes() {
+    for (place, key, value, expected) in [
+        (WORKERS, "metric.reporters", "a.B, io.strimzi.kafka.metrics.Reporter", "Strimzi's image"),
+        (
+            WORKERS,
+            "producer.partitioner.class",
+            "org.apache.kafka.clients.producer.UniformStickyPartitioner",
+            "Kafka 4",
+        ),
+        (WORKERS, "consumer.heartbeat.interval.ms", "10000", "shorter sessions"),
+        (WORKERS, "value.converter.schema.registry.url", "http://registry:8081", "old namespace"),
+        (CONNECTOR, "database.hostname", "mysql", "old namespace"),
+        (CONNECTOR, "camel.brokers", "main-kafka-bootstrap.kafka.svc:9092", "brokers of Strimzi"),
+        (CONNECTOR, "history.ssl.truststore.location", "/tmp/kafka/cluster.truststore.p12", "Strimzi's pods"),
+        (MIRROR, "source.cluster.security.protocol", "SSL", "replaced"),
+        (CONNECTOR, "connection.url", "jdbc:mysql://mysql.shop.svc:3306/shop?ca=/mnt/stores/ca.crt", ""),
+        (CONNECTOR, "store.url", "s3://archive", ""),
+        (CONNECTOR, "table.whitelist", "orders", ""),
+        (WORKERS, "producer.acks", "-1", ""),
+    ] {
+        let (_, messages) = with_setting(place, key, value);
+        assert!(messages.contains(expected) && messages.is_empty() == expected.is_empty(), "{key}: {messages}");
+    }
+}

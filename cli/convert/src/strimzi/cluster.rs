@@ -179,6 +179,7 @@ fn config(kafka: &Field<'_>, brokers: i64) -> Value {
         given.get(&name).refuse("not converted, since it contradicts another setting; see docs/reference/settings.md");
         config.remove(&name);
     }
+    setting::report_broker_differences(&config, brokers, &given);
     compact(Value::Object(config))
 }
 

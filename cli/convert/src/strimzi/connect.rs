@@ -3,6 +3,7 @@
 //! finds the cluster, the account and the connectors of the workers.
 
 mod connector;
+mod differences;
 mod mirror;
 mod plugins;
 mod references;

@@ -1,9 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts a single Kafka setting of the brokers or of a topic.
+//! Converts the Kafka settings of the brokers or of a topic.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::field::Field;
+use crate::Severity;
+
+/// Prefixes of broker settings that Strimzi drops, and the exceptions that it passes on.
+const IGNORED_BY_STRIMZI: [&str; 5] = ["cordoned.log.dirs", "listener.", "sasl.", "security.", "ssl."];
+const PASSED_BY_STRIMZI: [&str; 5] = [
+    "sasl.server.max.receive.size",
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
+    "ssl.protocol",
+    "ssl.secure.random.implementation",
+];
 
 /// The value of the setting; `None` after a finding. `check` says what is wrong with a value.
 ///
@@ -28,4 +39,22 @@ pub(super) fn convert(name: &str, given: &Field<'_>, check: impl Fn(&Value) -> R
         None => format!("not converted: {problem}; see docs/reference/settings.md"),
     });
     replacement
+}
+
+/// Reports where the same `config` makes the new brokers behave differently. `given` is its source.
+pub(super) fn report_broker_differences(config: &Map<String, Value>, brokers: i64, given: &Field<'_>) {
+    for name in config.keys().filter(|name| !PASSED_BY_STRIMZI.contains(&name.as_str())) {
+        if IGNORED_BY_STRIMZI.iter().any(|prefix| name.starts_with(prefix)) {
+            given.get(name).lose("copied, although Strimzi does not pass it to its brokers; check whether you want it");
+        }
+    }
+    for (name, min_brokers, default) in [
+        ("default.replication.factor", 2, "up to 3"),
+        ("min.insync.replicas", 3, "one less than the number of replicas"),
+    ] {
+        if brokers >= min_brokers && !config.contains_key(name) {
+            let message = format!("not set, and the default is {default} instead of 1; set it to keep Kafka's default");
+            given.get(name).remark(Severity::Note, &message);
+        }
+    }
 }

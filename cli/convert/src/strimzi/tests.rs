@@ -251,6 +251,16 @@ fn a_retention_that_cannot_be_converted_deletes_no_records() {
 }
 
 #[test]
+fn a_default_that_differs_from_kafka_is_reported() {
+    for (fields, notes) in
+        [("replicas: 1", 0), ("replicas: 3", 2), ("replicas: 3, config: {min.insync.replicas: 1}", 1)]
+    {
+        let findings = run(&[&KAFKA.replace("replicas: 1", fields)], Target::default()).unwrap().findings;
+        assert_eq!(findings.iter().filter(|one| one.path.starts_with("spec.kafka.config")).count(), notes, "{fields}");
+    }
+}
+
+#[test]
 fn the_oldest_resource_for_a_topic_is_converted() {
     let dated = |name: &str, year: u32| {
         topic(&format!("{name}, creationTimestamp: '{year}-01-01T00:00:00Z'"), "{topicName: orders}")

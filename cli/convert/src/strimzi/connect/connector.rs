@@ -5,6 +5,7 @@ use odradek_crds::{Kind, names};
 use odradek_plan::connector::settings::controlled_by;
 use serde_json::{Map, Value, json};
 
+use super::differences;
 use super::references::References;
 use crate::Severity;
 use crate::strimzi::context::Context;
@@ -48,6 +49,11 @@ pub(super) fn shared_fields(name: &str, given: &Field<'_>, references: &mut Refe
             ));
         }
     }
+    // The connectors of a `KafkaMirrorMaker2` name no class.
+    let class = given.peek()["class"].as_str().or_else(|| given.peek()["config"]["connector.class"].as_str());
+    differences::rename_filters(&mut config, class.is_none_or(|class| class.contains("Mirror")), &given.get("config"));
+    differences::resolve_idempotence(&mut config, "producer.override.", &given.get("config"));
+    differences::report_heartbeats(&config, "consumer.override.", &given.get("config"));
     let (state, is_paused) = (given.get("state"), given.get("pause").flag() == Some(true));
     let old_state = state.text().unwrap_or(if is_paused { "paused" } else { "running" });
     if old_state != "stopped" {

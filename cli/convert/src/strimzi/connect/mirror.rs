@@ -71,6 +71,11 @@ pub(super) fn convert(context: &Context<'_>, target: &Field<'_>, references: &mu
             new["class"] = json!(format!("org.apache.kafka.connect.mirror.{class}"));
             new["clientPrefixes"] = json!(["target.cluster."]);
             for (key, value) in &settings {
+                // Strimzi's versions disagree on which value takes precedence.
+                if new["config"].get(key).is_some_and(|own| own != value) {
+                    let message = "replaced by the value from the mirror or its cluster; check which one you need";
+                    mirror.get(field).get("config").get(key).remark(Severity::Lost, message);
+                }
                 new["config"][key] = value.clone();
             }
             resources.push(resource::new(Kind::Connector, &name, context.namespace, new));

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 use serde_json::{Value, json};
 
+use super::differences;
 use crate::names;
 use crate::resource::compact;
 use crate::strimzi::context::Context;
@@ -150,6 +151,10 @@ impl<'a> References<'a> {
         };
         given.accept();
         let literal = REFERENCE.replace_all(&text, "\0");
+        if let Some(class) = differences::replace_class(&text, given) {
+            return Some(json!(class));
+        }
+        differences::report_classes(&literal, given);
         let is_plain = !literal.contains('\0') && !["", "true", "false"].contains(&text.as_str());
         let is_path = self.folders.keys().any(|folder| text.starts_with(folder));
         if (is_plain && !is_path && SECRET_NAME.is_match(name)) || SECRET_VALUE.is_match(&literal) {
@@ -170,13 +175,17 @@ impl<'a> References<'a> {
             is_complete &= new.is_some();
             new.unwrap_or_else(|| found[0].to_owned())
         });
-        if !is_complete {
+        let converted = self.with_new_paths(&converted);
+        differences::report_addresses(name, &literal, self.context.changes_namespace(), given);
+        if is_complete {
+            differences::report_paths(&converted, given);
+        } else {
             given.lose(
                 "the workers cannot resolve this reference; put the value into a Secret of spec.secrets, and write \
                  ${secret:/secrets/NAME:KEY}",
             );
         }
-        Some(json!(self.with_new_paths(&converted)))
+        Some(json!(converted))
     }
 
     fn convert(&mut self, found: &Captures<'_>) -> Option<String> {

@@ -5,8 +5,8 @@ use odradek_crds::Kind;
 use odradek_plan::connect::config::is_reserved;
 use serde_json::{Map, Value, json};
 
-use super::plugins;
 use super::references::{self, References};
+use super::{differences, plugins};
 use crate::resource::compact;
 use crate::strimzi::context::Context;
 use crate::strimzi::field::Field;
@@ -15,6 +15,9 @@ use crate::{Severity, schema};
 
 /// Strimzi's number of workers if `v1beta2` names none.
 const DEFAULT_REPLICAS: i64 = 3;
+/// Prefixes of the worker settings that Strimzi drops, but that a Connect would pass on.
+const IGNORED_BY_STRIMZI: [&str; 4] =
+    ["consumer.interceptor.classes", "producer.interceptor.classes", "prometheus.metrics.reporter.", "security."];
 
 /// `spec` of the Connect, without its cluster, rules and Secrets. `connection` has the workers' settings.
 pub(super) fn convert(context: &Context<'_>, connection: &Field<'_>, references: &mut References<'_>) -> Value {
@@ -45,9 +48,18 @@ pub(super) fn convert(context: &Context<'_>, connection: &Field<'_>, references:
     for (key, field) in given.entries().into_iter().filter(|(_, field)| !field.unused().is_empty()) {
         if is_reserved(key) {
             field.refuse("not converted, since the operator manages this setting; check whether you need it");
+        } else if IGNORED_BY_STRIMZI.iter().any(|prefix| key.starts_with(prefix)) {
+            field.note("left out, since Strimzi does not pass it to the workers either");
         } else if let Some(value) = references.setting("workers", key, &field) {
+            if key.ends_with("bootstrap.servers") {
+                field.lose("still names the old brokers; if a Cluster replaces them, write its address");
+            }
             config.insert(key.to_owned(), value);
         }
+    }
+    differences::resolve_idempotence(&mut config, "producer.", &given);
+    for prefix in ["", "consumer."] {
+        differences::report_heartbeats(&config, prefix, &given);
     }
     new["config"] = compact(Value::Object(config));
     spec.get("image")
