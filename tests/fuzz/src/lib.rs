@@ -8,6 +8,7 @@
 #![allow(clippy::missing_errors_doc, reason = "only tests call these functions, and any error fails the test")]
 
 pub mod batches;
+pub mod client_metrics;
 mod edits;
 pub mod frames;
 pub mod group_journal;
@@ -28,8 +29,9 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 13] = [
+pub const TARGETS: [(&str, Target); 14] = [
     ("batches", batches::check),
+    ("client_metrics", client_metrics::check),
     ("frames", frames::check),
     ("group_journal", group_journal::check),
     ("log_files", log_files::check),
