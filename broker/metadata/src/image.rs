@@ -14,6 +14,7 @@ mod recent_changes;
 mod scram_credentials;
 mod size;
 mod snapshot;
+mod subscriptions;
 mod voter_exclusion;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -255,11 +256,15 @@ pub enum BrokerSettingsScope {
     Broker(BrokerId),
     /// The operator's settings, for all brokers. The other scopes take precedence.
     Operator,
+    /// Holds the subscriptions to client metrics, not settings of brokers ([`Image::subscription`]).
+    ClientMetrics,
 }
 
 /// Begins the names of the operator's settings in records. A version that does not know that scope keeps them as settings
 /// of all brokers that have no effect, so they need no feature level.
 const OPERATOR_PREFIX: &str = "operator/";
+/// The name prefix of subscriptions in records. They need no feature level for the same reason.
+const CLIENT_METRICS_PREFIX: &str = "client-metrics/";
 
 impl BrokerSettingsScope {
     /// The record that changes a setting in this scope.
@@ -268,12 +273,16 @@ impl BrokerSettingsScope {
             Self::AllBrokers => (-1, ""),
             Self::Broker(id) => (id.0, ""),
             Self::Operator => (-1, OPERATOR_PREFIX),
+            Self::ClientMetrics => (-1, CLIENT_METRICS_PREFIX),
         };
         BrokerSettingRecord { broker_id, name: format!("{prefix}{name}"), value }
     }
 
     /// The scope and the name of the setting that a record changes; `None` if its broker id is invalid.
     fn of_record(record: &BrokerSettingRecord) -> Option<(Self, &str)> {
+        if let (-1, Some(name)) = (record.broker_id, record.name.strip_prefix(CLIENT_METRICS_PREFIX)) {
+            return Some((Self::ClientMetrics, name));
+        }
         match (record.broker_id, record.name.strip_prefix(OPERATOR_PREFIX)) {
             (-1, Some(name)) => Some((Self::Operator, name)),
             (-1, None) => Some((Self::AllBrokers, &record.name)),

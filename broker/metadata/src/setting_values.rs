@@ -17,6 +17,8 @@ pub enum Source {
     Topic,
     /// The group itself.
     Group,
+    /// The subscription to client metrics itself.
+    Subscription,
     /// Dynamic settings of the broker.
     Broker,
     /// Dynamic settings of all brokers.

@@ -3,6 +3,7 @@
 //! compile without its code.
 use std::sync::Arc;
 
+use odradek_client_metrics::SubscriptionError;
 use odradek_groups::GroupError;
 use odradek_metadata::{
     AclError, AlterClientQuotasError, AlterScramCredentialsError, AlterSettingsError, BrokerStateError,
@@ -114,11 +115,20 @@ pub(crate) fn alter_settings_code(resource: &SettingsResource, error: &AlterSett
         (AlterSettingsError::UnknownTopic, _) => ErrorCode::UnknownTopicOrPartition,
         (AlterSettingsError::UnknownBroker(_), _) => ErrorCode::BrokerIdNotRegistered,
         (AlterSettingsError::InvalidSetting(_) | AlterSettingsError::NotAList(_), _)
-        | (AlterSettingsError::InvalidChange(_), SettingsResource::Topic(_) | SettingsResource::Group(_)) => {
-            ErrorCode::InvalidConfig
-        }
+        | (
+            AlterSettingsError::InvalidChange(_),
+            SettingsResource::Topic(_) | SettingsResource::Group(_) | SettingsResource::ClientMetrics(_),
+        ) => ErrorCode::InvalidConfig,
         (AlterSettingsError::InvalidChange(_), SettingsResource::Broker(_))
         | (AlterSettingsError::Duplicate(_) | AlterSettingsError::TooMany, _) => ErrorCode::InvalidRequest,
+        (AlterSettingsError::InvalidSubscription(error), _) => match error {
+            SubscriptionError::UnknownSetting(_) | SubscriptionError::IntervalOutOfRange(_) => {
+                ErrorCode::InvalidRequest
+            }
+            SubscriptionError::IntervalIsNoNumber
+            | SubscriptionError::InvalidMatch { .. }
+            | SubscriptionError::TooLarge => ErrorCode::InvalidConfig,
+        },
         (AlterSettingsError::MissingFeature(_), _) => ErrorCode::UnsupportedVersion,
         (AlterSettingsError::Capacity(_), _) => ErrorCode::PolicyViolation,
     }

@@ -8,10 +8,13 @@
 //!
 //! A change to `cordoned.log.dirs` also updates the state of that broker, in the same batch.
 
+mod subscriptions;
+
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use odradek_client_metrics::SubscriptionError;
 use odradek_model::{
     Account, BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL,
     SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings, check_group_settings,
@@ -19,6 +22,7 @@ use odradek_model::{
 };
 use thiserror::Error;
 
+use self::subscriptions::{SubscriptionSlots, alter_subscription};
 use super::capacity::{CapacityError, Headroom};
 use super::internal_topics::{CLEANUP_POLICY, check_cleanup_policy};
 use super::partition_change::leave_elr;
@@ -46,6 +50,8 @@ pub enum SettingsResource {
     Broker(BrokerSettingsScope),
     /// A group by its id. It need not exist.
     Group(String),
+    /// A subscription to client metrics, by name.
+    ClientMetrics(String),
 }
 
 /// The change of one setting.
@@ -95,6 +101,9 @@ pub enum AlterSettingsError {
     /// `INVALID_CONFIG`, 40.
     #[error("{0}")]
     InvalidChange(String),
+    /// `INVALID_CONFIG`, 40, or `INVALID_REQUEST`, 42.
+    #[error(transparent)]
+    InvalidSubscription(#[from] SubscriptionError),
     /// Append or subtract for a setting that is not a list (`INVALID_CONFIG`, 40, also for brokers).
     #[error("setting {0:?} is not a list: append and subtract are not possible")]
     NotAList(String),
@@ -131,6 +140,7 @@ pub(super) fn decide(
     let mut bytes_left = MAX_RECORDS_BYTES;
     let mut headroom = Headroom::new(image, settings).for_account(account);
     let defaults = image.topic_defaults(&settings.topic_defaults, None);
+    let mut subscription_slots = SubscriptionSlots::new(image);
     let reply = command
         .resources
         .iter()
@@ -139,13 +149,17 @@ pub(super) fn decide(
                 Err(AlterSettingsError::TooMany)
             } else if times[&changes.resource] > 1 {
                 Err(AlterSettingsError::Duplicate("the resource".to_owned()))
+            } else if let Err(error) = subscription_slots.take(changes) {
+                Err(error)
             } else {
                 alter(image, settings, account, &defaults, changes, command.validate_only).and_then(|new| {
                     let bytes = new.iter().map(Record::encoded_len).sum();
                     let rest = bytes_left.checked_sub(bytes).ok_or(AlterSettingsError::TooMany)?;
                     match &changes.resource {
                         SettingsResource::Topic(_) => headroom.take_for_topics(&new)?,
-                        SettingsResource::Broker(_) => headroom.take_with_reserve(&new)?,
+                        SettingsResource::Broker(_) | SettingsResource::ClientMetrics(_) => {
+                            headroom.take_with_reserve(&new)?;
+                        }
                         SettingsResource::Group(id) => headroom.take_for_group(id, &new)?,
                     }
                     bytes_left = rest;
@@ -186,6 +200,11 @@ fn alter(
             alter_topic(image, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
         }
         SettingsResource::Broker(of) => alter_broker(image, settings, *of, &with_deletions(image.broker_settings(*of))),
+        SettingsResource::ClientMetrics(name) => {
+            let present = image.subscription(name);
+            let changes = with_deletions(Some(&present));
+            alter_subscription(name, present, &changes)
+        }
         SettingsResource::Group(id) => {
             alter_group(image, settings, account, id, &with_deletions(image.group_settings(id)), validate_only)
         }
@@ -248,7 +267,7 @@ fn alter_broker(
     changes: &[(String, SettingOperation)],
 ) -> Result<Vec<Record>, AlterSettingsError> {
     let broker = match of {
-        BrokerSettingsScope::AllBrokers | BrokerSettingsScope::Operator => None,
+        BrokerSettingsScope::AllBrokers | BrokerSettingsScope::Operator | BrokerSettingsScope::ClientMetrics => None,
         BrokerSettingsScope::Broker(id) => Some(image.broker(id).ok_or(AlterSettingsError::UnknownBroker(id))?),
     };
     let mut records: Vec<Record> = Vec::new();

@@ -64,7 +64,9 @@ fn list<T>(items: &[T], owned: impl Fn(&T) -> usize) -> usize {
 
 fn resource_bytes(changes: &ResourceChanges) -> usize {
     let name = match &changes.resource {
-        SettingsResource::Topic(name) | SettingsResource::Group(name) => name.len(),
+        SettingsResource::Topic(name) | SettingsResource::Group(name) | SettingsResource::ClientMetrics(name) => {
+            name.len()
+        }
         SettingsResource::Broker(_) => 0,
     };
     name + list(&changes.changes, |(name, operation)| match operation {

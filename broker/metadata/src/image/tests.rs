@@ -259,7 +259,11 @@ fn broker_changes_settings_and_unregistration_are_applied() {
 
 #[test]
 fn a_snapshot_keeps_the_settings_of_the_operator_apart_from_the_dynamic_ones() {
-    let settings = [(BrokerSettingsScope::Operator, "1"), (BrokerSettingsScope::AllBrokers, "2")];
+    let settings = [
+        (BrokerSettingsScope::Operator, "1"),
+        (BrokerSettingsScope::AllBrokers, "2"),
+        (BrokerSettingsScope::ClientMetrics, "3"),
+    ];
     let mut image = Image::empty();
     image.apply_mut(1, &FeatureLevelRecord { level: SUPPORTED_FEATURE_LEVEL }.into()).expect("record is valid");
     for (scope, value) in settings {

@@ -6,7 +6,8 @@ mod effective;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use odradek_metadata::setting_values::{BrokerLayers, SettingValue, Source, is_read_only};
+use odradek_client_metrics::SUBSCRIPTION_SETTINGS;
+use odradek_metadata::setting_values::{BrokerLayers, SettingValue, Source, Synonym, is_read_only};
 use odradek_metadata::{TopicImage, default_min_isr, is_topic_setting_supported};
 use odradek_model::{GROUP_SETTINGS, SettingKind, TopicName, TopicSettings};
 use odradek_security::acl::Operation;
@@ -62,6 +63,7 @@ pub(crate) fn handle(
     let results = resources.filter(|one| distinct.insert((one.resource_type, &*one.resource_name))).map(|resource| {
         let outcome = match ConfigResourceType::try_from(resource.resource_type) {
             _ if space.is_full() => Err((ErrorCode::InvalidRequest, ASK_FOR_FEWER.to_owned())),
+            Ok(ConfigResourceType::ClientMetrics) => subscription(broker, &resource.resource_name),
             Ok(ConfigResourceType::Topic) => topic(broker, &resource.resource_name),
             Ok(ConfigResourceType::Broker) => this_broker(broker, &resource.resource_name),
             Ok(ConfigResourceType::BrokerLogger) => broker_loggers::describe(broker, &resource.resource_name),
@@ -126,6 +128,24 @@ fn topic(broker: &Broker, name: &str) -> Outcome {
         let default = if setting.name == "min.insync.replicas" { &*min_in_sync } else { setting.default };
         let value = layers.topic_setting(setting, &topic.overrides, default);
         describe(setting.name, value, setting.kind, setting.documentation(), false)
+    });
+    Ok(configs.collect())
+}
+
+/// As in Kafka, a subscription that does not exist is described with the defaults.
+fn subscription(broker: &Broker, name: &str) -> Outcome {
+    if name.is_empty() {
+        return Err((ErrorCode::InvalidRequest, "the name of a subscription must not be empty".to_owned()));
+    }
+    let own = broker.image().subscription(name);
+    let configs = SUBSCRIPTION_SETTINGS.iter().map(|setting| {
+        let own = own.get(setting.name);
+        let synonym =
+            own.map(|value| Synonym { name: setting.name, value: value.clone(), source: Source::Subscription });
+        let value = Some(own.map_or(setting.default, String::as_str).to_owned());
+        let value = SettingValue { value, synonyms: synonym.into_iter().collect() };
+        let kind = if setting.is_list { SettingKind::Names } else { SettingKind::int_from(0) };
+        describe(setting.name, value, kind, setting.meaning.to_owned(), false)
     });
     Ok(configs.collect())
 }
@@ -231,6 +251,7 @@ pub(super) fn config_source(source: Source) -> ConfigSource {
     match source {
         Source::Topic => ConfigSource::Topic,
         Source::Group => ConfigSource::Group,
+        Source::Subscription => ConfigSource::ClientMetrics,
         Source::Broker => ConfigSource::DynamicBroker,
         Source::AllBrokers => ConfigSource::DynamicDefaultBroker,
         Source::Static => ConfigSource::StaticBroker,

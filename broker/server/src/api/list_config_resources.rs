@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! ListConfigResources (74): all topics, the brokers and their loggers, and the groups that have settings. Client metrics
-//! subscriptions are not supported, so there are none.
+//! ListConfigResources (74): all topics, the brokers and their loggers, the groups that have settings, and the
+//! subscriptions to client metrics.
 use std::sync::Arc;
 
 use odradek_security::acl::Operation;
@@ -40,6 +40,12 @@ pub(crate) fn handle(
     };
     let image = broker.image();
     let mut config_resources = Vec::new();
+    if is_wanted(ConfigResourceType::ClientMetrics) {
+        config_resources.extend(image.subscription_names().into_iter().map(|name| ConfigResource {
+            resource_name: name.into(),
+            resource_type: ConfigResourceType::ClientMetrics.into(),
+        }));
+    }
     if is_wanted(ConfigResourceType::Group) {
         let group =
             |id: &str| ConfigResource { resource_name: id.into(), resource_type: ConfigResourceType::Group.into() };

@@ -118,7 +118,6 @@ pub(super) async fn alter(
 }
 
 fn resource(resource_type: i8, name: &str) -> Result<SettingsResource, ApiError> {
-    let unsupported = |kind: &str| Err(invalid(format!("{kind} (resource type {resource_type}) are not supported")));
     match ConfigResourceType::try_from(resource_type) {
         Ok(ConfigResourceType::Topic) if name.is_empty() => Err(invalid("topics have no default settings")),
         Ok(ConfigResourceType::Topic) => {
@@ -136,7 +135,8 @@ fn resource(resource_type: i8, name: &str) -> Result<SettingsResource, ApiError>
             Err(_) => Err(invalid(format!("invalid broker id {:?}", truncated(name)))),
         },
         Ok(ConfigResourceType::BrokerLogger) => Err(invalid("only IncrementalAlterConfigs can change broker loggers")),
-        Ok(ConfigResourceType::ClientMetrics) => unsupported("client metrics subscriptions"),
+        Ok(ConfigResourceType::ClientMetrics) if name.is_empty() => Err(invalid("a subscription needs a name")),
+        Ok(ConfigResourceType::ClientMetrics) => Ok(SettingsResource::ClientMetrics(name.to_owned())),
         Ok(ConfigResourceType::Group) if name.is_empty() => Err(invalid("groups have no default settings")),
         Ok(ConfigResourceType::Group) => Ok(SettingsResource::Group(name.to_owned())),
         Err(unknown) => Err(invalid(format!("unknown resource type {unknown}"))),

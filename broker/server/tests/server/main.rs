@@ -4,6 +4,7 @@
 mod acls;
 mod admin;
 mod authorization;
+mod client_metrics;
 mod client_quotas;
 mod connections;
 mod consumer_groups;

@@ -184,7 +184,7 @@ async fn replication_throttles_are_settings_of_brokers() {
         (BROKER, "7", (rate, SET, Some("1")), 102, "7"),
         (BROKER, "zero", (rate, SET, Some("1")), 42, "zero"),
         (8, "0", ("kafka.server", SET, Some("DEBUG")), 40, "loggers"),
-        (16, "all", ("interval.ms", SET, Some("1000")), 42, "metrics"),
+        (16, "all", ("interval", SET, Some("1000")), 42, "metrics"),
         (77, "0", ("x", SET, Some("1")), 42, "77"),
     ] {
         let (found, message) = alter_one(&cluster, changes(resource_type, name, &[change])).await;
