@@ -124,6 +124,8 @@ async fn start_process(
 
     let connections = listeners.clients.open()?;
     serving::begin(&broker, &process.runtime, &process.tasks, &process.stopping);
+    let exports = Arc::clone(&broker.clients.exporter).run(Arc::clone(&process.disk), process.stopping.clone());
+    process.spawn("export of client metrics", exports);
     let listeners = &addresses.listeners;
     tracing::info!(broker = %broker.id, cluster = %broker.cluster.id, ?listeners, "serving clients");
     Ok(RunningBroker { broker, storage, leases, lifecycle, addresses, connections, private_connections, process })

@@ -9,6 +9,7 @@
 //! and `outgoing.rs`.
 //!
 //! This crate must not depend on the content of requests, nor on partitions, groups or metadata.
+pub mod authorities;
 pub mod budget;
 pub mod connection;
 pub mod connection_end;
@@ -62,6 +63,25 @@ enum ClientLibrary {
     Java,
 }
 
+/// What a client says about itself. Each part is set once.
+#[derive(Debug, Default)]
+struct ClientNames {
+    /// The client id in the first request.
+    id: OnceLock<String>,
+    /// Name and version.
+    software: OnceLock<(String, String)>,
+    /// Only if the software is a known library.
+    library: OnceLock<ClientLibrary>,
+}
+
+/// A client may send names of 32 KiB. The longest usual ones are the client ids of Kafka Streams, with about 100 bytes.
+const MAX_NAME_BYTES: usize = 256;
+
+/// The part of a client's id, software or principal that a broker keeps for lists and labels.
+pub fn shortened_name(name: &str) -> String {
+    name[..name.floor_char_boundary(MAX_NAME_BYTES)].to_owned()
+}
+
 /// The connection of a request.
 #[derive(Debug, Clone)]
 pub struct ConnectionContext {
@@ -89,8 +109,7 @@ pub struct ConnectionContext {
     pub has_uncharged_wait: Arc<AtomicBool>,
     /// Why the client was refused, for the log.
     refusal: Arc<OnceLock<String>>,
-    /// Set once, if the client names a known library.
-    library: Arc<OnceLock<ClientLibrary>>,
+    names: Arc<ClientNames>,
     /// Set once, when the client has authenticated itself. Clones share it.
     principal: Arc<OnceLock<Principal>>,
     /// The account of `principal`, so that requests do not copy its name.
@@ -116,14 +135,14 @@ impl ConnectionContext {
             work: Arc::default(),
             has_uncharged_wait: Arc::default(),
             refusal: Arc::default(),
-            library: Arc::default(),
+            names: Arc::default(),
             principal: Arc::default(),
             account: Arc::default(),
         }
     }
 
     /// Whether the client has to authenticate itself before other requests.
-    fn must_authenticate(&self) -> bool {
+    pub fn must_authenticate(&self) -> bool {
         self.must_prove_cluster_secret() || self.sasl.as_ref().is_some_and(|sasl| !sasl.is_authenticated())
     }
 
@@ -144,8 +163,24 @@ impl ConnectionContext {
         self.refusal.get().map(String::as_str)
     }
 
+    /// Stores the client id of a request. Returns true for the first request of the connection, whose id is kept.
+    pub fn set_client_id(&self, id: &str) -> bool {
+        self.names.id.get().is_none() && self.names.id.set(shortened_name(id)).is_ok()
+    }
+
+    /// The client id in the first request.
+    pub fn client_id(&self) -> &str {
+        self.names.id.get().map_or("", String::as_str)
+    }
+
+    /// The name and version of the client's software, which are empty if the client has not sent them.
+    pub fn client_software(&self) -> (&str, &str) {
+        self.names.software.get().map_or(("", ""), |(name, version)| (name.as_str(), version.as_str()))
+    }
+
     /// Stores the name and version of the client's software (KIP-511).
     pub fn set_client_software(&self, name: &str, version: &str) {
+        self.names.software.get_or_init(|| (shortened_name(name), shortened_name(version)));
         // Clients that contain librdkafka have it in their version, for example 2.16.2-rdkafka-2.16.0.
         let library = match name {
             _ if name.contains("rdkafka") || version.contains("rdkafka") => ClientLibrary::Librdkafka,
@@ -153,20 +188,20 @@ impl ConnectionContext {
             "apache-kafka-java" => ClientLibrary::Java,
             _ => return,
         };
-        _ = self.library.set(library);
+        _ = self.names.library.set(library);
     }
 
     /// Whether this client asks only one broker at a time for the records of a share group. librdkafka always does, and Java's
     /// client and franz-go do in the mode `record_limit`.
     pub fn asks_brokers_in_turn(&self, is_record_limit: bool) -> bool {
-        self.library.get().is_some_and(|library| is_record_limit || *library == ClientLibrary::Librdkafka)
+        self.names.library.get().is_some_and(|library| is_record_limit || *library == ClientLibrary::Librdkafka)
     }
 
     /// Whether this client requests metadata after a lost connection, and then no longer waits for a broker that is not
     /// listed: librdkafka, also within other clients, and franz-go. With Java's client and sarama this stopped the partitions of
     /// other brokers too, for 28 s: they seem to request the metadata from the silent broker.
     pub fn reconnects_when_broker_silent(&self) -> bool {
-        matches!(self.library.get(), Some(ClientLibrary::Librdkafka | ClientLibrary::FranzGo))
+        matches!(self.names.library.get(), Some(ClientLibrary::Librdkafka | ClientLibrary::FranzGo))
     }
 
     /// The client's identity: anonymous until it has authenticated itself.
@@ -283,6 +318,9 @@ pub trait Service: Send + Sync + 'static {
     fn is_in_use(&self, _connection: &ConnectionContext) -> bool {
         false
     }
+
+    /// Called when a connection has ended, after its last call of [`Self::start`].
+    fn connection_closed(&self, _connection: &ConnectionContext) {}
 }
 
 /// Why a connection was closed; the label of `odradek_connections_closed_total`.

@@ -167,6 +167,7 @@ impl<S: Service> Listener<S> {
 
     fn connection_closed(&self, log_limiter: &LogRateLimiter, connection: &ConnectionContext, reason: CloseReason) {
         connection.end.close(reason);
+        self.service.connection_closed(connection);
         self.observer.closed(&self.name, reason);
         let (listener, address) = (&self.name, connection.address);
         let refusal = connection.refusal();

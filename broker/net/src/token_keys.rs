@@ -6,19 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_disk::{Disk, read_small_file};
+use odradek_disk::Disk;
 pub use odradek_http::Uri;
 use odradek_http::header::ACCEPT;
-use odradek_http::{HttpClient, Request, StatusCode, printable, trusting};
+use odradek_http::{HttpClient, Request, StatusCode, printable};
 use odradek_security::sasl::TokenVerifier;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-/// Maximum size of the keys; the largest public sets have some 20 KB. Also of the file with authorities: the system's
-/// has 200 KB.
+use crate::authorities::trusting_file;
+
+/// Maximum size of the keys; the largest public sets have some 20 KB.
 const MAX_BYTES: usize = 1024 * 1024;
 /// Timeout of a fetch. Clients may wait for it, and have 10 s to authenticate themselves.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -118,17 +117,7 @@ impl TokenKeys {
 
     /// Reads the authorities each time, since fetches are rare.
     async fn tls(&self, disk: &Arc<dyn Disk>) -> Result<Arc<ClientConfig>, FetchError> {
-        let (disk, path) = (Arc::clone(disk), self.endpoint.authorities.clone());
-        let name = path.display().to_string();
-        let file = tokio::task::spawn_blocking(move || read_small_file(disk.as_ref(), &path, MAX_BYTES)).await??;
-        let mut authorities = RootCertStore::empty();
-        let file = file.unwrap_or_default();
-        // Systems also have certificates that rustls does not support.
-        authorities.add_parsable_certificates(CertificateDer::pem_slice_iter(&file).flatten());
-        if authorities.is_empty() {
-            return Err(format!("{name} has no certificate of an authority; set keysCa").into());
-        }
-        Ok(trusting(authorities))
+        trusting_file(disk, &self.endpoint.authorities, "set keysCa").await
     }
 }
 

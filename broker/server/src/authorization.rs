@@ -95,7 +95,7 @@ impl Access {
     fn log_denial(&self, operation: Operation, resource: ResourceType, name: &str) {
         let Some(client) = &self.0 else { return };
         client.broker.metrics.authorization_failures.inc();
-        if let Some(suppressed) = client.broker.denials.admit() {
+        if let Some(suppressed) = client.broker.clients.denials.admit() {
             tracing::info!(
                 principal = %client.connection.principal(), host = %client.connection.address.ip(),
                 ?operation, ?resource, name, suppressed,

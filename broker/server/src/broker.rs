@@ -12,7 +12,6 @@ use odradek_coordinator_tasks::AnyCoordinators;
 use odradek_metadata::{BrokerImage, BrokerSettings, Feature, Image};
 use odradek_model::{BrokerId, ClusterId, CoordinatorKind};
 use odradek_net::budget::Budget;
-use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_peers::Peers;
 use odradek_peers::controller::ControllerHandle;
 use odradek_platform::clock::{Clock, Random};
@@ -29,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::client_quotas::ClientQuotas;
+use crate::clients::Clients;
 use crate::cluster::{Cluster, ClusterParts};
 use crate::collector::MetricSources;
 use crate::consumer_lag::ConsumerLag;
@@ -70,8 +70,8 @@ pub struct Broker {
     pub fetch_sessions: Arc<FetchSessions>,
     pub client_quotas: Arc<ClientQuotas>,
     pub limits: RequestLimits,
-    /// Limits the log lines about requests that ACLs deny.
-    pub(crate) denials: LogRateLimiter,
+    /// The connected clients, and the metrics that they push.
+    pub clients: Clients,
     /// Batches that were refused before they reached a partition.
     pub(crate) refused_batches: RefusedBatches,
     /// Held while an image is applied, so that images are applied one after another.
@@ -158,6 +158,7 @@ impl Broker {
             failure: Arc::clone(&failure),
             runtime: runtime.clone(),
         }));
+        let clients = Clients::new(&cluster.id, &settings, &clock, &metrics);
         let topic_creator = Arc::new(TopicCreator::new(&cluster, &settings, &random));
         let groups = Groups::new(&settings, coordinator_memory, Arc::clone(&clock), runtime.clone());
         let lag = Arc::new(ConsumerLag::new(&replicas, &groups.coordinators, &peers));
@@ -209,7 +210,7 @@ impl Broker {
             fetch_sessions: Arc::new(fetch_sessions),
             client_quotas,
             limits,
-            denials: LogRateLimiter::default(),
+            clients,
             refused_batches: RefusedBatches::default(),
             publishing,
         })

@@ -285,6 +285,11 @@ impl Service for Dispatcher {
             Ok(request) => request,
             Err(outcome) => return StartedRequest::Complete(outcome),
         };
+        if connection.set_client_id(request.header.client_id.as_deref().unwrap_or_default())
+            && *connection.listener != *PRIVATE_LISTENER
+        {
+            self.broker.clients.connections.add(connection, self.broker.platform.clock.now_ms());
+        }
         self.begin(request, connection)
     }
 
@@ -301,6 +306,10 @@ impl Service for Dispatcher {
 
     fn is_in_use(&self, connection: &ConnectionContext) -> bool {
         holds_jobs(&self.broker.queues, &connection.end)
+    }
+
+    fn connection_closed(&self, connection: &ConnectionContext) {
+        self.broker.clients.connections.remove(connection);
     }
 }
 

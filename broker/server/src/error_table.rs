@@ -3,7 +3,7 @@
 //! compile without its code.
 use std::sync::Arc;
 
-use odradek_client_metrics::SubscriptionError;
+use odradek_client_metrics::{SubscriptionError, TelemetryError};
 use odradek_groups::GroupError;
 use odradek_metadata::{
     AclError, AlterClientQuotasError, AlterScramCredentialsError, AlterSettingsError, BrokerStateError,
@@ -131,6 +131,18 @@ pub(crate) fn alter_settings_code(resource: &SettingsResource, error: &AlterSett
         },
         (AlterSettingsError::MissingFeature(_), _) => ErrorCode::UnsupportedVersion,
         (AlterSettingsError::Capacity(_), _) => ErrorCode::PolicyViolation,
+    }
+}
+
+/// The code of a rejected GetTelemetrySubscriptions or PushTelemetry (`ClientMetricsManager`).
+pub(crate) fn telemetry_code(error: TelemetryError) -> ErrorCode {
+    match error {
+        TelemetryError::InvalidClient => ErrorCode::InvalidRequest,
+        TelemetryError::Throttled => ErrorCode::ThrottlingQuotaExceeded,
+        TelemetryError::UnknownSubscription => ErrorCode::UnknownSubscriptionId,
+        TelemetryError::UnsupportedCompression => ErrorCode::UnsupportedCompressionType,
+        TelemetryError::TooLarge => ErrorCode::TelemetryTooLarge,
+        TelemetryError::Malformed => ErrorCode::InvalidRecord,
     }
 }
 

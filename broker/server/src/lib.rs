@@ -29,6 +29,7 @@
 //! - [`schema_validation`] reads the schema ids that topics accept from `_schemas`.
 //! - `consumer_lag` measures the lag of consumer groups.
 //! - [`queues`] runs share partitions and share coordinators, and writes dead letters.
+//! - [`clients`] lists the connected clients, receives the metrics that they push, and forwards these.
 //! - [`collector`] writes the series for a scrape.
 //!
 //! # State and limits of requests
@@ -55,6 +56,7 @@ mod api;
 mod authorization;
 pub mod broker;
 pub mod client_quotas;
+pub mod clients;
 pub mod cluster;
 pub mod collector;
 mod consumer_lag;

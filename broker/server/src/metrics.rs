@@ -57,6 +57,17 @@ pub struct ShareMetrics {
     pub fetches_at_range_limit: Counter,
 }
 
+/// What has become of the metrics that clients push. All counters but the first one count data points.
+#[derive(Debug, Default)]
+pub(crate) struct PushCounters {
+    pub(crate) pushes: Counter,
+    pub(crate) forwarded: Counter,
+    pub(crate) invalid: Counter,
+    pub(crate) over_series_limit: Counter,
+    pub(crate) over_queue_limit: Counter,
+    pub(crate) export_failed: Counter,
+}
+
 /// The connections of a listener.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ListenerCounts {
@@ -90,6 +101,7 @@ pub struct Metrics {
     pub replicas: Arc<ReplicaMetrics>,
     pub transactions: TransactionMetrics,
     pub share: ShareMetrics,
+    pub(crate) pushed: PushCounters,
     /// The label and the number of requests, by API key.
     pub(crate) requests: BTreeMap<i16, (&'static str, Counter)>,
     pub(crate) request_times: RequestTimes,

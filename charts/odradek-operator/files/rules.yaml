@@ -195,6 +195,19 @@ groups:
     annotations:
       summary: "Queue {{ $labels.group }} cannot write the dead letters of topic {{ $labels.topic }}."
       runbook_url: docs/guides/alerts.md#odradekdeadlettersnotwritten
+  # A collector may reject the points of one account, so the alert needs all exports of a broker to fail.
+  - alert: OdradekClientMetricsNotForwarded
+    expr: |
+      count by (namespace, odradek_cluster) (
+        rate(odradek_client_metrics_dropped_points_total{reason="export_failed"}[10m]) > 0
+        and ignoring (reason) rate(odradek_client_metrics_forwarded_points_total[10m]) == 0
+      )
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Brokers of cluster {{ $labels.odradek_cluster }} cannot forward the metrics of clients."
+      runbook_url: docs/guides/alerts.md#odradekclientmetricsnotforwarded
   - alert: OdradekSlowProduce
     expr: |
       histogram_quantile(

@@ -2,6 +2,7 @@
 //! The table of broker settings, under Kafka's names. The broker settings that provide the defaults of topic settings
 //! are listed in [`TopicSettings::descriptions`].
 
+mod client_metrics;
 mod general;
 mod groups;
 mod setting;
@@ -56,6 +57,7 @@ pub fn check_broker_settings(settings: &BTreeMap<String, String>) -> Result<(), 
 /// both.
 pub static BROKER_SETTINGS: LazyLock<Vec<BrokerSetting>> = LazyLock::new(|| {
     let mut settings: Vec<_> = general::SETTINGS.iter().copied().chain(groups::broker_settings()).collect();
+    settings.extend_from_slice(client_metrics::SETTINGS);
     settings.sort_unstable_by_key(|setting| setting.name);
     settings
 });

@@ -48,6 +48,8 @@ pub enum SettingKind {
     LogDirs,
     /// The start of a share group ([`OffsetReset`]).
     OffsetReset,
+    /// A URL with the scheme `http` or `https`, and without a user or a password. It may be empty.
+    HttpUrl,
 }
 
 /// Whether a setting is obeyed.
@@ -73,6 +75,12 @@ impl SettingSupport {
             Self::DynamicOnly => format!("{meaning} Only as a dynamic setting."),
         }
     }
+}
+
+fn is_http_url(text: &str) -> bool {
+    let rest = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://")).unwrap_or_default();
+    let server = rest.split(['/', '?']).next().unwrap_or_default();
+    !server.is_empty() && !server.contains('@') && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 impl SettingKind {
@@ -122,6 +130,8 @@ impl SettingKind {
             }
             Self::OffsetReset if OffsetReset::parse(value).is_some() => Ok(value.to_owned()),
             Self::OffsetReset => Err("must be earliest, latest, or a duration such as by_duration:PT1H".to_owned()),
+            Self::HttpUrl if value.is_empty() || is_http_url(value) => Ok(value.to_owned()),
+            Self::HttpUrl => Err("must be a URL such as http://host:4318, without a user or a password".to_owned()),
             Self::Text => Ok(value.to_owned()),
             Self::OneOf(choices) if choices.contains(&value) => Ok(value.to_owned()),
             Self::OneOf(["", choices @ ..]) => Err(format!("must be empty or {}", choices.join(", "))),

@@ -9,12 +9,13 @@ use odradek_wire::generate::Source;
 use odradek_wire::private::PrivateApiKey;
 use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Decoder, EncodeError, Encoder, RequestHeader};
 
+use crate::api_keys::choose_api;
 use crate::edits::edit;
 
 /// The target.
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     let kind = input.int_in_range(0..=5)?;
-    let key = *input.choose(ApiKey::ALL)?;
+    let key = choose_api(input)?;
     let version = input.int_in_range(key.min_version()..=key.max_version())?;
     let mut source = Source::new(input.arbitrary::<u16>()?.into());
     match kind {

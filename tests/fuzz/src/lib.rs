@@ -7,6 +7,7 @@
 
 #![allow(clippy::missing_errors_doc, reason = "only tests call these functions, and any error fails the test")]
 
+mod api_keys;
 pub mod batches;
 pub mod client_metrics;
 mod edits;

@@ -87,6 +87,8 @@ fn contents(key: ApiKey) -> Vec<Content> {
         ApiKey::UnregisterBroker => administration::unregister_broker(),
         ApiKey::ConsumerGroupHeartbeat => groups::consumer_group_heartbeat(),
         ApiKey::ConsumerGroupDescribe => groups::consumer_group_describe(),
+        ApiKey::GetTelemetrySubscriptions => administration::get_telemetry_subscriptions(),
+        ApiKey::PushTelemetry => administration::push_telemetry(),
         ApiKey::ListConfigResources => administration::list_config_resources(),
         ApiKey::DescribeTopicPartitions => records::describe_topic_partitions(),
         ApiKey::ShareGroupHeartbeat => share_groups::heartbeat(),

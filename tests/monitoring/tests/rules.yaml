@@ -720,6 +720,27 @@ tests:
         summary: Not all instances of the schema registry of Cluster down run with its spec.
         runbook_url: docs/guides/alerts.md#odradekschemaregistrynotready
 
+- name: a collector that is down, and one that rejects some client metrics
+  interval: 1m
+  input_series:
+  - series: odradek_client_metrics_dropped_points_total{odradek_cluster="bad",reason="export_failed"}
+    values: 0+50x30
+  - series: odradek_client_metrics_forwarded_points_total{odradek_cluster="bad"}
+    values: 9x30
+  - series: odradek_client_metrics_dropped_points_total{odradek_cluster="good",reason="export_failed"}
+    values: 0+50x30
+  - series: odradek_client_metrics_forwarded_points_total{odradek_cluster="good"}
+    values: 0+50x30
+  alert_rule_test:
+  - {alertname: OdradekClientMetricsNotForwarded, eval_time: 14m, exp_alerts: []}
+  - alertname: OdradekClientMetricsNotForwarded
+    eval_time: 20m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: Brokers of cluster bad cannot forward the metrics of clients.
+        runbook_url: docs/guides/alerts.md#odradekclientmetricsnotforwarded
+
 - name: REST proxies with mistakes of callers, with a short outage, with lasting errors, and without pods
   interval: 1m
   input_series:

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use odradek_net::authorities::SYSTEM_AUTHORITIES;
 use odradek_net::tls::ClientAuth;
 use odradek_net::token_keys::Uri;
 use odradek_peers::PRIVATE_LISTENER;
@@ -12,9 +13,6 @@ use odradek_security::sasl::{SaslMechanism, TokenSettings};
 use serde::Deserialize;
 
 use super::{ConfigError, address, host_and_port, invalid};
-
-/// The authorities that Debian, Alpine and their descendants trust.
-const SYSTEM_AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// One Kafka listener.
 #[derive(Debug, Clone, Default)]

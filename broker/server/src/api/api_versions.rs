@@ -32,7 +32,11 @@ pub(crate) fn handle(
     feature_of: fn(ApiKey) -> Option<Feature>,
 ) -> HandlerOutcome<ApiVersionsResponse> {
     let image = broker.image();
-    let mut response = table::response(|key| feature_of(key).is_none_or(|feature| image.has_feature(feature)));
+    let mut response = table::response(|key| match key {
+        // Clients call these APIs periodically as soon as they are advertised.
+        ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => broker.clients.wants_metrics(),
+        _ => feature_of(key).is_none_or(|feature| image.has_feature(feature)),
+    });
     if context.version >= 3 && image.feature_level() > 0 {
         let level = |level: u32| i16::try_from(level).unwrap_or(i16::MAX);
         response.supported_features = vec![SupportedFeatureKey {

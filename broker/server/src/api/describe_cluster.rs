@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! DescribeCluster (60): the cluster id, the controller and the brokers.
+//! DescribeCluster (60): the cluster id, the controller and the brokers. On request, also the connected clients.
 use std::sync::Arc;
 
+use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::authorization::Authorize;
 use crate::broker::Broker;
+use crate::clients::ClientQuery;
 use crate::request::{HandlerOutcome, RequestContext};
 
 /// Endpoint types (KIP-919).
@@ -58,5 +60,12 @@ pub(crate) fn handle(
             is_fenced: member.fenced,
         });
     }
-    HandlerOutcome::ready(response)
+    let Ok(max_clients @ 1..) = usize::try_from(request.max_clients) else { return HandlerOutcome::ready(response) };
+    let sees_all = context.access.is_visible(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
+    let query = ClientQuery::new(max_clients, &request.client_search, (!sees_all).then(|| context.connection.flow()));
+    let broker = Arc::clone(broker);
+    HandlerOutcome::Expensive(Box::new(move || {
+        response.clients = broker.clients.list(&query);
+        HandlerOutcome::ready(response)
+    }))
 }

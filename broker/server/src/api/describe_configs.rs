@@ -269,6 +269,7 @@ fn config_type(kind: SettingKind) -> i8 {
         SettingKind::Text
         | SettingKind::OneOf(_)
         | SettingKind::OneOfAnyCase(_)
+        | SettingKind::HttpUrl
         | SettingKind::Principals
         | SettingKind::OffsetReset => STRING,
         SettingKind::ListOf(_) | SettingKind::Names | SettingKind::Replicas | SettingKind::LogDirs => LIST,

@@ -60,6 +60,7 @@ impl Broker {
         let _one_at_a_time = self.publishing.lock();
         let before = self.image();
         let delta = MetadataDelta::new(self.id, &before, image, &self.settings.topic_defaults);
+        self.clients.configure(image, self.id);
         let update_coordinators = || {
             self.update_throttles(image);
             self.client_quotas.set_quotas(image.client_quotas());

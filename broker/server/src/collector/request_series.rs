@@ -8,7 +8,7 @@ use odradek_wire::ErrorCode;
 use tokio::runtime::RuntimeMetrics;
 
 use super::text::Exposition;
-use crate::metrics::{LabelledCounts, Metrics, TimedRequest};
+use crate::metrics::{LabelledCounts, Metrics, PushCounters, TimedRequest};
 
 /// Quantiles and the idle share cover at least this time, and twice as much if scrapes are frequent. Kafka's metrics have
 /// two samples of this length too.
@@ -98,6 +98,24 @@ pub(super) fn write(text: &mut Exposition, metrics: &Metrics, recent: &mut Recen
     let labelled = metrics.labelled_counts();
     write_refusals(text, &labelled);
     write_connections(text, &labelled);
+    write_pushes(text, &metrics.pushed);
+}
+
+fn write_pushes(text: &mut Exposition, counters: &PushCounters) {
+    text.counter("odradek_client_metrics_pushes_total", "Accepted pushes of client metrics")
+        .value(counters.pushes.get());
+    text.counter("odradek_client_metrics_forwarded_points_total", "Data points that the collector has accepted")
+        .value(counters.forwarded.get());
+    let mut dropped =
+        text.counter("odradek_client_metrics_dropped_points_total", "Pushed data points that were dropped");
+    for (reason, counter) in [
+        ("invalid", &counters.invalid),
+        ("series_limit", &counters.over_series_limit),
+        ("queue_full", &counters.over_queue_limit),
+        ("export_failed", &counters.export_failed),
+    ] {
+        dropped.series(&[("reason", reason)], counter.get());
+    }
 }
 
 fn write_recent(text: &mut Exposition, start: &Reading, end: &Reading) {

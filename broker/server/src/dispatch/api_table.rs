@@ -106,6 +106,8 @@ api_table! {
     ListTransactions => api::list_transactions::handle, Broker, High, Some(Transactions);
     ConsumerGroupHeartbeat => api::consumer_group_heartbeat::handle, Broker, BySize, None;
     ConsumerGroupDescribe => api::consumer_group_describe::handle, Broker, High, Some(ConsumerGroups);
+    GetTelemetrySubscriptions => api::get_telemetry_subscriptions::handle, Broker, BySize, None;
+    PushTelemetry => api::push_telemetry::handle, Broker, BySize, None;
     ListConfigResources => api::list_config_resources::handle, Broker, High, None;
     DescribeTopicPartitions => api::describe_topic_partitions::handle, Broker, High, None;
     ShareGroupHeartbeat => api::share_group_heartbeat::handle, Broker, BySize, None;

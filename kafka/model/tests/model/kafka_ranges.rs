@@ -158,6 +158,7 @@ const KAFKA: &[(&str, i64, i64)] = &[
     ("socket.receive.buffer.bytes", -INT, INT),
     ("socket.request.max.bytes", 1, INT),
     ("socket.send.buffer.bytes", -INT, INT),
+    ("telemetry.max.bytes", 1, INT),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", 1, INT),
     ("transaction.max.timeout.ms", 1, INT),
     ("transaction.remove.expired.transaction.cleanup.interval.ms", 1, INT),
@@ -235,6 +236,8 @@ fn no_setting_has_a_value_that_kafka_refuses() {
     // Kafka has no metrics for Prometheus.
     kinds.remove("metrics.partition.series.max");
     kinds.remove("metrics.refresh.interval.ms");
+    // Kafka has no standard set of client metrics.
+    kinds.remove("client.metrics.interval.ms");
     // Kafka has no scrubber.
     kinds.remove("log.scrubber.bytes.per.second");
     kinds.remove("log.scrubber.interval.ms");

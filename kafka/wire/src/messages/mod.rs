@@ -326,6 +326,8 @@ apis! {
     ListTransactions = 66, Reads, list_transactions, ListTransactionsRequest, ListTransactionsResponse;
     ConsumerGroupHeartbeat = 68, Modifies, consumer_group_heartbeat, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
     ConsumerGroupDescribe = 69, Reads, consumer_group_describe, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
+    GetTelemetrySubscriptions = 71, Reads, get_telemetry_subscriptions, GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse;
+    PushTelemetry = 72, Reads, push_telemetry, PushTelemetryRequest, PushTelemetryResponse;
     ListConfigResources = 74, Reads, list_config_resources, ListConfigResourcesRequest, ListConfigResourcesResponse;
     DescribeTopicPartitions = 75, Reads, describe_topic_partitions, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
     ShareGroupHeartbeat = 76, Modifies, share_group_heartbeat, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;

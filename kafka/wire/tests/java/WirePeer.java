@@ -13,13 +13,16 @@ import java.io.InputStreamReader;
 import java.io.OutputStreamWriter;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
+import java.util.Arrays;
 import java.util.HexFormat;
 import org.apache.kafka.common.errors.RetriableException;
 import org.apache.kafka.common.message.ApiMessageType;
+import org.apache.kafka.common.message.PushTelemetryRequestData;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.protocol.ObjectSerializationCache;
+import org.apache.kafka.common.utils.Utils;
 
 public final class WirePeer {
     public static void main(String[] arguments) throws Exception {
@@ -90,6 +93,10 @@ public final class WirePeer {
         // Kafka prints an object identity for records. Their bytes are compared above.
         String text = message.toString()
             .replaceAll("records=(null|MemoryRecords\\(size=[0-9]+, buffer=[^)]*\\))", "records=(records)");
+        // Kafka prints only the size of this buffer.
+        if (message instanceof PushTelemetryRequestData push) {
+            text = text.replace(push.metrics().toString(), Arrays.toString(Utils.toArray(push.metrics())));
+        }
         byte[] printed = text.getBytes(StandardCharsets.UTF_8);
         // The dot keeps two words even for an empty message.
         return "." + HexFormat.of().formatHex(written) + " ." + HexFormat.of().formatHex(printed);

@@ -172,6 +172,8 @@ fn their_default(key: ApiKey, version: i16, direction: &str) -> Option<Bytes> {
         UpdateFeatures,
         DescribeCluster,
         UnregisterBroker,
+        GetTelemetrySubscriptions,
+        PushTelemetry,
         ListConfigResources,
         DescribeTopicPartitions,
         ConsumerGroupHeartbeat,

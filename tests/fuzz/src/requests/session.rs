@@ -19,10 +19,11 @@ use odradek_wire::messages::{
     CreatableTopicConfig, GroupPartitions, JoinGroupRequestProtocol, PartitionProduceData, ProduceRequest,
     ReplicaState, TopicProduceData,
 };
-use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Message, RequestEffect, Text, api_versions};
+use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Message, RequestEffect, Text};
 use uuid::Uuid;
 
 use super::streams::StreamsMembers;
+use crate::api_keys::choose_api;
 use crate::edits::{BOUNDARIES, edit, short_bytes};
 
 /// The first two exist at the start. The first is also the group and the transactional id of plausible requests.
@@ -126,9 +127,7 @@ impl Session {
     /// The next request, and its version.
     pub(super) fn next_request(&mut self, input: &mut Unstructured<'_>) -> Result<(AnyRequest, i16)> {
         self.sequenced_topic = None;
-        let all: Vec<ApiKey> = api_versions::advertised().collect();
-        let keys = if input.arbitrary()? { &all[..] } else { &STATEFUL };
-        let key = *input.choose(keys)?;
+        let key = if input.arbitrary()? { choose_api(input)? } else { *input.choose(&STATEFUL)? };
         let version = input.int_in_range(key.min_version()..=key.max_version())?;
         let vocabulary = self.vocabulary(input, key)?;
         let mut source = Source::with_vocabulary(input.arbitrary::<u16>()?.into(), Arc::new(vocabulary));

@@ -13,10 +13,11 @@ use odradek_wire::messages::{
     DeleteAclsRequest, DeleteTopicState, DeleteTopicsRequest, DescribableLogDirTopic, DescribeAclsRequest,
     DescribeClientQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeConfigsResource,
     DescribeLogDirsRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest, EntityData, FeatureUpdateKey,
-    IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsTopics, OpData, QuotaMatchType, ReassignablePartition, ReassignableTopic, ReplacedConfig,
-    ReplacedConfigs, SaslAuthenticateRequest, SaslHandshakeRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
-    TopicPartitions, UnregisterBrokerRequest, UpdateFeaturesRequest, UserName,
+    GetTelemetrySubscriptionsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, OpData, PushTelemetryRequest, QuotaMatchType,
+    ReassignablePartition, ReassignableTopic, ReplacedConfig, ReplacedConfigs, SaslAuthenticateRequest,
+    SaslHandshakeRequest, ScramCredentialDeletion, ScramCredentialUpsertion, TopicPartitions, UnregisterBrokerRequest,
+    UpdateFeaturesRequest, UserName,
 };
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
@@ -366,10 +367,25 @@ pub(super) fn update_features() -> Vec<Content> {
 }
 
 pub(super) fn describe_cluster() -> Vec<Content> {
-    vec![short("brokers", 2, || DescribeClusterRequest {
-        include_cluster_authorized_operations: true,
-        include_fenced_brokers: true,
-        ..DescribeClusterRequest::default()
+    vec![
+        short("brokers", 2, || DescribeClusterRequest {
+            include_cluster_authorized_operations: true,
+            include_fenced_brokers: true,
+            ..DescribeClusterRequest::default()
+        }),
+        short("clients", 2, || DescribeClusterRequest { max_clients: i32::MAX, ..DescribeClusterRequest::default() }),
+    ]
+}
+
+pub(super) fn get_telemetry_subscriptions() -> Vec<Content> {
+    vec![short("new instances", 0, GetTelemetrySubscriptionsRequest::default)]
+}
+
+/// A valid push needs the response to another request, so these are rejected early.
+pub(super) fn push_telemetry() -> Vec<Content> {
+    vec![sized("payload", 0, |space| PushTelemetryRequest {
+        metrics: space.bytes(),
+        ..PushTelemetryRequest::default()
     })]
 }
 

@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Chooses an API by one byte of the input, in such a way that a new API does not change the meaning of the corpus.
+//!
+//! `Unstructured::choose` takes the byte modulo the length of its list, so even a key at the end would shift most choices.
+
+use arbitrary::{Result, Unstructured};
+use odradek_wire::{ApiKey, api_versions};
+
+/// The APIs that are newer than the corpus, each with a byte by which no older input chooses an API.
+const NEWER: [(u8, ApiKey); 2] = [(200, ApiKey::GetTelemetrySubscriptions), (201, ApiKey::PushTelemetry)];
+
+/// One of the APIs that brokers handle.
+pub(crate) fn choose_api(input: &mut Unstructured<'_>) -> Result<ApiKey> {
+    let byte: u8 = input.arbitrary()?;
+    if let Some((_, key)) = NEWER.into_iter().find(|&(own, _)| own == byte) {
+        return Ok(key);
+    }
+    let older: Vec<ApiKey> =
+        api_versions::advertised().filter(|key| NEWER.iter().all(|(_, newer)| newer != key)).collect();
+    Ok(older[usize::from(byte) % older.len()])
+}
