@@ -10,6 +10,7 @@ mod acl;
 #[path = "../../broker/src/allocator.rs"]
 mod allocator;
 mod broker;
+mod client;
 mod client_files;
 mod completion;
 mod connection;
@@ -78,6 +79,9 @@ enum Command {
     /// List, describe, reset and delete consumer groups.
     #[command(alias = "groups")]
     Group(group::Arguments),
+    /// List the connected clients, with their libraries and latencies.
+    #[command(alias = "clients")]
+    Client(client::Arguments),
     /// List, describe and abort transactions.
     Transaction(transaction::Arguments),
     /// List, create and delete users with a password (SCRAM), and list quotas.
@@ -134,6 +138,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Broker(arguments) => runtime()?.block_on(broker::run(arguments)),
         Command::Topic(arguments) => runtime()?.block_on(topic::run(arguments)),
         Command::Group(arguments) => runtime()?.block_on(group::run(arguments)),
+        Command::Client(arguments) => runtime()?.block_on(client::run(arguments)),
         Command::Transaction(arguments) => runtime()?.block_on(transaction::run(arguments)),
         Command::User(arguments) => runtime()?.block_on(user::run(arguments)),
         Command::Acl(arguments) => runtime()?.block_on(acl::run(arguments)),

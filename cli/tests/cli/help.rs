@@ -9,7 +9,7 @@ use crate::terminal::{PROGRAMS, Terminal};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
 /// In an order in which no example deletes what a later one needs.
-const CLIENT_COMMANDS: [&str; 17] = [
+const CLIENT_COMMANDS: [&str; 18] = [
     "health",
     "broker",
     "produce",
@@ -17,6 +17,7 @@ const CLIENT_COMMANDS: [&str; 17] = [
     "copy",
     "queue",
     "group",
+    "client",
     "transaction",
     "topic",
     "convert",

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 mod access;
 mod brokers;
+mod clients;
 mod connectors;
 mod console;
 mod console_pages;

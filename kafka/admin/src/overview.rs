@@ -9,6 +9,7 @@
 //! arbitrary live broker as the controller.
 
 mod brokers;
+mod clients;
 mod findings;
 mod groups;
 mod health;
@@ -32,6 +33,7 @@ use odradek_wire::{ErrorCode, Request};
 pub use odradek_records::UnreadRecords;
 
 pub use self::brokers::{Broker, BrokerDetails, BrokerState, BrokerTopic, Volume};
+pub use self::clients::{ClientFigures, ClientLibrary, ClientList, ConnectedClient};
 pub use self::findings::{AffectedReplica, AffectedReplicas, Findings, SetAsideDirectories, SetAsideDirectory};
 pub use self::groups::{Group, GroupList};
 pub use self::health::{Health, PartitionName, Problem, ProblemKind, Since};

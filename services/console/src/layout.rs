@@ -14,6 +14,7 @@ pub(crate) enum Section {
     Topics,
     Schemas,
     Groups,
+    Clients,
     Connectors,
     Brokers,
     Users,
@@ -24,11 +25,12 @@ pub(crate) enum Section {
 }
 
 /// Section, label, URL, and the key that opens it after `g`.
-const NAVIGATION: [(Section, &str, &str, &str); 7] = [
+const NAVIGATION: [(Section, &str, &str, &str); 8] = [
     (Section::Health, "Health", "/", "h"),
     (Section::Topics, "Topics", "/topics", "t"),
     (Section::Schemas, "Schemas", "/schemas", "s"),
     (Section::Groups, "Groups", "/groups", "g"),
+    (Section::Clients, "Clients", "/clients", "l"),
     (Section::Connectors, "Connectors", "/connectors", "c"),
     (Section::Brokers, "Brokers", "/brokers", "b"),
     (Section::Users, "Users", "/users", "u"),

@@ -15,6 +15,7 @@ mod brokers;
 mod change_log;
 mod changes;
 mod chart;
+mod clients;
 mod confirmation;
 mod connectors;
 mod format;
@@ -57,6 +58,7 @@ fn register(routes: &mut routes::Routes) {
     topics::register(routes);
     schemas::register(routes);
     groups::register(routes);
+    clients::register(routes);
     connectors::register(routes);
     brokers::register(routes);
     changes::register(routes);

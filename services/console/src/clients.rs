@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The list of connected clients, and the libraries that they use.
+use axum::extract::Query;
+use maud::{Markup, Render, html};
+use odradek_admin::overview::{ClientLibrary, ClientList, ConnectedClient, Survey};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::html::{Column, Paging, Table, empty_state, link, live, search_form, section};
+use crate::json::Json;
+use crate::layout::{Page, Section};
+use crate::measurements::{REFRESH_SECONDS, missing, optional};
+use crate::problem::Problem;
+use crate::routes::{Operation, Routes};
+use crate::session::Caller;
+use crate::{format, urls};
+
+/// Clients on a page.
+const PAGE_CLIENTS: usize = 50;
+/// Versions of libraries in their table. The API has all.
+const SHOWN_LIBRARIES: usize = 50;
+
+const HOW_CLIENTS_MATCH: &str =
+    "A connected client matches if its account, id, library, version and host contain all words of the search.";
+
+pub(crate) fn register(routes: &mut Routes) {
+    routes.page("/clients", list_page);
+    let list = Operation::get("/clients", "listClients", "Lists the connected clients with their figures.");
+    routes.api(list.query::<ClientQuery>().returns::<ClientList>(), list_api);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+struct ClientQuery {
+    /// Words that must all occur in a client's account, id, library, version or host.
+    #[serde(default)]
+    q: String,
+    /// Sorts by latency instead of by account: first the producers, then the consumers.
+    #[serde(default)]
+    slowest: bool,
+}
+
+#[derive(Debug, Deserialize)]
+struct PageQuery {
+    page: Option<usize>,
+}
+
+async fn read(caller: &Caller, query: &ClientQuery) -> Result<ClientList, Problem> {
+    let mut list = Survey::new(&mut *caller.client().await?).clients(&query.q).await?;
+    if query.slowest {
+        list.sort_by_latency();
+    }
+    Ok(list)
+}
+
+async fn list_api(caller: Caller, Query(query): Query<ClientQuery>) -> Result<Json<ClientList>, Problem> {
+    read(&caller, &query).await.map(Json)
+}
+
+async fn list_page(
+    caller: Caller,
+    Query(query): Query<ClientQuery>,
+    Query(PageQuery { page }): Query<PageQuery>,
+) -> Result<Page, Problem> {
+    let list = read(&caller, &query).await?;
+    let paging = Paging::new(page, PAGE_CLIENTS, list.clients.len());
+    let other_order = if query.slowest { "Sort by account" } else { "Show the slowest first" };
+    let content = html! {
+        (missing(&list.missing))
+        @if list.clients.is_empty() {
+            (empty_state("No client found", HOW_CLIENTS_MATCH))
+        } @else {
+            div.actions { a.button href=(url(&query.q, !query.slowest)) { (other_order) } }
+            div { (table(&list.clients[paging.range()])) (paging.links(&url(&query.q, query.slowest), "client")) }
+            (section("Libraries", libraries(&list.libraries)))
+        }
+    };
+    Ok(Page::new(Section::Clients, "Clients").body(html! {
+        (search_form("/clients", "Search clients", &query.q, "clients", ""))
+        (live("clients", REFRESH_SECONDS, content))
+    }))
+}
+
+fn url(search: &str, slowest: bool) -> String {
+    urls::with_query("/clients", &[("q", search), ("slowest", if slowest { "true" } else { "" })])
+}
+
+fn table(clients: &[ConnectedClient]) -> Markup {
+    let names = ["Client", "Account", "Library"].map(Column::long);
+    let numbers = ["Produce latency", "Fetch latency", "Records/s", "Errors/s", "Retries/s", "Lag"].map(Column::number);
+    let rows = clients.iter().map(|client| {
+        let figures = &client.figures;
+        [
+            html! {
+                bdi { (client.client_id) }
+                div.muted { (client.host) ", " (format::count(client.connections, "connection")) }
+            },
+            html! { bdi { (client.account) } },
+            library(client.library.as_deref(), client.version.as_deref()),
+            latency(figures.produce_latency_ms, figures.max_produce_latency_ms),
+            latency(figures.fetch_latency_ms, figures.max_fetch_latency_ms),
+            optional(figures.records_per_second.map(format::rate)),
+            optional(figures.errors_per_second.map(format::rate)),
+            optional(figures.retries_per_second.map(format::rate)),
+            optional(figures.max_lag.map(|lag| format::number(lag.round()))),
+        ]
+    });
+    Table::new("Clients", names.into_iter().chain(numbers)).rows(rows).render()
+}
+
+fn latency(average: Option<f64>, longest: Option<f64>) -> Markup {
+    html! {
+        (optional(average.map(|average| format::rate(average) + " ms")))
+        @if let Some(longest) = longest { div.muted { "max " (format::rate(longest)) } }
+    }
+}
+
+/// A link to the clients with this version of a library.
+fn library(name: Option<&str>, version: Option<&str>) -> Markup {
+    let Some(name) = name else { return html! { span.muted { "not reported" } } };
+    let words = [name, version.unwrap_or_default()].join(" ");
+    link(&url(&words, false), &words)
+}
+
+fn libraries(all: &[ClientLibrary]) -> Markup {
+    let shown = all.iter().take(SHOWN_LIBRARIES);
+    let rows =
+        shown.map(|one| [library(one.name.as_deref(), one.version.as_deref()), format::number(one.clients).render()]);
+    let table = Table::new("Libraries", [Column::long("Library"), Column::number("Clients")]).rows(rows);
+    html! {
+        (table)
+        @if all.len() > SHOWN_LIBRARIES { p.muted { "and " (format::number(all.len() - SHOWN_LIBRARIES)) " more" } }
+    }
+}
