@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::DeletionPolicy;
 use crate::access::AccessRule;
+use crate::client_metrics::ClientMetrics;
 use crate::console::Console;
 use crate::http_service::{ReplicatedService, ServiceStatus};
 use crate::listener::{CertificateSource, ListenerConfiguration};
@@ -103,6 +104,11 @@ pub struct ClusterSpec {
     /// Log levels of the brokers. They change without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logging: Option<Logging>,
+
+    /// Asks clients to push their own latency, errors, retries and lag to the brokers (KIP-714). Set it to {} for the
+    /// defaults. It changes without a restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_metrics: Option<ClientMetrics>,
 
     /// Storage of the brokers.
     pub storage: Storage,

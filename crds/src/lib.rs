@@ -17,6 +17,7 @@ use kube_core as core;
 use kube_derive::KubeSchema;
 
 pub mod access;
+pub mod client_metrics;
 pub mod cluster;
 pub mod connect;
 pub mod connector;

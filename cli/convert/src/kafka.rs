@@ -45,6 +45,8 @@ pub struct Source {
     pub acls: Option<Vec<Acl>>,
     /// All quotas.
     pub quotas: Option<Vec<Quota>>,
+    /// The names of the subscriptions to client metrics.
+    pub metrics_subscriptions: Vec<String>,
 }
 
 /// A topic of the source.
@@ -103,6 +105,13 @@ fn report_cluster(source: &Source, options: &Options, conversion: &mut Conversio
         source.brokers
     );
     conversion.report(Severity::Note, CLUSTER, "", message);
+    for name in &source.metrics_subscriptions {
+        let message = format!(
+            "the subscription {name:?} to client metrics is not converted; set spec.clientMetrics of the Cluster, or \
+             create it again with kafka-client-metrics.sh"
+        );
+        conversion.report(Severity::Lost, CLUSTER, "", message);
+    }
     let Some(settings) = &source.broker_settings else {
         let message = "the account may not describe the settings of brokers, such as the default retention of topics; \
                        allow it DescribeConfigs on the cluster, and convert again";

@@ -97,7 +97,21 @@ async fn read(config: ClientConfig) -> Result<Source, Error> {
         let settings = unless_denied(settings::group_settings(client, &group).await)?;
         group_settings.insert(group, settings.map(own_settings));
     }
-    Ok(Source { brokers: brokers.len(), broker_settings, group_settings, topics, users, has_authorizer, acls, quotas })
+    let metrics_subscriptions = match client.metrics_subscriptions().await.map_err(Error::from) {
+        Err(error) if error.is_unsupported() || error.is_denied() => Vec::new(),
+        listed => listed?,
+    };
+    Ok(Source {
+        brokers: brokers.len(),
+        broker_settings,
+        group_settings,
+        topics,
+        users,
+        has_authorizer,
+        acls,
+        quotas,
+        metrics_subscriptions,
+    })
 }
 
 /// The settings that a topic or a group has itself.

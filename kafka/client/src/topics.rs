@@ -153,13 +153,24 @@ impl Client {
     /// # Errors
     /// Fails if no broker can be reached, or if the broker does not support or rejects `ListConfigResources`.
     pub async fn groups_with_settings(&mut self) -> Result<Vec<String>, Error> {
-        let group = ConfigResourceType::Group.into();
+        self.resource_names(ConfigResourceType::Group.into()).await
+    }
+
+    /// The names of the subscriptions to client metrics (KIP-714).
+    ///
+    /// # Errors
+    /// Fails if no broker can be reached, or if the broker does not support or rejects `ListConfigResources`.
+    pub async fn metrics_subscriptions(&mut self) -> Result<Vec<String>, Error> {
+        self.resource_names(ConfigResourceType::ClientMetrics.into()).await
+    }
+
+    async fn resource_names(&mut self, kind: i8) -> Result<Vec<String>, Error> {
         let request =
-            |version| ListConfigResourcesRequest { resource_types: if version > 0 { vec![group] } else { Vec::new() } };
+            |version| ListConfigResourcesRequest { resource_types: if version > 0 { vec![kind] } else { Vec::new() } };
         let response = self.call(request).await?;
         check(|| Subject::Cluster, response.error_code, None)?;
-        let groups = response.config_resources.into_iter().filter(|resource| resource.resource_type == group);
-        Ok(groups.map(|resource| resource.resource_name.into()).collect())
+        let found = response.config_resources.into_iter().filter(|resource| resource.resource_type == kind);
+        Ok(found.map(|resource| resource.resource_name.into()).collect())
     }
 
     /// Creates a topic, or only checks whether that is possible.

@@ -17,6 +17,7 @@ fn empty() -> Source {
         has_authorizer: true,
         acls: Some(Vec::new()),
         quotas: Some(Vec::new()),
+        metrics_subscriptions: Vec::new(),
     }
 }
 
@@ -356,4 +357,10 @@ fn missing_rights_are_named_and_nothing_is_guessed() {
     );
     let conversion = converted(&Source { quotas: None, ..empty() });
     check_findings(&conversion, &["lost: cluster: the account may not describe quotas"]);
+}
+
+#[test]
+fn subscriptions_to_client_metrics_are_reported() {
+    let conversion = converted(&Source { metrics_subscriptions: vec!["slow-apps".to_owned()], ..empty() });
+    assert!(conversion.findings.iter().any(|finding| finding.message.contains("slow-apps")));
 }

@@ -29,7 +29,7 @@ use super::secrets::SecretFolder;
 use crate::dev::{BROKER_DEFAULTS, MAX_BROKERS};
 
 /// The fields of `spec` that matter on one machine.
-const USED_FIELDS: [&str; 5] = ["replicas", "listeners", "config", "authorization", "access"];
+const USED_FIELDS: [&str; 6] = ["replicas", "listeners", "config", "clientMetrics", "authorization", "access"];
 /// Fields of `spec` that every Cluster has, so a note about them would say nothing.
 const REQUIRED_FIELDS: [&str; 2] = ["version", "storage"];
 

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_crds::ClusterSpec;
+use odradek_crds::client_metrics::ClientMetrics;
 use odradek_crds::logging::Logging;
 use odradek_model::{LOG_LEVEL, TopicSettings, operator_setting};
 
@@ -30,8 +31,10 @@ pub struct BrokerSettings {
 impl BrokerSettings {
     /// Validates each key of `spec.config`.
     pub(super) fn new(spec: &ClusterSpec) -> Self {
+        let mut checked = settings::broker_settings(&spec.config, spec.replicas);
+        checked.accepted.extend(spec.client_metrics.iter().flat_map(client_metrics_settings));
         Self {
-            checked: settings::broker_settings(&spec.config, spec.replicas),
+            checked,
             log_levels: spec.logging.as_ref().map(log_levels),
             limits_copying: spec.rebalance.is_some_and(|rebalance| rebalance.throttle_bytes_per_sec.is_some()),
         }
@@ -42,7 +45,7 @@ impl BrokerSettings {
         (!self.checked.errors.is_empty()).then(|| self.checked.errors.join("; "))
     }
 
-    /// All accepted keys of `spec.config`.
+    /// All accepted keys of `spec.config`, and the settings that `spec.clientMetrics` stands for.
     pub fn accepted(&self) -> &BTreeMap<String, String> {
         &self.checked.accepted
     }
@@ -137,6 +140,16 @@ pub(super) struct DynamicSetting {
     pub(super) name: String,
     /// `None` for all brokers.
     pub(super) broker: Option<i32>,
+}
+
+/// The broker settings that `spec.clientMetrics` stands for. They replace the same keys of `spec.config`.
+fn client_metrics_settings(spec: &ClientMetrics) -> Vec<(String, String)> {
+    let settings = [
+        ("client.metrics.enable", Some("true".to_owned())),
+        ("client.metrics.interval.ms", spec.interval_seconds.map(|seconds| (i64::from(seconds) * 1000).to_string())),
+        ("client.metrics.otlp.endpoint", spec.otlp_endpoint.clone()),
+    ];
+    settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
 }
 
 fn log_levels(logging: &Logging) -> String {

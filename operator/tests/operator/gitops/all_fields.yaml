@@ -20,6 +20,7 @@ spec:
   logging:
     level: info
     loggers: [{name: odradek_replication_tasks, level: debug}, {name: odradek_net, level: warn}]
+  clientMetrics: {intervalSeconds: 60, otlpEndpoint: "http://collector.monitoring.svc:4318"}
   resources: &resources
     requests: {cpu: "0.5", memory: 1024Mi}
     limits: {cpu: 2, memory: 1.5Gi}

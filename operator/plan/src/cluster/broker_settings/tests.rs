@@ -84,6 +84,17 @@ fn log_levels_become_one_filter() {
 }
 
 #[test]
+fn client_metrics_are_switched_on_and_off_without_a_restart() {
+    let spec = settings("clientMetrics: {intervalSeconds: 5, otlpEndpoint: 'http://c:4318'}");
+    let applied = "{client.metrics.enable: 'true', client.metrics.interval.ms: '5000', \
+                   client.metrics.otlp.endpoint: 'http://c:4318'}";
+    assert_eq!(spec.changes(&view("{}")), yaml(applied));
+    assert_eq!(spec.for_file(&BTreeMap::new()), BTreeMap::new());
+    let removed = settings("config: {}").changes(&view(applied));
+    assert!(removed.len() == 3 && removed.values().all(Option::is_none), "{removed:?}");
+}
+
+#[test]
 fn only_settings_of_administrators_override_the_spec() {
     let dynamic_settings = yaml(
         "{log.retention.ms: {allBrokers: false, brokers: [2]}, log.segment.bytes: {allBrokers: true, brokers: []},
