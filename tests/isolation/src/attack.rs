@@ -6,6 +6,7 @@
 //! [`Endpoints`] as a line of JSON, attacks, and writes `started` as soon as the attack has its full effect. It ends by
 //! itself after its time, and with its caller.
 
+mod client_metrics;
 mod consumer_groups;
 mod controller;
 mod fetches;
@@ -22,6 +23,7 @@ use crate::cluster::ending_with_this_process;
 use crate::requests::encoded_requests;
 use crate::stored_state::StoredState;
 use anyhow::{Context, Result, ensure};
+pub(crate) use client_metrics::ClientMetricsAttack;
 pub(crate) use consumer_groups::ConsumerGroupAttack;
 pub(crate) use controller::ControllerAttack;
 pub(crate) use fetches::FetchAttack;
@@ -73,6 +75,8 @@ pub(crate) enum Attack {
     ShareGroups(ShareGroupAttack),
     /// Builds large metadata, and repeats small requests to the controller on many connections.
     Controller(ControllerAttack),
+    /// Pushes hostile metrics, while the collector does not respond.
+    ClientMetrics(ClientMetricsAttack),
     /// Uses up a limit of stored state.
     StoredState(StoredState),
     /// Opens more connections than the broker accepts.
@@ -227,6 +231,7 @@ fn prepare(order: &Order) -> Result<Start> {
         Attack::ShareGroups(attack) => share_groups::build_and_repeat(sources, attack),
         Attack::Controller(attack) => controller::build_and_repeat(sources, attack),
         Attack::StoredState(state) => full_limits::build_and_repeat(sources, state),
+        Attack::ClientMetrics(attack) => client_metrics::push_repeatedly(sources, attack),
         Attack::WrongPasswords => wrong_passwords::send(sources),
         attack => held_connections::hold(sources, attack),
     })

@@ -3,7 +3,8 @@
 
 use crate::accounts::Account;
 use crate::attack::{
-    Attack, ConsumerGroupAttack, ControllerAttack, FetchAttack, LargeState, ShareGroupAttack, StreamsGroupAttack,
+    Attack, ClientMetricsAttack, ConsumerGroupAttack, ControllerAttack, FetchAttack, LargeState, ShareGroupAttack,
+    StreamsGroupAttack,
 };
 use crate::requests::request_names;
 use crate::stored_state::StoredState;
@@ -105,6 +106,10 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
             Some(Attack::Controller(attack)),
             Operation::WITH_CONTROLLER,
         ));
+    }
+    for (name, attack) in ClientMetricsAttack::ALL {
+        let attack = Some(Attack::ClientMetrics(attack));
+        cases.push(Case::new(format!("client-metrics/{name}"), attack, Operation::WITH_ACCOUNT));
     }
     for (name, attack) in WITHOUT_ACCOUNT {
         // The victims are on 127.0.0.1.

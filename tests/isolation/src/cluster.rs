@@ -16,8 +16,9 @@ use odradek_wire::{ErrorCode, Message as _};
 use rustix::process::Signal;
 use serde_json::json;
 use std::ffi::OsString;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// `memoryLimitBytes` of the broker. The check fails if the broker uses more, since a pod would be killed.
 pub(crate) const MEMORY_LIMIT: u64 = 512 << 20;
@@ -38,6 +39,13 @@ pub(crate) struct Cluster {
     pub(crate) folder: TestFolder,
     /// `None` for `odradek dev`.
     pub(crate) builder: Option<BrokerBuilder>,
+}
+
+/// The URL of a collector for client metrics that never responds.
+pub(crate) fn silent_collector() -> String {
+    static SOCKET: LazyLock<TcpListener> =
+        LazyLock::new(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free"));
+    format!("http://{}", SOCKET.local_addr().expect("the socket is bound"))
 }
 
 /// The launcher of a program that ends with this process, also when this one is killed.
@@ -72,6 +80,8 @@ impl Cluster {
             "log": {"level": "warn"},
             "config": {
                 "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                "client.metrics.enable": "true",
+                "client.metrics.otlp.endpoint": silent_collector(),
                 "errors.deadletterqueue.topic.name.prefix": "",
                 "super.users": format!("User:CN={ADMINISTRATOR}"),
             },

@@ -2,7 +2,7 @@
 //! `odradek dev` in place of `odradek-broker`: the same attacks on the program of developers.
 
 use crate::accounts::Endpoints;
-use crate::cluster::{Cluster, MEMORY_LIMIT, ending_with_this_process};
+use crate::cluster::{Cluster, MEMORY_LIMIT, ending_with_this_process, silent_collector};
 use crate::connection::TlsFiles;
 use anyhow::{Context, Result};
 use odradek_harness::{DevBuilder, DevCluster, TestFolder, ports};
@@ -35,6 +35,7 @@ impl Cluster {
         let [http] = ports::free()?.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
         let dev = DevBuilder::default().launcher(ending_with_this_process()?);
         let dev = dev.args(["--no-console", "--http", &http.to_string(), "--file"]).args([file]);
+        let dev = dev.args([format!("--set=client.metrics.otlp.endpoint={}", silent_collector())]);
         let DevCluster { process, ready, folder } = dev.start_in(folder)?;
         let ready: Ready = serde_json::from_value(ready)?;
         let listener = |name: &str| ready.listeners.get(name).copied().with_context(|| format!("{ready:?}"));

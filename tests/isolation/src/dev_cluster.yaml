@@ -11,6 +11,7 @@ spec:
   - {name: certs, port: 19294, type: internal, tls: true, authentication: {type: tls}}
   authorization: {type: simple}
   config: {errors.deadletterqueue.topic.name.prefix: own-}
+  clientMetrics: {}
   storage: {type: persistent-claim, volumes: [{id: 0, size: 1Gi}]}
 ---
 apiVersion: odradek.dev/v1alpha1

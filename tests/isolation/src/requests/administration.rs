@@ -381,7 +381,7 @@ pub(super) fn get_telemetry_subscriptions() -> Vec<Content> {
     vec![short("new instances", 0, GetTelemetrySubscriptionsRequest::default)]
 }
 
-/// A valid push needs the response to another request, so these are rejected early.
+/// A valid push needs the response to another request, so these are rejected early. `attack/client_metrics.rs` has valid ones.
 pub(super) fn push_telemetry() -> Vec<Content> {
     vec![sized("payload", 0, |space| PushTelemetryRequest {
         metrics: space.bytes(),
