@@ -86,6 +86,7 @@ function lists(client, records) {
     { name: "groups while typing", texts: [BREAKS_OUT], visit: search },
     place("groups of a topic", HOSTILE, "/topics/hostile/groups"),
     place("access to a topic", HOSTILE, "/topics/hostile/access"),
+    place("list of clients", [BREAKS_OUT], "/clients"),
     place("users and ACLs", HOSTILE, "/users"),
     place("rights of a user", HOSTILE, "/user?name=plain"),
     // The start page has the groups that lag in the last sample, which can take 30 s.

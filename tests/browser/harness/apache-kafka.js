@@ -97,11 +97,15 @@ const TOOLS = {
   topics: "org.apache.kafka.tools.TopicCommand",
   configs: "org.apache.kafka.tools.ConfigCommand",
   acls: "org.apache.kafka.tools.AclCommand",
+  "client-metrics": "org.apache.kafka.tools.ClientMetricsCommand",
   "consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
   "console-producer": "org.apache.kafka.tools.ConsoleProducer",
   "console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
   "reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
 };
+
+/** Starts `kafka-NAME.sh` in a JVM of its own, for a tool that keeps running. */
+export const startTool = (name, args) => start(name, "java", [...javaOptions(jars()), TOOLS[name], ...args]);
 
 /**
  * Starts one JVM for Kafka's tools, which may read a token from `tokenUrl`. Returns `tool(name, args, input)`, which
