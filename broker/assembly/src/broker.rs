@@ -91,6 +91,9 @@ async fn start_process(
     let HostResources { disk, gate, sockets, clients, other_brokers } = resources;
     let process = Process::new(config, disk, gate, clients, other_brokers, stop_request);
     log_levels::follow_file(&process);
+    for notice in process.config.settings.notices() {
+        tracing::info!(%notice, "a broker setting is accepted, but not used as it is written");
+    }
     let Sockets { listeners, http, addresses } = Sockets::bind(&process.config, sockets).await?;
 
     let lease = ConfiguredLease::new(&process.config, &process.disk);

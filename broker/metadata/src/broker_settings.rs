@@ -4,20 +4,29 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use odradek_model::{
-    BROKER_SETTINGS, BrokerSetting, TopicDefaults, TopicOverrides, TopicSettings, check_broker_settings,
+    BROKER_SETTINGS, BrokerSetting, SettingNotice, TopicDefaults, TopicOverrides, TopicSettings, UnusedSetting,
+    check_broker_settings,
 };
 use odradek_security::acl::AuthorizerSettings;
 
 /// Why settings are invalid.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum SettingsError {
-    /// The setting does not exist or is not supported.
-    #[error("unknown or unsupported broker setting {name:?}; supported: {known}")]
+    /// Neither Kafka 4.4 nor Odradek has the setting.
+    #[error("unknown broker setting {name:?}; supported: {known}")]
     Unknown {
         /// The given name.
         name: String,
         /// All supported names.
         known: String,
+    },
+    /// An [`UnusedSetting`] has a value that is invalid, or that would be unsafe to ignore.
+    #[error("broker setting {name}: {reason}")]
+    Rejected {
+        /// The given name.
+        name: String,
+        /// Why it is rejected.
+        reason: String,
     },
     /// The value is invalid.
     #[error("broker setting {name}: {value:?} {allowed}")]
@@ -58,19 +67,20 @@ impl BrokerSettings {
     /// Parses settings by Kafka's names.
     ///
     /// # Errors
-    /// Fails if a setting is unknown, has an invalid value, or conflicts with another setting.
+    /// Fails if a setting is unknown or unsafe to ignore, has an invalid value, or conflicts with another setting.
     pub fn parse(configured: BTreeMap<String, String>) -> Result<Self, SettingsError> {
-        let mut values = BTreeMap::new();
+        let (mut values, mut numbers) = (BTreeMap::new(), BTreeMap::new());
         for setting in BROKER_SETTINGS.iter() {
             let value = configured.get(setting.name).map_or(setting.default, String::as_str);
             values.insert(setting.name, normalize(setting, value)?);
+            if let Some(number) = setting.number(value) {
+                numbers.insert(setting.name, number);
+            }
         }
-        let numbers =
-            values.iter().filter_map(|(name, value)| Some((*name, number(value)?))).collect::<BTreeMap<_, _>>();
-        if let Some(name) = configured.keys().find(|name| !names().any(|known| known == *name)) {
-            let mut known: Vec<_> = names().collect();
-            known.sort_unstable();
-            return Err(SettingsError::Unknown { name: name.chars().take(100).collect(), known: known.join(", ") });
+        for (name, value) in &configured {
+            if !names().any(|known| known == name.as_str()) {
+                check_unused(name, value)?;
+            }
         }
         check_broker_settings(&configured).map_err(SettingsError::Conflict)?;
         let topic_defaults = TopicDefaults::from_broker_settings(&configured)
@@ -81,6 +91,11 @@ impl BrokerSettings {
             .map_err(|error| SettingsError::Topic { name: "log.cleaner.*".to_owned(), error: error.to_string() })?;
         let authorizer = authorizer(&values);
         Ok(Self { configured, topic_defaults, values, numbers, authorizer })
+    }
+
+    /// One sentence for each configured setting that the broker does not use as it is written.
+    pub fn notices(&self) -> Vec<String> {
+        SettingNotice::sentences(&self.configured)
     }
 
     /// The value of a number setting.
@@ -135,13 +150,15 @@ fn normalize(setting: &BrokerSetting, text: &str) -> Result<String, SettingsErro
     })
 }
 
-/// The value of a setting that is a number or a boolean; 1 for `true`.
-fn number(value: &str) -> Option<i64> {
-    match value {
-        "true" => Some(1),
-        "false" => Some(0),
-        value => value.parse().ok(),
-    }
+/// Checks a setting that is not among [`names`].
+fn check_unused(name: &str, value: &str) -> Result<(), SettingsError> {
+    let shown: String = name.chars().take(100).collect();
+    let Some(setting) = UnusedSetting::find(name) else {
+        let mut known: Vec<_> = names().collect();
+        known.sort_unstable();
+        return Err(SettingsError::Unknown { name: shown, known: known.join(", ") });
+    };
+    setting.check(value).map_err(|reason| SettingsError::Rejected { name: shown, reason })
 }
 
 /// The settings of the authorizer, if there is one.
@@ -153,7 +170,7 @@ fn authorizer(values: &BTreeMap<&'static str, String>) -> Option<AuthorizerSetti
     })
 }
 
-/// The names of all settings.
+/// The names of all settings but the unused ones.
 fn names() -> impl Iterator<Item = &'static str> {
     let topic_defaults = TopicSettings::descriptions().iter().flat_map(|topic| topic.broker_settings);
     BROKER_SETTINGS.iter().map(|setting| setting.name).chain(topic_defaults.map(|synonym| synonym.name))
@@ -189,6 +206,37 @@ mod tests {
         }
         let error = parse("replica.lag.time.max.ms", "499").unwrap_err().to_string();
         assert!(error.contains("replica.fetch.wait.max.ms (500)"), "{error}");
+    }
+
+    #[test]
+    fn an_unused_setting_is_accepted_with_a_notice_unless_that_is_unsafe() {
+        for (name, value) in [
+            ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
+            ("controlled.shutdown.enable", "false"),
+            ("ssl.enabled.protocols", "TLSv1.3, TLSv1.2"),
+        ] {
+            let notices = parse(name, value).unwrap().notices();
+            assert!(notices[0].starts_with(&format!("{name} has no effect: ")), "{notices:?}");
+        }
+        for name in ["create.topic.policy.class.name", "listener.name.a.ssl.key.password", "broker.session.timeout.ms"]
+        {
+            let error = parse(name, "hunter2").unwrap_err().to_string();
+            assert!(error.starts_with(&format!("broker setting {name}: ")) && !error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_number_that_kafka_accepts_counts_as_the_nearest_supported_one() {
+        for (name, value, expected) in [
+            ("group.min.session.timeout.ms", "0", 0),
+            ("offsets.topic.segment.bytes", "1024", 1_048_576),
+            ("num.replica.fetchers", "300", 64),
+            ("connections.max.idle.ms", "5", 1000),
+            ("connections.max.idle.ms", "-1", -1),
+            ("log.cleaner.io.max.bytes.per.second", "1.7976931348623157E308", i64::MAX),
+        ] {
+            assert_eq!(parse(name, value).unwrap().number(name), expected, "{name}={value}");
+        }
     }
 
     #[test]

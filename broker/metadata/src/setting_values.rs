@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use odradek_model::{
-    BROKER_SETTINGS, BrokerId, GroupSetting, SettingDescription, SettingKind, TopicOverrides, TopicSettings,
-    dynamic_broker_setting,
+    BROKER_SETTINGS, BrokerId, BrokerSetting, GroupSetting, SettingDescription, SettingKind, TopicOverrides,
+    TopicSettings, UnusedSetting, dynamic_broker_setting,
 };
 
 use crate::{BrokerSettings, BrokerSettingsScope, Image};
@@ -64,7 +64,7 @@ impl BrokerSettings {
     /// The current value of a number setting that can be changed without a restart, on this broker.
     pub fn current_number(&self, image: &Image, broker: BrokerId, name: &str) -> i64 {
         let value = BrokerLayers::new(image, broker, &self.configured).get(name);
-        value.and_then(|text| text.trim().parse().ok()).unwrap_or_else(|| self.number(name))
+        value.and_then(|text| BrokerSetting::find(name)?.number(text)).unwrap_or_else(|| self.number(name))
     }
 }
 
@@ -147,7 +147,7 @@ impl<'a> BrokerLayers<'a> {
         value
     }
 
-    /// All settings of brokers, ordered by name.
+    /// All settings of brokers, ordered by name. An [`UnusedSetting`] has no default, so it is listed only if it is set.
     pub fn broker_settings(&self) -> Vec<BrokerSettingEntry> {
         let own = BROKER_SETTINGS.iter().map(|setting| BrokerSettingEntry {
             name: setting.name,
@@ -175,6 +175,15 @@ impl<'a> BrokerLayers<'a> {
                     value: self.broker_setting(synonym.name, kind, &names),
                 });
             }
+        }
+        for unused in UnusedSetting::all().filter(|unused| self.get(unused.name).is_some()) {
+            let Some(kind) = unused.kind() else { continue };
+            settings.push(BrokerSettingEntry {
+                name: unused.name,
+                kind,
+                documentation: format!("No effect: {}.", unused.reason),
+                value: self.broker_setting(unused.name, kind, &[(unused.name, None)]),
+            });
         }
         settings.sort_by_key(|setting| setting.name);
         settings

@@ -281,7 +281,12 @@ impl ReplicaManager {
         });
         self.schedule(tasks, stopping, SET_ASIDE_CHECK_INTERVAL, |replicas| replicas.folder.refresh_set_aside());
         self.schedule(tasks, stopping, FLUSH_CHECK_INTERVAL, Replicas::flush_due_logs);
-        self.schedule(tasks, stopping, every("log.retention.check.interval.ms"), |replicas| {
+        // Retention also removes the expired producers.
+        let mut retention_interval = every("log.retention.check.interval.ms");
+        if let Some(ms) = self.settings.configured_number("producer.id.expiration.check.interval.ms") {
+            retention_interval = retention_interval.min(Duration::from_millis(ms.unsigned_abs()));
+        }
+        self.schedule(tasks, stopping, retention_interval, |replicas| {
             replicas.apply_retention(replicas.clock.now_ms());
         });
         let (failure, stop) = (Arc::clone(&self.replica_context.failure), stopping.clone());

@@ -15,7 +15,7 @@ use odradek_admin::settings::Setting;
 use odradek_admin::topic::ListedTopic;
 use odradek_admin::user::User;
 use odradek_crds::Kind;
-use odradek_model::{BROKER_SETTINGS, SettingSupport};
+use odradek_model::{SettingNotice, UnusedSetting};
 use serde_json::{Map, Value, json};
 
 use crate::resource::{self, Target};
@@ -118,8 +118,8 @@ fn report_cluster(source: &Source, options: &Options, conversion: &mut Conversio
         return conversion.report(Severity::Lost, CLUSTER, "", message);
     };
     let brokers = i64::try_from(source.brokers).unwrap_or(i64::MAX);
-    let mut others = Vec::new();
-    for Setting { name, value, .. } in settings.iter().filter(|setting| setting.changed && !is_ignored(&setting.name)) {
+    let (mut ignored, mut others) = (Vec::new(), Vec::new());
+    for Setting { name, value, .. } in settings.iter().filter(|setting| setting.changed) {
         let message = match (name.as_str(), value) {
             ("super.users", _) => {
                 "Kafka hides the value; give each super user that is no broker rules with the operation All".to_owned()
@@ -130,11 +130,21 @@ fn report_cluster(source: &Source, options: &Options, conversion: &mut Conversio
             // Kafka 4.1 and later set this themselves (KIP-966). Odradek's default is safer.
             ("min.insync.replicas", Some(value)) if value == "1" => continue,
             (_, Some(value)) if validate::broker_setting(name, &json!(value), brokers).is_ok() => {
-                format!("is {value}; add it to spec.config of the Cluster")
+                match SettingNotice::of(name, value) {
+                    Some(SettingNotice::NoEffect(_)) => {
+                        ignored.push(name.as_str());
+                        continue;
+                    }
+                    Some(notice) => format!("is {value}; add it to spec.config of the Cluster, where it {notice}"),
+                    None => format!("is {value}; add it to spec.config of the Cluster"),
+                }
             }
             _ => {
-                others.push(name.as_str());
-                continue;
+                let Some(unused) = UnusedSetting::find(name).filter(|unused| !unused.is_for_node) else {
+                    others.push(name.as_str());
+                    continue;
+                };
+                format!("{}; check that you do not depend on this setting", unused.reason)
             }
         };
         conversion.report(Severity::Lost, CLUSTER, name, message);
@@ -146,6 +156,10 @@ fn report_cluster(source: &Source, options: &Options, conversion: &mut Conversio
              replaces them: {}",
             others.join(", ")
         );
+        conversion.report(Severity::Note, CLUSTER, "", message);
+    }
+    if !ignored.is_empty() {
+        let message = format!("these settings of the brokers have no effect in Odradek: {}", ignored.join(", "));
         conversion.report(Severity::Note, CLUSTER, "", message);
     }
 }
@@ -189,11 +203,6 @@ fn convert_settings(
         }
     }
     resource::compact(Value::Object(config))
-}
-
-/// Whether Odradek accepts a setting of brokers, but does not use it.
-fn is_ignored(name: &str) -> bool {
-    BROKER_SETTINGS.iter().any(|setting| setting.name == name && matches!(setting.support, SettingSupport::NoEffect(_)))
 }
 
 /// Whether MirrorMaker 2 has created the topic for itself (`ReplicationPolicy.isMM2InternalTopic`).

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use odradek_assembly::config;
-use odradek_model::{BROKER_SETTINGS, ClusterId, TopicSettings};
+use odradek_model::{BROKER_SETTINGS, ClusterId, TopicSettings, UnusedSetting};
 
 use super::files;
 use super::ports::{ListenAddress, MAX_HOST_BYTES};
@@ -57,7 +57,7 @@ impl Environment {
         )
     }
 
-    /// The supported broker settings, except those of `overrides` and their synonyms in other units.
+    /// The broker settings, except those of `overrides` and their synonyms in other units.
     pub(super) fn take_settings(&mut self, overrides: &[(String, String)]) -> Result<Vec<(String, String)>> {
         let is_set = |name: &str| overrides.iter().any(|(set, _)| set == name);
         let topic_defaults = TopicSettings::descriptions()
@@ -66,6 +66,8 @@ impl Environment {
             .flat_map(|topic| topic.broker_settings);
         let names =
             BROKER_SETTINGS.iter().map(|setting| setting.name).chain(topic_defaults.map(|synonym| synonym.name));
+        // The settings of the node are left to `take_node`, which rejects a listener that asks for security.
+        let names = names.chain(UnusedSetting::all().filter(|unused| !unused.is_for_node).map(|unused| unused.name));
         let take = |name: &str| {
             let variable = format!("{PREFIX}{}", name.to_uppercase().replace('.', "_"));
             Some((name.to_owned(), self.0.remove(&variable)?))

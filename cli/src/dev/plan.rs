@@ -77,6 +77,12 @@ impl Plan {
     ) -> anyhow::Result<(Self, Vec<BoundSockets>)> {
         let settings =
             settings(broker_settings(&options.set)?).map_err(|error| UsageError(format!("--set: {error}")))?;
+        // With a Cluster, the notices are among the notes about the files.
+        if cluster.is_none() {
+            for notice in settings.notices() {
+                files::print(&notice);
+            }
+        }
         let advertised = advertised(options)?;
         if options.racks.iter().any(String::is_empty) {
             return Err(UsageError("--racks: empty rack name".to_owned()).into());

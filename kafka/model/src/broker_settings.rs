@@ -1,31 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The table of broker settings, under Kafka's names. The broker settings that provide the defaults of topic settings
-//! are listed in [`TopicSettings::descriptions`].
+//! are listed in [`TopicSettings::descriptions`], and Kafka's remaining settings in [`UnusedSetting::all`].
 
 mod client_metrics;
 mod general;
 mod groups;
 mod setting;
 mod share_groups;
+mod unused;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::LazyLock;
 
 pub use self::general::CORDONED_LOG_DIRS;
 pub use self::groups::{GROUP_SETTINGS, check_group_settings};
 pub use self::setting::{BrokerSetting, DynamicScope, GroupSetting};
 pub use self::share_groups::{DEAD_LETTER_TOPIC, ShareGroupConfig};
-use crate::{SettingKind, TopicSettings};
+pub use self::unused::{Treatment, UnusedSetting};
+use crate::{SettingKind, SettingSupport, TopicSettings};
 
 /// Topic settings that the controller applies, so that all brokers need the same default.
 const CONTROLLER_SETTINGS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
 
 /// The type of a broker setting that can be changed without a restart, and where; `None` if it cannot.
 pub fn dynamic_broker_setting(name: &str) -> Option<(SettingKind, DynamicScope)> {
-    if let Ok(at) = BROKER_SETTINGS.binary_search_by_key(&name, |setting| setting.name)
-        && let Some(scope) = BROKER_SETTINGS[at].dynamic
-    {
-        return Some((BROKER_SETTINGS[at].kind, scope));
+    if let Some(setting) = BrokerSetting::find(name) {
+        if let Some(scope) = setting.dynamic {
+            return Some((setting.kind, scope));
+        }
+    } else if let Some(UnusedSetting { treatment: Treatment::IgnoredDynamic(kind), .. }) = UnusedSetting::find(name) {
+        return Some((kind, DynamicScope::EachBroker));
     }
     let (topic, synonym) = TopicSettings::descriptions().iter().find_map(|topic| {
         let first = topic.broker_settings.first().filter(|synonym| synonym.name == name)?;
@@ -62,6 +67,56 @@ pub static BROKER_SETTINGS: LazyLock<Vec<BrokerSetting>> = LazyLock::new(|| {
     settings
 });
 
+impl BrokerSetting {
+    /// The entry of [`BROKER_SETTINGS`] with this name.
+    pub fn find(name: &str) -> Option<&'static Self> {
+        let at = BROKER_SETTINGS.binary_search_by_key(&name, |setting| setting.name).ok()?;
+        Some(&BROKER_SETTINGS[at])
+    }
+}
+
+/// Tells the user that brokers accept a setting, but do not use it as it is written. The text follows the setting's name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SettingNotice {
+    /// The setting has no effect, for this reason.
+    NoEffect(&'static str),
+    /// Brokers use this number instead.
+    Clamped(i64),
+}
+
+impl SettingNotice {
+    /// The notice for a broker setting with an accepted value; `None` if brokers obey it.
+    pub fn of(name: &str, value: &str) -> Option<Self> {
+        let of_topics = || {
+            let mut topics = TopicSettings::descriptions().iter();
+            Some(topics.find(|topic| topic.broker_settings.iter().any(|synonym| synonym.name == name))?.support)
+        };
+        match BrokerSetting::find(name).map(|setting| setting.support).or_else(of_topics) {
+            Some(SettingSupport::NoEffect(reason)) => Some(Self::NoEffect(reason)),
+            Some(SettingSupport::Clamped { .. }) => {
+                let used = BrokerSetting::find(name)?.number(value)?;
+                (value.trim().parse::<i64>() != Ok(used)).then_some(Self::Clamped(used))
+            }
+            Some(_) => None,
+            None => UnusedSetting::find(name).map(|setting| Self::NoEffect(setting.reason)),
+        }
+    }
+
+    /// One sentence for each of these accepted broker settings that has a notice.
+    pub fn sentences(settings: &BTreeMap<String, String>) -> Vec<String> {
+        settings.iter().filter_map(|(name, value)| Some(format!("{name} {}", Self::of(name, value)?))).collect()
+    }
+}
+
+impl fmt::Display for SettingNotice {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoEffect(reason) => write!(formatter, "has no effect: {reason}"),
+            Self::Clamped(used) => write!(formatter, "counts as {used}, the nearest value that brokers support"),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,6 +134,17 @@ mod tests {
         let setting = BROKER_SETTINGS.iter().find(|setting| setting.name == CORDONED_LOG_DIRS).expect("in the table");
         assert_eq!(setting.normalize(""), Ok(String::new()));
         assert!(setting.normalize("*").is_err_and(|error| error.contains("kafka-configs")));
+    }
+
+    #[test]
+    fn only_settings_that_are_not_used_as_written_have_a_notice() {
+        for name in ["broker.session.timeout.ms", "num.io.threads", "log.local.retention.ms"] {
+            assert!(matches!(SettingNotice::of(name, "1"), Some(SettingNotice::NoEffect(_))), "{name}");
+        }
+        for name in ["num.replica.fetchers", "log.retention.ms", "log.segment.delete.delay.ms", "no.such"] {
+            assert_eq!(SettingNotice::of(name, "64"), None, "{name}");
+        }
+        assert_eq!(SettingNotice::of("num.replica.fetchers", "65"), Some(SettingNotice::Clamped(64)));
     }
 
     #[test]

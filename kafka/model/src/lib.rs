@@ -26,7 +26,8 @@ mod topic_settings;
 pub use account::Account;
 pub use broker_settings::{
     BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting,
-    ShareGroupConfig, check_broker_settings, check_group_settings, dynamic_broker_setting,
+    SettingNotice, ShareGroupConfig, Treatment, UnusedSetting, check_broker_settings, check_group_settings,
+    dynamic_broker_setting,
 };
 pub use coordinator_kind::{
     CoordinatorKind, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,

@@ -4,7 +4,7 @@
 //!
 //! These settings override the configuration file, and dynamic settings override them in turn.
 
-use crate::{DynamicScope, SettingKind, TopicSettings, dynamic_broker_setting};
+use crate::{DynamicScope, SettingKind, TopicSettings, UnusedSetting, dynamic_broker_setting};
 
 /// The name of the broker resource in IncrementalAlterConfigs that stands for the operator's settings.
 pub const OPERATOR_RESOURCE: &str = "operator";
@@ -12,13 +12,14 @@ pub const OPERATOR_RESOURCE: &str = "operator";
 /// The operator's setting with the log levels of all brokers, in the syntax of RUST_LOG. Kafka has no such setting.
 pub const LOG_LEVEL: &str = "log.level";
 
-/// The type of a broker setting that the operator changes without a restart; `None` if it needs one.
+/// The type of a broker setting that the operator changes without a restart; `None` if it needs one, or if it is an
+/// [`UnusedSetting`], which the operator does not pass on.
 ///
 /// Unlike dynamic settings, these include all names of a topic's default, such as `log.retention.hours`. So a change from
 /// one name to another is atomic, and the default retention does not apply in between.
 pub fn operator_setting(name: &str) -> Option<SettingKind> {
     if let Some((kind, scope)) = dynamic_broker_setting(name) {
-        return (scope != DynamicScope::SingleBroker).then_some(kind);
+        return (scope != DynamicScope::SingleBroker && UnusedSetting::find(name).is_none()).then_some(kind);
     }
     TopicSettings::descriptions().iter().find_map(|topic| {
         let synonym = topic.broker_settings.iter().find(|synonym| synonym.name == name)?;

@@ -30,6 +30,8 @@ pub enum SettingKind {
     OrNegative(&'static Self),
     /// A floating-point number from 0 to 1.
     Ratio,
+    /// A floating-point number of at least 1, which is rounded down to a 64-bit integer.
+    Rate,
     /// Any text.
     Text,
     /// One of these strings.
@@ -57,6 +59,8 @@ pub enum SettingKind {
 pub enum SettingSupport {
     /// It is obeyed.
     Obeyed,
+    /// It is obeyed within these bounds. Any other valid number counts as the nearest bound.
+    Clamped { min: i64, max: i64 },
     /// It is accepted without effect, for this reason.
     NoEffect(&'static str),
     /// Only the default is accepted, for this reason.
@@ -70,6 +74,8 @@ impl SettingSupport {
     pub fn document(self, meaning: &str) -> String {
         match self {
             Self::Obeyed => meaning.to_owned(),
+            Self::Clamped { min, max: i64::MAX } => format!("{meaning} Brokers use at least {min}."),
+            Self::Clamped { max, .. } => format!("{meaning} Brokers use at most {max}."),
             Self::NoEffect(reason) => format!("{meaning} No effect: {reason}."),
             Self::DefaultOnly(reason) => format!("{meaning} Only the default is accepted: {reason}."),
             Self::DynamicOnly => format!("{meaning} Only as a dynamic setting."),
@@ -127,6 +133,11 @@ impl SettingKind {
                 let ratio = value.parse::<f64>().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
                 // Debug writes 1.0 as Java does, not 1.
                 ratio.map(|ratio| format!("{ratio:?}")).ok_or_else(|| "must be a number from 0 to 1".to_owned())
+            }
+            Self::Rate => {
+                let rate = value.parse::<f64>().ok().filter(|rate| *rate >= 1.0);
+                // The cast saturates. Kafka's default is the largest floating-point number.
+                rate.map(|rate| (rate as i64).to_string()).ok_or_else(|| "must be a number of at least 1".to_owned())
             }
             Self::OffsetReset if OffsetReset::parse(value).is_some() => Ok(value.to_owned()),
             Self::OffsetReset => Err("must be earliest, latest, or a duration such as by_duration:PT1H".to_owned()),
@@ -191,6 +202,9 @@ mod tests {
             (SettingKind::Ratio, "0.50", Some("0.5")),
             (SettingKind::Ratio, "1.1", None),
             (SettingKind::Ratio, "NaN", None),
+            (SettingKind::Rate, "1.5E7", Some("15000000")),
+            (SettingKind::Rate, "0.5", None),
+            (SettingKind::Rate, "NaN", None),
             (SettingKind::Text, " any ", Some("any")),
             (SettingKind::OneOf(&["gzip"]), "gzip", Some("gzip")),
             (SettingKind::OneOf(&["gzip"]), "GZIP", None),

@@ -2,6 +2,7 @@
 //! Opens the listeners of a broker: the private one for other brokers, and those for clients.
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
@@ -84,7 +85,9 @@ impl ListenerGroup {
         let broker = service.broker();
         let limits = Arc::new(ConnectionLimits {
             max_request_bytes: broker.settings.number("socket.request.max.bytes") as usize,
-            idle: broker.settings.time("connections.max.idle.ms"),
+            // A negative time means never. A century is long enough, and can still be added to an instant.
+            idle: u64::try_from(broker.settings.number("connections.max.idle.ms"))
+                .map_or(Duration::from_hours(100 * 365 * 24), Duration::from_millis),
             responses: Arc::clone(&broker.limits.reads),
             fair_queue: FairQueue::new(threads.metrics().num_workers()),
             ..ConnectionLimits::new(requests)

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use odradek_client_metrics::SubscriptionError;
 use odradek_model::{
     Account, BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL,
-    SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings, check_group_settings,
+    SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings, UnusedSetting, check_group_settings,
     dynamic_broker_setting, operator_setting,
 };
 use thiserror::Error;
@@ -396,7 +396,10 @@ fn kind_in_scope(name: &str, of: BrokerSettingsScope) -> Result<SettingKind, Str
     if of == BrokerSettingsScope::Operator {
         return operator_setting(name).or((name == LOG_LEVEL).then_some(SettingKind::Text)).ok_or_else(unknown);
     }
-    let (kind, scope) = dynamic_broker_setting(name).ok_or_else(unknown)?;
+    let (kind, scope) = dynamic_broker_setting(name).ok_or_else(|| match UnusedSetting::find(name) {
+        Some(unused) => format!("{} (brokers do not use it: {})", unknown(), unused.reason),
+        None => unknown(),
+    })?;
     match (scope, of) {
         (DynamicScope::AllBrokers, BrokerSettingsScope::Broker(_)) => {
             Err(format!("{name} must be the same on all brokers; change the default for all of them"))

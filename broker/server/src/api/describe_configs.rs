@@ -212,10 +212,11 @@ fn is_sensitive(name: &str) -> bool {
 }
 
 /// Whether Kafka has no default for the setting, and omits it if it is not set: replication quotas
-/// (`DynamicConfig.Broker`) and the settings of the authorizer.
+/// (`DynamicConfig.Broker`), an internal setting, and the settings of the authorizer.
 fn has_no_default(name: &str) -> bool {
     name.ends_with(".replication.throttled.rate")
         || name == "replica.alter.log.dirs.io.max.bytes.per.second"
+        || name == "producer.id.expiration.check.interval.ms"
         || is_sensitive(name)
 }
 
@@ -265,7 +266,7 @@ fn config_type(kind: SettingKind) -> i8 {
         SettingKind::Int { .. } | SettingKind::GzipLevel => INT,
         SettingKind::Long { .. } => LONG,
         SettingKind::OrNegative(kind) => config_type(*kind),
-        SettingKind::Ratio => DOUBLE,
+        SettingKind::Ratio | SettingKind::Rate => DOUBLE,
         SettingKind::Text
         | SettingKind::OneOf(_)
         | SettingKind::OneOfAnyCase(_)

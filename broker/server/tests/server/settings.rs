@@ -468,3 +468,20 @@ async fn the_settings_of_the_operator_are_below_the_dynamic_ones() {
         assert!(code != 0 && message.contains(expected), "{name} of {resource:?}: {code} {message}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unused_settings_are_described_once_they_are_set_and_unsafe_ones_are_rejected() {
+    let cluster = Cluster::new(1);
+    let (unused, pause) = ("group.coordinator.cached.buffer.max.bytes", "log.cleaner.backoff.ms");
+    assert_eq!(described(&cluster, BROKER, "0", unused).await, None);
+    let accepted = changes(BROKER, "", &[(unused, SET, Some("600000")), (pause, SET, Some("0"))]);
+    assert_eq!(alter_one(&cluster, accepted).await, (0, String::new()));
+    let shown = described(&cluster, BROKER, "0", unused).await.unwrap();
+    assert_eq!(shown.value.as_deref(), Some("600000"));
+    assert!(shown.documentation.unwrap().starts_with("No effect: "));
+    assert_eq!(cluster.broker.settings.current_number(&cluster.broker.image(), BrokerId(0), pause), 1);
+
+    let unsafe_change = changes(BROKER, "", &[("max.connection.creation.rate", SET, Some("10"))]);
+    let (code, message) = alter_one(&cluster, unsafe_change).await;
+    assert!(code != 0 && message.contains("max.connections.per.ip"), "{code} {message}");
+}

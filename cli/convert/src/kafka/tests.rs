@@ -293,6 +293,7 @@ fn settings_of_the_brokers_are_named_for_the_cluster() {
         description: None,
     };
     let settings = [
+        ("create.topic.policy.class.name", Some("com.example.Policy"), true),
         // Valid only together with a lower minimum.
         ("group.consumer.session.timeout.ms", Some("6000"), true),
         ("log.retention.hours", Some("-1"), true),
@@ -300,6 +301,7 @@ fn settings_of_the_brokers_are_named_for_the_cluster() {
         ("num.io.threads", Some("16"), true),
         ("num.partitions", Some("1"), false),
         ("plugin.token", Some("precious"), true),
+        ("replica.selector.class", Some("com.example.Selector"), true),
         ("super.users", None, true),
     ];
     let conversion = converted(&Source { broker_settings: Some(settings.map(setting).into()), ..empty() });
@@ -308,13 +310,15 @@ fn settings_of_the_brokers_are_named_for_the_cluster() {
     check_findings(
         &conversion,
         &[
+            "lost: cluster: create.topic.policy.class.name: brokers run no plugins",
             "lost: cluster: group.consumer.session.timeout.ms: is 6000; add it to spec.config",
             "lost: cluster: log.retention.hours: is -1; add it to spec.config",
             "lost: cluster: super.users: Kafka hides the value",
             "note: cluster: spec.config does not accept these settings",
+            "note: cluster: these settings of the brokers have no effect in Odradek: num.io.threads, replica.selector",
         ],
     );
-    assert!(conversion.findings[4].message.ends_with("replaces them: plugin.token"));
+    assert!(conversion.findings[5].message.ends_with("replaces them: plugin.token"));
 }
 
 #[test]

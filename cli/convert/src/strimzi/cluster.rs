@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use odradek_crds::Kind;
 use odradek_crds::names as objects;
+use odradek_model::SettingNotice;
 use serde_json::{Map, Value, json};
 
 use super::brokers::Brokers;
@@ -172,6 +173,15 @@ fn config(kafka: &Field<'_>, brokers: i64) -> Value {
         } else if let Some(value) =
             setting::convert(name, &field, |value| validate::broker_setting(name, value, brokers))
         {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            match SettingNotice::of(name, &text) {
+                Some(notice @ SettingNotice::NoEffect(_)) => {
+                    field.note(&format!("left out, since it {notice}"));
+                    continue;
+                }
+                Some(notice) => field.note(&notice.to_string()),
+                None => {}
+            }
             config.insert(name.to_owned(), value);
         }
     }

@@ -109,7 +109,7 @@ impl LocalCluster {
             rest_proxy,
             rest_proxy_url: None,
         };
-        local.validate()?;
+        notes.extend(local.validate()?.settings.notices());
         Ok(local)
     }
 

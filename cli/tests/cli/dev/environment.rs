@@ -42,12 +42,18 @@ fn variables_configure_the_broker_and_the_ignored_ones_are_named() {
     let variables = [
         ("KAFKA_LOG_DIRS", folder.path().to_str().unwrap()),
         ("KAFKA_NUM_PARTITIONS", "4"),
+        ("KAFKA_REPLICA_SELECTOR_CLASS", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
         ("KAFKA_HEAP_OPTS", "-Xmx1G"),
         ("KAFKA_SSL_KEY_PASSWORD", "secret"),
+        ("KAFKA_ZOOKEEPER_CONNECT", "localhost:2181"),
     ];
     let [out, log] = texts(&run(&variables, &[], r#""$0" topic create t; "$0" produce t --partition 3 --value hello"#));
     assert!(out.contains(r#""broker":"kafka:9093""#) && out.contains(r#""id":1"#), "{out}");
-    assert!(log.contains("odradek dev: ignoring KAFKA_HEAP_OPTS, KAFKA_SSL_KEY_PASSWORD\n"), "{log}");
+    assert!(
+        log.contains("odradek dev: ignoring KAFKA_HEAP_OPTS, KAFKA_SSL_KEY_PASSWORD, KAFKA_ZOOKEEPER_CONNECT\n"),
+        "{log}"
+    );
+    assert!(log.contains("odradek dev: replica.selector.class has no effect: "), "{log}");
     assert!(log.contains("Transitioning from RECOVERY to RUNNING") && !log.contains("secret"), "{log}");
     assert!(log.contains("Kafka Server started") && log.contains("[KafkaServer id=1] started"), "{log}");
     assert!(std::fs::read_to_string(folder.path().join("odradek-meta.json")).unwrap().contains(VARIABLES[0].1));
@@ -90,6 +96,7 @@ fn variables_that_cannot_be_followed_are_errors() {
         ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER,BROKER,PLAINTEXT", "no listener for clients"),
         ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093", "single node"),
         ("KAFKA_PROCESS_ROLES", "broker", "single node"),
+        ("KAFKA_CREATE_TOPIC_POLICY_CLASS_NAME", "com.example.Policy", "brokers run no plugins"),
         ("KAFKA_NODE_ID", "-1", "KAFKA_NODE_ID"),
         ("KAFKA_LOG_DIRS", "a,b", "one data directory"),
         ("KAFKA_NUM_PARTITIONS", "many", "num.partitions"),

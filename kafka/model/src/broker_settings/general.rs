@@ -8,7 +8,9 @@ use crate::SettingKind;
 pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
 /// Maximum number of samples for quotas: each client has memory for them.
-const MAX_QUOTA_SAMPLES: i32 = 100;
+const MAX_QUOTA_SAMPLES: i64 = 100;
+/// The lowest `segment.bytes` of any topic.
+const MIN_SEGMENT_BYTES: i64 = 1_048_576;
 
 pub(super) const SETTINGS: &[BrokerSetting] = &[
     obeyed(
@@ -30,8 +32,9 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "true",
         "Whether a Metadata request for an unknown topic creates it.",
     ),
-    default_only(
+    no_effect(
         "auto.leader.rebalance.enable",
+        SettingKind::Boolean,
         "true",
         "Whether preferred leaders become leaders again.",
         "preferred leaders always become leaders again",
@@ -46,34 +49,33 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     .dynamic(),
     obeyed(
         "connections.max.idle.ms",
-        SettingKind::Long { min: 1000 },
+        SettingKind::OrNegative(&SettingKind::Long { min: 0 }),
         "600000",
-        "Connections without requests are closed after this time.",
-    ),
+        "Connections without requests are closed after this time; -1 keeps them open.",
+    )
+    .at_least(1000),
     obeyed(
         "connections.max.reauth.ms",
         SettingKind::Long { min: i64::MIN },
         "0",
         "Clients that use SASL have to authenticate themselves again within this time. 0 means never, or when their credentials expire.",
     ),
-    default_only(
+    no_effect(
         "controlled.shutdown.enable",
+        SettingKind::Boolean,
         "true",
         "Whether a broker gives up its leaderships before it stops.",
-        "a broker always does",
+        "a broker always gives up its leaderships before it stops",
     ),
     obeyed(
         "controller.quota.window.num",
-        SettingKind::Int { min: 1, max: MAX_QUOTA_SAMPLES },
+        SettingKind::int_from(1),
         "11",
         "Number of samples, the current one included, over which the quota controller_mutation_rate is measured.",
-    ),
-    obeyed(
-        "controller.quota.window.size.seconds",
-        SettingKind::Int { min: 1, max: 3600 },
-        "1",
-        "Length of such a sample.",
-    ),
+    )
+    .at_most(MAX_QUOTA_SAMPLES),
+    obeyed("controller.quota.window.size.seconds", SettingKind::int_from(1), "1", "Length of such a sample.")
+        .at_most(3600),
     obeyed(
         CORDONED_LOG_DIRS,
         SettingKind::LogDirs,
@@ -119,12 +121,14 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "Maximum bytes per second that leaders send to throttled replicas outside the ISR.",
     )
     .dynamic(),
+    // Without a pause, the cleaner would occupy a core.
     obeyed(
         "log.cleaner.backoff.ms",
-        SettingKind::Long { min: 1 },
+        SettingKind::Long { min: 0 },
         "15000",
         "Pause of the log cleaner when there is no log to compact.",
     )
+    .at_least(1)
     .dynamic(),
     obeyed(
         "log.cleaner.dedupe.buffer.size",
@@ -153,7 +157,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     .dynamic(),
     obeyed(
         "log.cleaner.io.max.bytes.per.second",
-        SettingKind::Long { min: 1 },
+        SettingKind::Rate,
         "9223372036854775807",
         "Maximum bytes per second that the log cleaner reads and writes.",
     )
@@ -166,12 +170,14 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "one log is compacted at a time",
     )
     .dynamic(),
+    // Each checkpoint costs an fsync.
     obeyed(
         "log.flush.offset.checkpoint.interval.ms",
-        SettingKind::int_from(100),
+        SettingKind::int_from(0),
         "60000",
         "Interval of the recovery checkpoint.",
-    ),
+    )
+    .at_least(100),
     no_effect(
         "log.flush.start.offset.checkpoint.interval.ms",
         SettingKind::int_from(0),
@@ -268,18 +274,15 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "threads are not configurable",
     )
     .dynamic(),
-    obeyed(
-        "num.replica.fetchers",
-        SettingKind::Int { min: 1, max: 64 },
-        "1",
-        "Number of fetcher connections to each leader.",
-    ),
+    obeyed("num.replica.fetchers", SettingKind::int_from(1), "1", "Number of fetcher connections to each leader.")
+        .at_most(64),
     obeyed(
         "offset.metadata.max.bytes",
-        SettingKind::int_from(0),
+        SettingKind::int_from(i32::MIN),
         "4096",
         "Maximum length of the metadata of a committed offset.",
-    ),
+    )
+    .at_least(0),
     obeyed(
         "offsets.commit.timeout.ms",
         SettingKind::int_from(1),
@@ -320,11 +323,14 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     ),
     // Kafka: 100 MiB, compacted. Here a partition is at most twice its live records plus one segment, and is read as a
     // whole at startup. 2 MiB limit this to 100 MiB for 50 partitions.
+    obeyed("offsets.topic.segment.bytes", SettingKind::int_from(1), "2097152", "Segment size of __consumer_offsets.")
+        .at_least(MIN_SEGMENT_BYTES),
     obeyed(
-        "offsets.topic.segment.bytes",
-        SettingKind::int_from(1_048_576),
-        "2097152",
-        "Segment size of __consumer_offsets.",
+        "producer.id.expiration.check.interval.ms",
+        SettingKind::int_from(1),
+        "600000",
+        "Interval between checks for expired producer ids. The same check deletes expired segments: it runs every \
+         log.retention.check.interval.ms, unless you set this interval and it is shorter.",
     ),
     obeyed(
         "producer.id.expiration.ms",
@@ -354,11 +360,12 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     ),
     obeyed(
         "quota.window.num",
-        SettingKind::Int { min: 1, max: MAX_QUOTA_SAMPLES },
+        SettingKind::int_from(1),
         "11",
         "Number of samples, the current one included, over which the other quotas of clients are measured.",
-    ),
-    obeyed("quota.window.size.seconds", SettingKind::Int { min: 1, max: 3600 }, "1", "Length of such a sample."),
+    )
+    .at_most(MAX_QUOTA_SAMPLES),
+    obeyed("quota.window.size.seconds", SettingKind::int_from(1), "1", "Length of such a sample.").at_most(3600),
     no_effect(
         "replica.alter.log.dirs.io.max.bytes.per.second",
         SettingKind::Long { min: 0 },
@@ -381,10 +388,11 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     ),
     obeyed(
         "replica.fetch.min.bytes",
-        SettingKind::int_from(0),
+        SettingKind::int_from(i32::MIN),
         "1",
         "Minimum bytes of a Fetch response to a follower.",
-    ),
+    )
+    .at_least(0),
     obeyed(
         "replica.fetch.response.max.bytes",
         SettingKind::int_from(0),
@@ -393,16 +401,19 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     ),
     obeyed(
         "replica.fetch.wait.max.ms",
-        SettingKind::int_from(0),
+        SettingKind::int_from(i32::MIN),
         "500",
         "Maximum time that a leader waits for replica.fetch.min.bytes.",
-    ),
+    )
+    .at_least(0),
+    // Each checkpoint costs an fsync.
     obeyed(
         "replica.high.watermark.checkpoint.interval.ms",
-        SettingKind::Long { min: 100 },
+        SettingKind::Long { min: i64::MIN },
         "5000",
         "Interval of the high watermark checkpoint.",
-    ),
+    )
+    .at_least(100),
     obeyed(
         "replica.lag.time.max.ms",
         SettingKind::Long { min: 1 },
@@ -444,10 +455,11 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     ),
     obeyed(
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
-        SettingKind::Long { min: 1 },
+        SettingKind::Long { min: i64::MIN },
         "100",
         "Pause after the first failed fetch of an OAuth provider's keys. It doubles with each failure.",
-    ),
+    )
+    .at_least(1),
     obeyed(
         "share.coordinator.state.topic.min.isr",
         SettingKind::Int { min: 1, max: 32767 },
@@ -470,10 +482,11 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     // Kafka: 100 MiB. As for offsets.topic.segment.bytes.
     obeyed(
         "share.coordinator.state.topic.segment.bytes",
-        SettingKind::int_from(1_048_576),
+        SettingKind::int_from(1),
         "2097152",
         "Segment size of __share_group_state.",
-    ),
+    )
+    .at_least(MIN_SEGMENT_BYTES),
     no_effect(
         "socket.receive.buffer.bytes",
         SettingKind::int_from(i32::MIN),
@@ -536,10 +549,11 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     // Kafka: 100 MiB. As for offsets.topic.segment.bytes.
     obeyed(
         "transaction.state.log.segment.bytes",
-        SettingKind::int_from(1_048_576),
+        SettingKind::int_from(1),
         "2097152",
         "Segment size of __transaction_state.",
-    ),
+    )
+    .at_least(MIN_SEGMENT_BYTES),
     obeyed(
         "transactional.id.expiration.ms",
         SettingKind::int_from(1),

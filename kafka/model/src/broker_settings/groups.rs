@@ -132,7 +132,7 @@ const SETTINGS: &[GroupSetting] = &[
             SettingKind::Boolean,
             "true",
             "Whether assignments are computed in the background.",
-            "large assignments always are",
+            "large assignments are always computed in the background",
         ),
         min: None,
         max: None,
@@ -263,7 +263,7 @@ const BROKER_ONLY: &[BrokerSetting] = &[
         SettingKind::Boolean,
         "true",
         "Whether assignments are computed in the background.",
-        "large assignments always are",
+        "large assignments are always computed in the background",
     ),
     obeyed(
         "group.consumer.max.size",
@@ -286,10 +286,11 @@ const BROKER_ONLY: &[BrokerSetting] = &[
     ),
     obeyed(
         "group.initial.rebalance.delay.ms",
-        SettingKind::int_from(0),
+        SettingKind::int_from(i32::MIN),
         "3000",
         "Wait for members in a classic group's first rebalance.",
-    ),
+    )
+    .at_least(0),
     obeyed(
         "group.max.session.timeout.ms",
         SettingKind::int_from(1),
@@ -299,10 +300,11 @@ const BROKER_ONLY: &[BrokerSetting] = &[
     obeyed("group.max.size", SettingKind::int_from(1), "2147483647", "Maximum number of members of a classic group."),
     obeyed(
         "group.min.session.timeout.ms",
-        SettingKind::int_from(1),
+        SettingKind::int_from(i32::MIN),
         "6000",
         "Minimum session timeout of members with the classic protocol.",
-    ),
+    )
+    .at_least(0),
     obeyed(
         "group.streams.max.size",
         SettingKind::int_from(1),

@@ -105,6 +105,30 @@ impl BrokerSetting {
         Self { dynamic: Some(DynamicScope::SingleBroker), support: SettingSupport::DynamicOnly, ..self }
     }
 
+    /// The same setting, but a lower number counts as `min`.
+    pub(super) const fn at_least(self, min: i64) -> Self {
+        Self { support: SettingSupport::Clamped { min, max: i64::MAX }, ..self }
+    }
+
+    /// The same setting, but a higher number counts as `max`.
+    pub(super) const fn at_most(self, max: i64) -> Self {
+        Self { support: SettingSupport::Clamped { min: i64::MIN, max }, ..self }
+    }
+
+    /// The number that brokers use for a value, which is 1 for `true`; `None` unless it is a valid integer or boolean.
+    pub fn number(&self, value: &str) -> Option<i64> {
+        let number: i64 = match self.kind.normalize(value).ok()?.as_str() {
+            "true" => 1,
+            "false" => 0,
+            text => text.parse().ok()?,
+        };
+        let means_none = number < 0 && matches!(self.kind, SettingKind::OrNegative(_));
+        Some(match self.support {
+            SettingSupport::Clamped { min, max } if !means_none => number.clamp(min, max),
+            _ => number,
+        })
+    }
+
     /// The value in a broker's configuration, as Kafka writes it.
     ///
     /// # Errors

@@ -61,7 +61,7 @@ pub(super) const SETTINGS: &[GroupSetting] = &[
             SettingKind::Boolean,
             "true",
             "Whether assignments are computed in the background.",
-            "large assignments always are",
+            "large assignments are always computed in the background",
         ),
         min: None,
         max: None,

@@ -6,13 +6,19 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use odradek_model::{BROKER_SETTINGS, DynamicScope, GROUP_SETTINGS, TopicSettings, dynamic_broker_setting};
+use odradek_model::{
+    BROKER_SETTINGS, DynamicScope, GROUP_SETTINGS, TopicSettings, Treatment, UnusedSetting, dynamic_broker_setting,
+};
 
 const INTRODUCTION: &str = "# Settings
 
-Topics and brokers have the settings of Apache Kafka 4.4, with its names, defaults and valid values; some numbers of brokers
-have a narrower range. A setting that is missing here, or a value without support, is refused with an error that names it
-and what is valid. Settings without effect are accepted, so that existing configurations and tools work; the tables say so.
+Topics and brokers have the settings of Apache Kafka 4.4, with its names, defaults and valid values, apart from
+[a few differences](compatibility.md#broker-settings). Every broker setting of Kafka is obeyed, accepted without effect, or
+[rejected](#rejected-broker-settings). A name that is missing here, or an invalid value, causes an error that names the setting.
+
+Settings without effect are accepted, so that existing configurations and tools work. If a configuration contains such a broker
+setting, or a number that brokers raise or lower, you get a notice: in the broker's log at startup, in the output of
+`odradek dev` and `odradek convert`, or in the condition `ConfigurationApplied` of a `Cluster`.
 
 Topics get their settings from `kafka-topics`, `kafka-configs`, the `Topic` resource or a program's AdminClient. A
 setting that a topic does not have is taken from the brokers: first from a dynamic setting of the broker, then from one
@@ -55,6 +61,40 @@ can have settings, with ids of up to 512 bytes.
 |---|---|---|---|
 ";
 
+const IGNORED: &str = "
+## Further broker settings without effect
+
+These settings of Kafka have no counterpart in Odradek. A broker describes them only if they are set. The operator does not pass
+them on, so changing them in `spec.config` restarts no broker.
+
+| Settings | Why they have no effect |
+|---|---|
+";
+
+const REJECTED: &str = "
+## Rejected broker settings
+
+Ignoring these settings would be unsafe: you would rely on a rule, a limit or an address that does not apply. A configuration may
+contain them only with an empty value or with a value in parentheses below. [Listeners](../guides/listeners.md) explains how to
+configure TLS and SASL. `odradek dev` reads some of these settings from [environment variables](../guides/containers.md).
+
+| Settings | Why they are rejected |
+|---|---|
+";
+
+/// Writes one row for each reason.
+fn write_unused(page: &mut String, settings: &[UnusedSetting]) {
+    let entry = |setting: &UnusedSetting| match setting.treatment {
+        Treatment::RejectedExcept(harmless @ [_, ..]) => format!("`{}` (`{}`)", setting.name, harmless.join("` or `")),
+        _ => format!("`{}`", setting.name),
+    };
+    for row in settings.chunk_by(|one, next| one.reason == next.reason) {
+        let names: Vec<String> = row.iter().map(entry).collect();
+        let (initial, rest) = row[0].reason.split_at(1);
+        writeln!(page, "| {} | {}{rest}. |", names.join(", "), initial.to_uppercase()).expect("written to memory");
+    }
+}
+
 fn cell(text: &str) -> String {
     match text {
         "" => "empty".to_owned(),
@@ -86,6 +126,11 @@ fn page() -> String {
         let for_all = group.broker_default().map(|broker| cell(broker.name)).unwrap_or_default();
         writeln!(page, "| `{name}` | {default} | {for_all} | {meaning} |").expect("written to memory");
     }
+    let (ignored, rejected): (Vec<_>, Vec<_>) = UnusedSetting::all().partition(|setting| setting.kind().is_some());
+    page.push_str(IGNORED);
+    write_unused(&mut page, &ignored);
+    page.push_str(REJECTED);
+    write_unused(&mut page, &rejected);
     page
 }
 

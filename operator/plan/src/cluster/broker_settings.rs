@@ -3,14 +3,14 @@
 //!
 //! Settings that need a restart are written to the configuration file. All other settings are stored only in the
 //! brokers' metadata, as the operator's settings, so that a setting returns to its default when it is removed from the
-//! spec.
+//! spec. An [`UnusedSetting`] is not passed on at all, so that changing it restarts no broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_crds::ClusterSpec;
 use odradek_crds::client_metrics::ClientMetrics;
 use odradek_crds::logging::Logging;
-use odradek_model::{LOG_LEVEL, TopicSettings, operator_setting};
+use odradek_model::{LOG_LEVEL, SettingNotice, TopicSettings, UnusedSetting, operator_setting};
 
 use super::settings::{self, CheckedSettings};
 use crate::kafka::{ClusterView, DynamicSettingView};
@@ -50,10 +50,16 @@ impl BrokerSettings {
         &self.checked.accepted
     }
 
+    /// One sentence for each accepted key that the brokers do not use as it is written.
+    pub fn notices(&self) -> Vec<String> {
+        SettingNotice::sentences(self.accepted())
+    }
+
     /// The settings for a configuration file. A refused key keeps its value in the `present` file, as does one whose
     /// removal is postponed.
     pub(super) fn for_file(&self, present: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let accepted = self.accepted().iter().filter(|(name, _)| operator_setting(name).is_none());
+        let accepted = accepted.filter(|(name, _)| UnusedSetting::find(name).is_none());
         let kept = present
             .iter()
             .filter(|(name, _)| self.checked.refused.contains(*name) || self.postpones_removal(name, present));

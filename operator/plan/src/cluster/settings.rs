@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_model::{
-    BROKER_SETTINGS, DEAD_LETTER_TOPIC, GroupSetting, TopicDefaults, TopicName, TopicOverrides, TopicSettings,
-    check_broker_settings,
+    BrokerSetting, DEAD_LETTER_TOPIC, GroupSetting, TopicDefaults, TopicName, TopicOverrides, TopicSettings,
+    UnusedSetting, check_broker_settings,
 };
 use serde_json::Value;
 
@@ -72,12 +72,15 @@ pub fn broker_setting(name: &str, value: &Value, brokers: i32) -> Result<String,
     if let Some(source) = controlled_by(name) {
         return Err(format!("set by {source}; remove it"));
     }
-    let setting = BROKER_SETTINGS.iter().find(|setting| setting.name == name);
+    let (setting, unused) = (BrokerSetting::find(name), UnusedSetting::find(name));
     let mut topic_defaults = TopicSettings::descriptions().iter().flat_map(|topic| topic.broker_settings);
-    if setting.is_none() && !topic_defaults.any(|synonym| synonym.name == name) {
+    if setting.is_none() && unused.is_none() && !topic_defaults.any(|synonym| synonym.name == name) {
         return Err(format!("unsupported setting; remove it{}", broker_name_hint(name)));
     }
     let value = text(value).ok_or("must be a string, number or boolean")?;
+    if let Some(unused) = unused {
+        unused.check(&value)?;
+    }
     if let Some(Err(allowed)) = setting.map(|setting| setting.normalize(&value)) {
         return Err(format!("invalid value {value:?}: {allowed}"));
     }

@@ -30,6 +30,15 @@ fn a_setting_is_either_in_the_file_or_changed_at_once() {
 }
 
 #[test]
+fn unused_settings_do_not_reach_the_brokers() {
+    let spec = settings("config: {replica.selector.class: a.B, metric.reporters: a.C}");
+    assert_eq!((spec.refusal(), spec.notices().len()), (None, 2));
+    assert!(spec.for_file(&BTreeMap::new()).is_empty() && spec.changes(&view("{}")).is_empty());
+    let refusal = settings("config: {ssl.key.password: hunter2}").refusal().unwrap();
+    assert!(refusal.contains("listeners and their security") && !refusal.contains("hunter2"), "{refusal}");
+}
+
+#[test]
 fn a_refused_key_keeps_its_value_and_all_others_are_applied() {
     let spec = settings(
         "config: {no.such: 1, num.partitions: many, fetch.max.bytes: 2048, log.roll.ms: soon, message.max.bytes: 9}",

@@ -17,6 +17,8 @@ use crate::kafka::ClusterView;
 const TYPE: &str = "ConfigurationApplied";
 /// Maximum number of overrides in a message, each of which has about 200 characters.
 const MAX_OVERRIDES: usize = 3;
+/// Maximum number of notices about settings in a message, each of which has about 100 characters.
+const MAX_NOTICES: usize = 5;
 
 /// Whether the operator could write everything. This part of the condition is a part of `Ready`.
 pub(super) fn written(valid: &ValidatedCluster, report: &ReconcileReport) -> NewCondition {
@@ -25,8 +27,18 @@ pub(super) fn written(valid: &ValidatedCluster, report: &ReconcileReport) -> New
         None if valid.pause == Pause::Everything => {
             new_condition(TYPE, ConditionStatus::Unknown, "Paused", "spec.paused is true")
         }
-        None => new_condition(TYPE, true, "Applied", valid.omitted.applied_message(&valid.name)),
+        None => new_condition(TYPE, true, "Applied", applied_message(valid)),
     }
+}
+
+fn applied_message(valid: &ValidatedCluster) -> String {
+    let notices = valid.settings.notices();
+    let mut messages = vec![valid.omitted.applied_message(&valid.name)];
+    messages.extend(notices.iter().take(MAX_NOTICES).cloned());
+    if notices.len() > MAX_NOTICES {
+        messages.push(format!("and {} more", notices.len() - MAX_NOTICES));
+    }
+    messages.join("; ")
 }
 
 /// Reason and message for the refused fields; `None` if there are none.

@@ -216,6 +216,17 @@ fn settings_that_need_a_restart_are_named_until_the_last_broker_has_them() {
 }
 
 #[test]
+fn a_setting_without_effect_is_applied_with_a_notice() {
+    let mut cluster = cluster(1);
+    cluster.spec.config.insert("replica.selector.class".into(), json!("a.B"));
+    let mut healthy = report(&cluster, &[ready()]);
+    let status = written(&mut cluster, &mut healthy, 10);
+    let (applied, message) = configuration(&status);
+    assert_eq!(applied, "True/Applied");
+    assert!(message.contains("replica.selector.class has no effect: "), "{message}");
+}
+
+#[test]
 fn an_override_is_reported_with_the_command_that_removes_it() {
     let mut cluster = cluster(1);
     let mut healthy = report(&cluster, &[ready()]);
