@@ -170,8 +170,15 @@ impl Drop for JavaTools {
 fn compile(jars: &[PathBuf], folder: &Path) -> Result<PathBuf> {
     compile_classes(jars, &["ToolRunner"], &folder.join("runner"))?;
     let checks = folder.join("checks");
-    let names =
-        ["AdminChecks", "AuthorizationChecks", "Connections", "FailoverChecks", "GroupChecks", "TransactionalLoad"];
+    let names = [
+        "AdminChecks",
+        "AuthorizationChecks",
+        "BrokerSettings",
+        "Connections",
+        "FailoverChecks",
+        "GroupChecks",
+        "TransactionalLoad",
+    ];
     compile_classes(jars, &names, &checks)?;
     Ok(checks)
 }

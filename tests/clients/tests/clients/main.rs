@@ -3,6 +3,7 @@
 
 mod admin;
 mod authorization;
+mod broker_settings;
 mod compaction;
 mod console;
 mod consumer_groups;
