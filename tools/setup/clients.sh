@@ -6,7 +6,7 @@
 #
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
 #                         --flink-jars | --spring-jars | --postgres | --python | --registry-jars | --registry-python |
-#                         --registry-node | --rest-proxy-python | --older-clients]
+#                         --registry-node | --rest-proxy-python | --older-clients | --suite-jars]
 #   (nothing)           install what is missing; says nothing when all is there
 #   --jars              print the folder of Apache Kafka's jars, whether they are there or not
 #   --clients-jar       print the path of the kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
@@ -22,6 +22,7 @@
 #   --registry-node     print the folder node_modules with the clients of the schema registry
 #   --rest-proxy-python print the path of the Python that has the clients of the REST proxy
 #   --older-clients     print the folder that has a folder of jars for each older version of the Java client
+#   --suite-jars        print the folder that has a folder of jars for each version of Apache Kafka's own tests
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   set -euo pipefail
   . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
@@ -45,6 +46,7 @@ clients_folder() { jars_folder kafka; }
 older_clients_folder() { echo "$cache/older-clients-$(key "${older_client_versions[*]}" "$setup/jars/kafka/pom.xml")"; }
 connect_folder() { jars_folder connect; }
 streams_folder() { jars_folder streams; }
+suite_folder() { jars_folder suite-newest suite-previous; }
 flink_folder() { jars_folder flink; }
 spring_folder() { jars_folder spring; }
 plugins_folder() { jars_folder debezium-postgres debezium-jdbc; }
@@ -121,6 +123,18 @@ install_streams() {
   [ -d "$streams" ] || locked jars fetch_jars "$streams" "Kafka Streams (about 105 MB)" streams
 }
 
+# Apache Kafka's own tests.
+install_kafka_suite() {
+  local jars
+  jars="$(suite_folder)"
+  need "openjdk-$java_minimum-jdk-headless" javac
+  need_python
+  [ -d "$jars" ] || need maven mvn
+  packages_present
+  java_present
+  [ -d "$jars" ] || locked jars fetch_jars "$jars" "Apache Kafka's tests (about 330 MB)" suite-newest suite-previous
+}
+
 # Flink and Spring, for the checks of transactions.
 install_frameworks() {
   local flink spring
@@ -192,6 +206,7 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   --older-clients) older_clients_folder ;;
   --connect-jars) echo "$(connect_folder)/connect" ;;
   --streams-jars) echo "$(streams_folder)/streams" ;;
+  --suite-jars) suite_folder ;;
   --flink-jars) echo "$(flink_folder)/flink" ;;
   --spring-jars) echo "$(spring_folder)/spring" ;;
   --connect-plugins) plugins_folder ;;
