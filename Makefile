@@ -155,6 +155,11 @@ check-queues: setup-clients ## Share groups with Java, Python and franz-go: 200,
 check-tools: setup-streams ## Kafka's administration tools against three brokers and three of Kafka's, outputs compared.
 	tools/checks/run tools $(ARGS)
 
+.PHONY: check-kafka-suite
+check-kafka-suite: setup-base ## Apache Kafka's own integration tests against `odradek dev`; an interrupted run continues; ARGS=class, --quick or --help.
+	$(if $(ODRADEK_BIN)$(filter --help --kafka --list --report,$(ARGS)),,$(BUILD) build_programs odradek)
+	$(BUILD) use_programs debug && tests/kafka-suite/run $(ARGS)
+
 .PHONY: check-registry
 check-registry: setup-registry ## The schema registry: six clients, 20,000 pairs of schemas against Confluent's classes, killed instances; ARGS=name.
 	tools/checks/run registry $(ARGS)
