@@ -34,6 +34,7 @@ jobs:
           - check-failover
           - check-gitops
           - check-groups
+          - check-kafka-suite
           - check-operator
           - check-isolation
           - check-monitoring
@@ -52,3 +53,8 @@ jobs:
         with:
           packages: conntrack containernetworking-plugins ${{ matrix.target == 'check-ecosystem' && 'mariadb-server' || '' }}
       - run: sudo --preserve-env env "PATH=$PATH" make ${{ matrix.target }}
+      - if: always() && matrix.target == 'check-kafka-suite'
+        uses: actions/upload-artifact@v5
+        with:
+          name: kafka-suite
+          path: target/kafka-suite

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, test-all, kind, e2e-kind]
+        target: [lint, test-all, check-kafka-suite ARGS=--quick, kind, e2e-kind]
     env:
       E2E_ARTIFACTS: ${{ github.workspace }}/target/e2e-failures
     steps:
