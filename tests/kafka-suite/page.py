@@ -3,7 +3,7 @@
 import collections
 import re
 
-from results import FAILED, NOT_APPLICABLE, PASSED, explanation
+from results import FAILED, NOT_APPLICABLE, PASSED, WHOLE_CLASS, explanation
 
 PAGE = "docs/reference/kafka-tests.md"
 # The name for --area, the title, and a regex for the class's full name. The first match counts.
@@ -44,7 +44,11 @@ def rows(known, selection):
             outcome, reason = test["verdict"], test["message"].partition(":")[0]
             if outcome == FAILED and (entry := explanation(known, results, name)):
                 outcome, reason = entry.category if entry.category in COLUMNS else FAILED, entry.reason
-            found.append(Row(results.test_class, name, outcome, reason, name in results.retried, test["build"]))
+                # Without a text, the entry would also excuse a fault of ours that ends the test earlier.
+                if outcome == NOT_APPLICABLE and not entry.message:
+                    outcome = FAILED
+            was_retried = bool({name, WHOLE_CLASS} & results.retried)
+            found.append(Row(results.test_class, name, outcome, reason, was_retried, test["build"]))
     return found
 
 
@@ -69,7 +73,7 @@ def area_table(rows):
 def write(root, rows):
     counts = collections.Counter(row.outcome for row in rows)
     applicable = len(rows) - counts[NOT_APPLICABLE]
-    retried = sum(row.was_retried for row in rows if row.outcome == PASSED)
+    retried = [(row.test_class.simple_name, row.test) for row in rows if row.outcome == PASSED and row.was_retried]
     builds = len({row.build for row in rows})
     parts = [
         "# Results of Apache Kafka's own tests",
@@ -77,7 +81,7 @@ def write(root, rows):
         f"Odradek passes {counts[PASSED]:,} of the {applicable:,} applicable integration tests that Apache Kafka publishes.\n"
         f"{counts[DELIBERATE]} fail because of a [deliberate difference](compatibility.md), and {counts[FAILED]} "
         f"({100 * counts[FAILED] / applicable:.1f} %) for other reasons.\n"
-        f"Of the passed tests, {retried} needed a second attempt."
+        f"Of the passed tests, {len(retried)} needed a second attempt."
         + (f" The results come from {builds} builds of the brokers or the runner." if builds > 1 else ""),
         "[Running Kafka's tests](../design/kafka-suite.md) explains how tests are counted, and what the runner changes.\n"
         "`tests/kafka-suite/known-failures.txt` names each test that fails.",
@@ -87,6 +91,8 @@ def write(root, rows):
         reasons = collections.Counter(sorted(row.reason for row in rows if row.outcome == outcome))
         if reasons:
             parts += [f"## {COLUMNS[outcome]}", table(["Reason", "Tests"], reasons.most_common())]
+    if retried:
+        parts += ["## Passed only when repeated", table(["Class", "Test"], retried)]
     (root / PAGE).write_text("\n\n".join(parts) + "\n")
     readme = root / "README.md"
     link = f"[Apache Kafka's own integration tests]({PAGE})"

@@ -9,6 +9,8 @@ PASSED, FAILED, NOT_APPLICABLE = "passed", "failed", "not applicable"
 CATEGORIES = ("deliberate", "open", "unstable", NOT_APPLICABLE)
 # The name under which a failure outside of any test is stored, as in Worker.java.
 WHOLE_CLASS = "(class)"
+# The start of the message after a panic or a fatal error of a broker, as in Worker.java.
+CRASH = "A broker crashed"
 
 
 class ClassResults:
@@ -29,6 +31,8 @@ class ClassResults:
         return {name: test for name, test in self.tests.items() if name == WHOLE_CLASS or re.search(self.only, name)}
 
     def record(self, name, result, details=""):
+        if name in self.retried and result["verdict"] == NOT_APPLICABLE:
+            result = result | {"verdict": FAILED, "message": f"failed, then not applicable: {result['message']}"}
         self.tests[name] = result
         if details:
             with open(self.log, "a") as log:
@@ -36,10 +40,13 @@ class ClassResults:
         self.save()
 
     def forget(self, names, is_retry=False):
-        for name in names:
+        # A failure of the whole class, such as a crash of its shared cluster, cannot recur unless its tests run again.
+        for name in list(self.selected()) if WHOLE_CLASS in names else names:
             del self.tests[name]
             self.is_complete = False
         self.retried = self.retried | set(names) if is_retry else self.retried - set(names)
+        if names and not self.tests and not is_retry:
+            self.retried.clear()
         if not self.tests and not self.retried:
             self.log.unlink(missing_ok=True)
 
@@ -83,7 +90,8 @@ def parse_known(text):
 def explanation(known, results, name):
     """The entry that explains a failed test, or None."""
     message = results.tests[name]["message"]
-    return next((entry for entry in known if entry.names(results.test_class, name) and entry.message in message), None)
+    entries = (entry for entry in known if entry.names(results.test_class, name) and entry.message in message)
+    return next((entry for entry in entries if CRASH in entry.message or not message.startswith(CRASH)), None)
 
 
 def new_failures(known, results):

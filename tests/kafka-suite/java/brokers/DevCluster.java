@@ -10,6 +10,7 @@ import java.security.GeneralSecurityException;
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.regex.Pattern;
 import java.util.stream.*;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.common.KafkaFuture;
@@ -20,8 +21,9 @@ import org.apache.kafka.common.utils.Utils;
 public final class DevCluster implements AutoCloseable {
     /** A worker has 256 ports. Each cluster takes a block: 16 ports for clients, and 16 for metrics. */
     private static final int BLOCKS = 8, BLOCK_PORTS = 32, METRICS_OFFSET = 16;
-    /** Each NAME=VALUE that the program has rejected. Tests run without these settings. */
+    /** Each NAME=VALUE that the program has rejected. Tests run without these settings, but cannot pass. */
     private static final Set<String> REJECTED = ConcurrentHashMap.newKeySet();
+    private static final Pattern CRASH = Pattern.compile("(panicked at|odradek dev: broker \\d+ failed).*");
     private static int nextBlock;
 
     final int size;
@@ -35,6 +37,7 @@ public final class DevCluster implements AutoCloseable {
     private final List<Relay> relays = new ArrayList<>();
     private final Map<Integer, Socket> connections = new ConcurrentHashMap<>();
     private volatile Process process;
+    private boolean hasStarted;
     private Admin admin;
     private Path directory;
     private int port;
@@ -86,7 +89,10 @@ public final class DevCluster implements AutoCloseable {
             process.waitFor();
             return false;
         }
-        RunningTest.LOG.append("rejected settings: " + pairs.stream().filter(REJECTED::contains).toList() + "\n");
+        List<String> rejected = pairs.stream().filter(REJECTED::contains).toList();
+        if (!rejected.isEmpty()) RunningTest.rejected = rejected.toString();
+        RunningTest.LOG.append("rejected settings: " + rejected + "\n");
+        hasStarted = true;
         return true;
     }
 
@@ -192,6 +198,7 @@ public final class DevCluster implements AutoCloseable {
     public synchronized void close() throws IOException {
         RunningTest.CLUSTERS.remove(this);
         if (process == null) return;
+        if (hasStarted && !process.isAlive()) RunningTest.crash = "odradek dev exited with status " + process.exitValue();
         // Unlike waitFor, this also works in a thread that the test has interrupted.
         process.destroyForcibly().onExit().join();
         process = null;
@@ -199,7 +206,9 @@ public final class DevCluster implements AutoCloseable {
         for (Relay relay : relays) relay.close();
         connections.values().forEach(socket -> Utils.closeQuietly(socket, "connection"));
         try (var log = new FileInputStream(directory.resolve("log").toFile())) {
-            RunningTest.LOG.append(new String(log.readAllBytes()));
+            String text = new String(log.readAllBytes());
+            RunningTest.LOG.append(text);
+            CRASH.matcher(text).results().findFirst().ifPresent(line -> RunningTest.crash = line.group());
         }
         Utils.delete(directory.toFile());
     }

@@ -14,6 +14,7 @@ import org.apache.kafka.common.acl.*;
 import org.apache.kafka.common.internals.Plugin;
 import org.apache.kafka.common.message.ListOffsetsRequestData.*;
 import org.apache.kafka.common.message.MetadataResponseData.*;
+import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.requests.*;
 import org.apache.kafka.metadata.*;
 import org.apache.kafka.server.authorizer.*;
@@ -164,7 +165,9 @@ public final class RemoteBroker {
     }
 
     private Optional<MetadataResponseTopic> topic(Object name) {
-        return metadata(List.of((String) name)).data().topics().stream().filter(topic -> topic.errorCode() == 0).findAny();
+        // Any other error must not look like a successful deletion.
+        var absent = Set.of(Errors.UNKNOWN_TOPIC_OR_PARTITION.code(), Errors.INVALID_TOPIC_EXCEPTION.code());
+        return metadata(List.of((String) name)).data().topics().stream().filter(topic -> !absent.contains(topic.errorCode())).findAny();
     }
 
     private Optional<MetadataResponsePartition> partition(TopicPartition name) {

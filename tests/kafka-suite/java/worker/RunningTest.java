@@ -4,7 +4,6 @@ package suite;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import org.apache.kafka.common.utils.Utils;
-import org.opentest4j.TestAbortedException;
 
 /** The state that the worker shares with the classes that start brokers. */
 public final class RunningTest {
@@ -17,23 +16,32 @@ public final class RunningTest {
     static final StringBuffer LOG = new StringBuffer();
     static volatile String className;
     static volatile String obstacle;
+    /** Describes a panic or a fatal error of a broker, until the worker has reported it. */
+    static volatile String crash;
+    /** The settings that a running cluster lacks because the brokers rejected them, or null. */
+    static volatile String rejected;
     static volatile boolean hasBrokers;
     static volatile boolean isTearingDown;
 
+    /** Unlike JUnit's exception for aborted tests, this one is not replaced by a later error of the teardown. */
+    static final class NotApplicable extends RuntimeException {
+        NotApplicable(String reason) { super(reason); }
+    }
+
     /**
-     * Returns the exception that ends the test. The reason is also stored, since tests wrap or swallow exceptions. The report
-     * groups reasons by their text before the first colon.
+     * Returns the exception that ends the test. The reason is also stored, since a test that swallows the exception must not
+     * count as passed. The report groups reasons by their text before the first colon.
      */
     public static RuntimeException notApplicable(String reason) {
-        // An obstacle during the teardown must not hide a failure of the test itself.
         if (obstacle == null && !isTearingDown) obstacle = reason;
-        return new TestAbortedException(reason);
+        return new NotApplicable(reason);
     }
 
     static void begin() {
         obstacle = null;
         isTearingDown = false;
         hasBrokers = !CLUSTERS.isEmpty();
+        if (!hasBrokers) rejected = null;
         LOG.setLength(0);
     }
 

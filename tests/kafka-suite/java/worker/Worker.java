@@ -21,6 +21,7 @@ public class Worker implements TestExecutionListener, ExecutionCondition, AfterT
 
     private static final ObjectMapper JSON = new ObjectMapper();
     private static final PrintStream EVENTS = new PrintStream(new FileOutputStream(FileDescriptor.out), true);
+    private static final boolean IS_CONTROL = System.getProperty("suite.program") == null;
     private static final String NOT_SELECTED = "not selected";
     /** Threads of clients that a test has not closed. They would try to reconnect during all later classes. */
     private static final String CLIENT_THREADS = "kafka-.*thread.*|consumer_background.*|.*StreamThread.*|DistributedHerder.*";
@@ -79,25 +80,33 @@ public class Worker implements TestExecutionListener, ExecutionCondition, AfterT
         // If a test fails during its setup, Kafka's extension does not close the cluster.
         if (test.getDisplayName().contains("Type=Raft") || test.getParentId().isEmpty()) RunningTest.closeClusters();
         Throwable error = result.getThrowable().orElse(null);
-        if (error == null) {
-            if (!test.isTest()) return;
-            if (RunningTest.hasBrokers || System.getProperty("suite.program") == null) report(test, "passed", "", "");
-            else report(test, "not applicable", "The test starts no broker", "");
-            return;
-        }
         StringWriter text = new StringWriter();
-        error.printStackTrace(new PrintWriter(text));
+        if (error != null) error.printStackTrace(new PrintWriter(text));
+        if (RunningTest.obstacle != null) text.append("first obstacle: " + RunningTest.obstacle + "\n");
         String trace = text.toString().replaceAll("\t+at (org.junit|java.base).*\n", "");
-        String reason = whyNotApplicable(error, trace);
-        report(test, reason == null ? "failed" : "not applicable", reason == null ? error.toString() : reason, trace);
+        if (RunningTest.crash != null) {
+            report(test, "failed", "A broker crashed: " + RunningTest.crash, trace);
+            RunningTest.crash = null;
+        } else if (error != null) {
+            String reason = whyNotApplicable(error);
+            report(test, reason == null ? "failed" : "not applicable", reason == null ? error.toString() : reason, trace);
+        } else if (test.isTest()) {
+            if (RunningTest.obstacle != null) report(test, "not applicable", RunningTest.obstacle, "");
+            else if (!RunningTest.hasBrokers && !IS_CONTROL) report(test, "not applicable", "The test starts no broker", "");
+            else if (RunningTest.rejected != null) report(test, "failed", "Passes only without the rejected " + RunningTest.rejected, "");
+            else report(test, "passed", "", "");
+        }
     }
 
-    private static String whyNotApplicable(Throwable error, String trace) {
-        if (RunningTest.obstacle != null) return RunningTest.obstacle;
-        if (trace.contains("MiniKdc")) return "Kerberos";
+    /** Returns null for a failure. An obstacle excuses only the error that it has caused. */
+    private static String whyNotApplicable(Throwable error) {
+        for (Throwable cause = error; cause != null; cause = cause.getCause())
+            if (cause instanceof RunningTest.NotApplicable) return cause.getMessage();
+        if (Arrays.toString(error.getStackTrace()).contains("MiniKdc")) return "Kerberos";
         if (error instanceof NoSuchMethodError && error.getMessage().matches(".*(KafkaClusterTestKit|Test\\.(faultHandler|newKRaft)).*"))
             return RunningTest.INTERNALS + ": " + error.getMessage();
-        return error instanceof TestAbortedException ? "Kafka itself skips the test: " + error.getMessage() : null;
+        // Once our brokers run, an assumption may fail because of their answers.
+        return error instanceof TestAbortedException && !RunningTest.hasBrokers ? "Kafka itself skips the test: " + error.getMessage() : null;
     }
 
     private static void report(TestIdentifier test, String verdict, String message, String trace) {
