@@ -14,8 +14,10 @@ import java.util.regex.Pattern;
 import java.util.stream.*;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.common.KafkaFuture;
+import org.apache.kafka.common.message.DescribeUserScramCredentialsRequestData;
 import org.apache.kafka.common.requests.*;
 import org.apache.kafka.common.utils.Utils;
+import org.apache.kafka.test.TestUtils;
 
 /** One process of `odradek dev`. Waits that have no timeout here end when the runner kills a silent worker. */
 public final class DevCluster implements AutoCloseable {
@@ -33,6 +35,7 @@ public final class DevCluster implements AutoCloseable {
     private final int spares = RunningTest.className.endsWith(".UncleanLeaderElectionTest") ? 3 : 0;
     private final List<String> racks;
     private final Security security;
+    private final Substitutes.RelayedUsers relayedUsers;
     private final boolean isRelayed;
     private final List<Relay> relays = new ArrayList<>();
     private final Map<Integer, Socket> connections = new ConcurrentHashMap<>();
@@ -46,9 +49,11 @@ public final class DevCluster implements AutoCloseable {
         this.size = size;
         this.racks = racks;
         this.settings = settings;
-        isRelayed = size == 1 && settings.remove("principal.builder.class", Relay.PLUGIN);
+        Substitutes.adapt(settings);
+        relayedUsers = Substitutes.replacePrincipalBuilder(settings);
+        isRelayed = relayedUsers != null;
         if (size == 0) throw RunningTest.notApplicable(RunningTest.CONTROLLERS);
-        security = isRelayed ? new Security("SASL_PLAINTEXT", Map.of("sasl.jaas.config", Relay.LOGIN)) : new Security(protocol, settings);
+        security = isRelayed ? new Security("SASL_PLAINTEXT", Map.of("sasl.jaas.config", relayedUsers.logins())) : new Security(protocol, settings);
         Settings.checkApplicable(settings);
     }
 
@@ -62,14 +67,25 @@ public final class DevCluster implements AutoCloseable {
             String log = Files.readString(directory.resolve("log"));
             if (attempts == 0 || !log.contains("in use") && !dropRejectedSetting(log)) throw new IOException("odradek dev did not start: " + log);
         }
-        if (isRelayed) {
-            relays.add(new Relay("127.0.0.1", port + 1, port, "client"));
-            relays.add(new Relay("127.0.0.2", port + 2, port + 2, "broker"));
-            relays.add(new Relay("127.0.0.1", port + 3, port + 2, "broker"));
+        // Each broker takes four ports: two listeners, the clients' relay, and the super user's relay for bootstrapping.
+        for (int broker = 0; isRelayed && broker < size; broker++) {
+            int extra = port + 2 * size + broker;
+            relays.add(new Relay("127.0.0.1", port(broker, ""), port + broker, relayedUsers.next()));
+            relays.add(new Relay("127.0.0.2", extra, extra, () -> "broker"));
+            relays.add(new Relay("127.0.0.1", port(broker, "BROKER"), extra, () -> "broker"));
         }
         var kind = new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096);
         security.otherUsers.forEach((user, password) ->
             await(admin().alterUserScramCredentials(List.of(new UserScramCredentialUpsertion(user, kind, password))).all()));
+        // Clients do not retry a failed login.
+        if (size > 1 && !security.otherUsers.isEmpty())
+            TestUtils.waitForCondition(() -> IntStream.range(0, size).allMatch(this::knowsUsers), "a broker lacks the test's users");
+    }
+
+    private boolean knowsUsers(int broker) {
+        var request = new DescribeUserScramCredentialsRequest.Builder(new DescribeUserScramCredentialsRequestData()).build();
+        var known = ((DescribeUserScramCredentialsResponse) ask(broker, request)).data().results();
+        return known.stream().map(one -> one.user()).toList().containsAll(security.otherUsers.keySet());
     }
 
     /** Returns whether the brokers are ready. */
@@ -81,7 +97,7 @@ public final class DevCluster implements AutoCloseable {
             "--log-level", System.getProperty("suite.level")));
         command.addAll(security.options());
         if (!racks.isEmpty()) command.addAll(List.of("--racks", String.join(",", racks)));
-        if (isRelayed) command.addAll(List.of("--extra-listener", "127.0.0.2:" + (port + 2)));
+        if (isRelayed) command.addAll(List.of("--extra-listener", "127.0.0.2:" + (port + 2 * size)));
         List<String> pairs = settings.keySet().stream().filter(name -> !Settings.isLayout(name)).map(this::pair).toList();
         for (String pair : pairs) if (!REJECTED.contains(pair)) command.addAll(List.of("--set", pair));
         process = new ProcessBuilder(command).redirectError(directory.resolve("log").toFile()).start();
@@ -115,7 +131,7 @@ public final class DevCluster implements AutoCloseable {
 
     int port(int broker, String listener) {
         if (!isRelayed) return port + broker;
-        return listener.contains("BROKER") ? port + 3 : port + 1;
+        return port + (listener.matches(".*(BROKER|SERVER).*") ? 3 : 1) * size + broker;
     }
 
     Path dataDirectory(int broker) {

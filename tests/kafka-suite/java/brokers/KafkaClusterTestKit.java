@@ -36,7 +36,8 @@ public class KafkaClusterTestKit implements AutoCloseable {
 
     private KafkaClusterTestKit(TestKitNodes nodes, Map<String, String> settings) throws Exception {
         this.nodes = nodes;
-        FEATURES.forEach((feature, level) -> {
+        // This class starts with an old metadata version only to switch eligible leader replicas on.
+        if (!Substitutes.isRunning("EligibleLeaderReplicasIntegrationTest")) FEATURES.forEach((feature, level) -> {
             if (nodes.bootstrapMetadata().featureLevel(feature) < level) throw RunningTest.notApplicable("A lowered feature level: " + feature);
         });
         List<String> racks = new ArrayList<>();

@@ -50,16 +50,17 @@ public abstract class QuorumTestHarness implements kafka.utils.Logging {
         settings.put("transaction.state.log.num.partitions", "50");
         first.originals().forEach((name, value) -> settings.put(name, Settings.text(value)));
         kraftControllerConfigs(info).head().forEach((name, value) -> {
-            // The controller's list has further users for its own listener.
-            if (!name.equals("super.users") || !settings.containsKey(name)) settings.put((String) name, Settings.text(value));
+            // The controller has other super users and key stores for its own listener.
+            if (!name.toString().matches("super.users|ssl\\..*") || !settings.containsKey(name)) settings.put((String) name, Settings.text(value));
         });
         String protocol = test.securityProtocol().name;
         // A listener of `odradek dev` has one mechanism, so it gets the one that the test's clients use.
         if (test.clientSaslProperties().isDefined())
             settings.put("sasl.enabled.mechanisms", test.clientSaslProperties().get().getProperty("sasl.mechanism"));
         var logins = protocol.startsWith("SASL") ? Configuration.getConfiguration().getAppConfigurationEntry("KafkaServer") : null;
+        // Where the brokers have different logins, the clients' mechanism comes last.
         if (logins != null)
-            settings.put("sasl.jaas.config", logins[0].getOptions().entrySet().stream()
+            settings.put("sasl.jaas.config", logins[logins.length - 1].getOptions().entrySet().stream()
                 .map(option -> option.getKey() + "=\"" + option.getValue() + "\"").collect(Collectors.joining(" ")));
         List<KafkaConfig> configs = asJava(test.configs());
         size = configs.size();

@@ -4,23 +4,21 @@ package suite;
 import java.io.IOException;
 import java.net.*;
 import java.util.concurrent.*;
+import java.util.function.Supplier;
 
 /**
  * Logs in on behalf of plaintext clients. Kafka's tests of ACLs install a plugin that derives the principal, `broker` or
  * `client`, from the listener. A relay in front of each listener has the same effect.
  */
 final class Relay implements AutoCloseable {
-    static final String PLUGIN = "kafka.api.AbstractAuthorizerIntegrationTest$PrincipalBuilder";
-    static final String LOGIN = "username=\"broker\" password=\"secret\" user_client=\"secret\"";
-
     private final ServerSocket server = new ServerSocket();
 
-    Relay(String host, int port, int brokerPort, String user) throws IOException {
+    Relay(String host, int port, int brokerPort, Supplier<String> user) throws IOException {
         server.bind(new InetSocketAddress(host, port));
         inBackground(() -> {
             while (true) {
                 Socket client = server.accept();
-                inBackground(() -> forward(client, brokerPort, user));
+                inBackground(() -> forward(client, brokerPort, user.get()));
             }
         });
     }
@@ -29,7 +27,7 @@ final class Relay implements AutoCloseable {
         try (client; Socket broker = new Socket("127.0.0.1", brokerPort)) {
             client.setTcpNoDelay(true);
             broker.setTcpNoDelay(true);
-            Wire.logIn(broker, "PLAIN", user, "secret");
+            Wire.logIn(broker, "PLAIN", user, Substitutes.PASSWORD);
             inBackground(() -> {
                 try (client) {
                     return broker.getInputStream().transferTo(client.getOutputStream());

@@ -11,6 +11,7 @@ import java.util.stream.*;
 import kafka.server.*;
 import org.apache.kafka.common.*;
 import org.apache.kafka.common.acl.*;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.internals.Plugin;
 import org.apache.kafka.common.message.ListOffsetsRequestData.*;
 import org.apache.kafka.common.message.MetadataResponseData.*;
@@ -35,7 +36,9 @@ public final class RemoteBroker {
 
     public BrokerServer asBroker() {
         Stub cache = metadataCache();
-        Stub logs = new Stub().returns("liveLogDirs", List.of()).on("getLog", call -> log(call[0]));
+        Stub logs = new Stub().returns("liveLogDirs", List.of()).on("getLog", call -> log(call[0]))
+            .returns("producerStateManagerConfig", new Stub().on("producerIdExpirationMs",
+                call -> Integer.valueOf(describe("producer.id.expiration.ms"))));
         String protocols = cluster.settings.getOrDefault("group.coordinator.rebalance.protocols", "consumer");
         return server()
             .runs("startup", () -> cluster.startBroker(id))
@@ -119,6 +122,7 @@ public final class RemoteBroker {
     private Optional<UnifiedLog> log(Object name) {
         if (!Files.isDirectory(cluster.dataDirectory(id).resolve(name.toString()))) return Optional.empty();
         return Optional.of(new Stub()
+            .returns("dir", cluster.dataDirectory(id).resolve(name.toString()).toFile())
             .on("logStartOffset", call -> fetchAtEnd((TopicPartition) name).logStartOffset())
             .on("logEndOffset", call -> fetchAtEnd((TopicPartition) name).highWatermark())
             .on("highWatermark", call -> fetchAtEnd((TopicPartition) name).highWatermark())
@@ -153,6 +157,11 @@ public final class RemoteBroker {
                 return List.of(completedFuture(new AclDeleteResult(deleted.stream().map(AclDeleteResult.AclBindingDeleteResult::new).toList())));
             })
             .as(Authorizer.class);
+    }
+
+    private String describe(String setting) {
+        var broker = new ConfigResource(ConfigResource.Type.BROKER, "" + id);
+        return await(cluster.admin().describeConfigs(List.of(broker)).all()).get(broker).get(setting).value();
     }
 
     private synchronized KafkaConfig config() {

@@ -19,7 +19,7 @@ public final class Settings {
         {"delegation.token.secret.key=.+", "Delegation tokens"},
         {"log.dirs=.*,.*", "Several log directories"},
         {".*(policy.class.name|principal.builder.class|metrics?.reporters|callback(.handler)?.class|plugin.class)=.+"
-            + "|.*assignors=.*\\..*|authorizer.class.name=(?!.*\\.StandardAuthorizer$).+", "A Java plugin in the broker"},
+            + "|.*assignors=.*\\..*|authorizer.class.name=(?!.*\\.StandardAuthorizer$).+", RunningTest.PLUGIN},
     };
     /** These configure two log directories for all of their tests, although few tests need them. */
     private static final String TOLERANT_CLASSES = ".*\\.PlaintextAdminIntegrationTest";

@@ -49,6 +49,8 @@ public final class Patches {
             .method(namedOneOf("verifyThrottleTimeMetric", "verifyThrottleTimeRequestChannelMetric")).intercept(StubMethod.INSTANCE)
             .method(named("throttleMetric")).intercept(throttle.withArgument(0).withField("producer", "consumer"))
             .method(named("waitForQuotaUpdate")).intercept(pause));
+        patch("kafka.server.ControllerMutationQuotaTest", type -> type.method(named("waitUserQuota")).intercept(pause));
+        Class.forName("suite.Substitutes").getMethod("patch").invoke(null);
         patch("kafka.api.EndToEndAuthorizationTest",
             type -> type.method(named("confirmReauthenticationMetrics")).intercept(StubMethod.INSTANCE));
     }
@@ -60,7 +62,7 @@ public final class Patches {
     }
 
     /** Does nothing if this version of Kafka lacks the class. */
-    private static void patch(String name, UnaryOperator<DynamicType.Builder<?>> change) throws Exception {
+    static void patch(String name, UnaryOperator<DynamicType.Builder<?>> change) throws Exception {
         var type = TypePool.Default.ofSystemLoader().describe(name);
         if (!type.isResolved()) return;
         change.apply(new ByteBuddy().redefine(type.resolve(), ClassFileLocator.ForClassLoader.ofSystemLoader())).make().saveIn(directory);

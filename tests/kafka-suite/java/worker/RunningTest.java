@@ -9,6 +9,7 @@ import org.apache.kafka.common.utils.Utils;
 public final class RunningTest {
     public static final String INTERNALS = "Objects inside Kafka's brokers";
     public static final String CONTROLLERS = "Separate controllers, or KRaft's quorum";
+    public static final String PLUGIN = "A Java plugin in the broker";
     public static final String LAYOUT = "Brokers or listeners that `odradek dev` cannot set up";
 
     static final Queue<AutoCloseable> CLUSTERS = new ConcurrentLinkedQueue<>();
@@ -21,6 +22,7 @@ public final class RunningTest {
     /** The settings that a running cluster lacks because the brokers rejected them, or null. */
     static volatile String rejected;
     static volatile boolean hasBrokers;
+    static volatile boolean isSettingUp;
     static volatile boolean isTearingDown;
 
     /** Unlike JUnit's exception for aborted tests, this one is not replaced by a later error of the teardown. */
@@ -39,6 +41,7 @@ public final class RunningTest {
 
     static void begin() {
         obstacle = null;
+        isSettingUp = true;
         isTearingDown = false;
         hasBrokers = !CLUSTERS.isEmpty();
         if (!hasBrokers) rejected = null;

@@ -15,7 +15,7 @@ import org.opentest4j.TestAbortedException;
  * Reads one job from each line of stdin, runs its class, and writes events to stdout, both as JSON. Classes run one at a
  * time, because many of them change System.out or the JAAS configuration.
  */
-public class Worker implements TestExecutionListener, ExecutionCondition, AfterTestExecutionCallback {
+public class Worker implements TestExecutionListener, ExecutionCondition, BeforeTestExecutionCallback, AfterTestExecutionCallback {
     /** A class, a regex for the tests to run, and the tests that already have a result. */
     public record Job(String name, String only, Set<String> done) { }
 
@@ -23,6 +23,7 @@ public class Worker implements TestExecutionListener, ExecutionCondition, AfterT
     private static final PrintStream EVENTS = new PrintStream(new FileOutputStream(FileDescriptor.out), true);
     private static final boolean IS_CONTROL = System.getProperty("suite.program") == null;
     private static final String NOT_SELECTED = "not selected";
+    private static final String EXCLUDED = "excluded: ";
     /** Threads of clients that a test has not closed. They would try to reconnect during all later classes. */
     private static final String CLIENT_THREADS = "kafka-.*thread.*|consumer_background.*|.*StreamThread.*|DistributedHerder.*";
     private static Job job;
@@ -54,7 +55,14 @@ public class Worker implements TestExecutionListener, ExecutionCondition, AfterT
         String name = name(context.getUniqueId());
         boolean isTest = context.getUniqueId().matches(".*\\[(method|test-template-invocation):[^/]*");
         boolean isLeftOut = isTest && (job.done().contains(name) || !name.matches(".*(" + job.only() + ").*"));
-        return isLeftOut ? ConditionEvaluationResult.disabled(NOT_SELECTED) : ConditionEvaluationResult.enabled("");
+        if (isLeftOut) return ConditionEvaluationResult.disabled(NOT_SELECTED);
+        Optional<String> exclusion = isTest && !IS_CONTROL ? Exclusions.reason(job.name(), name.split("/")[0]) : Optional.empty();
+        return exclusion.map(reason -> ConditionEvaluationResult.disabled(EXCLUDED + reason)).orElse(ConditionEvaluationResult.enabled(""));
+    }
+
+    @Override
+    public void beforeTestExecution(ExtensionContext context) {
+        RunningTest.isSettingUp = false;
     }
 
     @Override
@@ -72,7 +80,8 @@ public class Worker implements TestExecutionListener, ExecutionCondition, AfterT
 
     @Override
     public void executionSkipped(TestIdentifier test, String reason) {
-        if (!reason.equals(NOT_SELECTED)) report(test, "not applicable", "Kafka itself skips the test: " + reason, "");
+        if (reason.startsWith(EXCLUDED)) report(test, "not applicable", reason.substring(EXCLUDED.length()), "");
+        else if (!reason.equals(NOT_SELECTED)) report(test, "not applicable", "Kafka itself skips the test: " + reason, "");
     }
 
     @Override
@@ -102,7 +111,8 @@ public class Worker implements TestExecutionListener, ExecutionCondition, AfterT
     private static String whyNotApplicable(Throwable error) {
         for (Throwable cause = error; cause != null; cause = cause.getCause())
             if (cause instanceof RunningTest.NotApplicable) return cause.getMessage();
-        if (Arrays.toString(error.getStackTrace()).contains("MiniKdc")) return "Kerberos";
+        // The libraries of the Kerberos server are not installed.
+        if (IS_CONTROL && Arrays.toString(error.getStackTrace()).contains("MiniKdc")) return "Kerberos";
         if (error instanceof NoSuchMethodError && error.getMessage().matches(".*(KafkaClusterTestKit|Test\\.(faultHandler|newKRaft)).*"))
             return RunningTest.INTERNALS + ": " + error.getMessage();
         // Once our brokers run, an assumption may fail because of their answers.
