@@ -199,7 +199,7 @@ pub(crate) fn reassignment_code(error: &ReassignmentError) -> ErrorCode {
 /// The code of a leader election (`ReplicationControlManager.electLeaders`).
 pub(crate) fn elect_leaders_code(error: &ElectLeadersError) -> ErrorCode {
     match error {
-        ElectLeadersError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+        ElectLeadersError::UnknownTopic | ElectLeadersError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         ElectLeadersError::NotNeeded => ErrorCode::ElectionNotNeeded,
         ElectLeadersError::PreferredLeaderNotAvailable(_) => ErrorCode::PreferredLeaderNotAvailable,
         ElectLeadersError::EligibleLeadersNotAvailable => ErrorCode::EligibleLeadersNotAvailable,

@@ -35,13 +35,16 @@ pub struct ElectLeaders {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ElectLeadersError {
     /// `UNKNOWN_TOPIC_OR_PARTITION`, 3.
-    #[error("there is no such topic or partition")]
+    #[error("there is no such topic")]
+    UnknownTopic,
+    /// `UNKNOWN_TOPIC_OR_PARTITION`, 3.
+    #[error("the topic has no such partition")]
     UnknownPartition,
     /// The partition already has the requested leader (`ELECTION_NOT_NEEDED`, 84).
     #[error("the partition already has the requested leader")]
     NotNeeded,
     /// The preferred leader is not active or not in sync (`PREFERRED_LEADER_NOT_AVAILABLE`, 80).
-    #[error("the preferred leader, broker {0}, is not available")]
+    #[error("The preferred leader was not available. Broker {0} is not active or not in sync.")]
     PreferredLeaderNotAvailable(BrokerId),
     /// No replica is active (`ELIGIBLE_LEADERS_NOT_AVAILABLE`, 83).
     #[error("no replica is available")]
@@ -65,7 +68,7 @@ pub(super) fn decide(
         if records.len() == MAX_CHANGES {
             return Err(ElectLeadersError::TooMany);
         }
-        let record = elect(image, settings, command.kind, key.ok_or(ElectLeadersError::UnknownPartition)?)?;
+        let record = elect(image, settings, command.kind, key.ok_or(ElectLeadersError::UnknownTopic)?)?;
         records.push(record);
         Ok(())
     };
@@ -101,7 +104,7 @@ fn elect(
     key: TopicIdPartition,
 ) -> Result<Record, ElectLeadersError> {
     let partition = image.partition(key).ok_or(ElectLeadersError::UnknownPartition)?;
-    let topic = image.topic_by_id(key.topic).ok_or(ElectLeadersError::UnknownPartition)?;
+    let topic = image.topic_by_id(key.topic).ok_or(ElectLeadersError::UnknownTopic)?;
     let (is_needed, election, unavailable) = match kind {
         ElectionKind::Preferred => {
             let unavailable = ElectLeadersError::PreferredLeaderNotAvailable(partition.preferred_leader());

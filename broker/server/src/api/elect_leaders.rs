@@ -40,7 +40,7 @@ pub(crate) fn handle(
         }
     };
     // The controller gets the name with each partition, so it must not be long. Such a topic does not exist.
-    let unknown = api_error(&ElectLeadersError::UnknownPartition);
+    let unknown = api_error(&ElectLeadersError::UnknownTopic);
     let is_valid = |topic: &TopicPartitions| TopicName::new(&topic.topic).is_ok();
     let refuse_invalid = |topics| refuse(topics, is_valid, |topic| failed(&topic, &unknown)).responses;
     let invalid = request.topic_partitions.as_mut().map(refuse_invalid);
@@ -70,8 +70,16 @@ fn api_error(error: &ElectLeadersError) -> ApiError {
 fn by_topic(outcomes: Vec<((String, i32), Result<(), ElectLeadersError>)>) -> Vec<ReplicaElectionResult> {
     let mut results: Vec<ReplicaElectionResult> = Vec::new();
     for ((topic, partition_id), outcome) in outcomes {
-        let result = partition_result(partition_id, outcome.err().map(|error| api_error(&error)).as_ref());
-        match results.last_mut().filter(|last| *last.topic == *topic) {
+        let last = results.last_mut().filter(|last| *last.topic == *topic);
+        let error = outcome.err().map(|error| match error {
+            // Repeating the name for each partition would multiply the size of the response.
+            ElectLeadersError::UnknownTopic if last.is_none() => {
+                (elect_leaders_code(&error), format!("No such topic as {topic}"))
+            }
+            _ => api_error(&error),
+        });
+        let result = partition_result(partition_id, error.as_ref());
+        match last {
             Some(last) => last.partition_result.push(result),
             None => results.push(ReplicaElectionResult { topic: topic.into(), partition_result: vec![result] }),
         }

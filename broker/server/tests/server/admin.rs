@@ -242,6 +242,8 @@ async fn elect_leaders_returns_an_error_per_partition() {
     // Preferred leader not available; election not needed; unknown partitions.
     assert_eq!(elected(&response), ["t-0 80", "t-1 84", "t-5 3", "none-0 3"]);
     assert_eq!(response.replica_election_results.len(), 2, "by topic");
+    let missing = &response.replica_election_results[1].partition_result[0];
+    assert_eq!(missing.error_message.as_deref(), Some("No such topic as none"));
 
     cluster.set(1, BrokerState::Unfenced);
     // The preferred leader is not in the ISR yet.

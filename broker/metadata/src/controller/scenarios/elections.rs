@@ -124,7 +124,7 @@ fn an_unclean_election_needs_the_topic_setting_or_a_request() {
     cluster.set(2, BrokerState::Fenced);
     assert_eq!(cluster.show("asked"), "1,2 | none @ 3.4 |  | 2 | recovering");
     assert_eq!(cluster.elect(ElectionKind::Unclean, "asked"), Err(ElectLeadersError::EligibleLeadersNotAvailable));
-    assert_eq!(cluster.elect(ElectionKind::Unclean, "none"), Err(ElectLeadersError::UnknownPartition));
+    assert_eq!(cluster.elect(ElectionKind::Unclean, "none"), Err(ElectLeadersError::UnknownTopic));
 }
 
 #[test]
