@@ -189,7 +189,7 @@ impl ConfiguredTopology {
         self.missing_topics = missing.into_values().collect();
         Err(Status::new(
             StatusCode::MissingInternalTopics,
-            format!("Internal topics are missing: {}.", summarize(&names)),
+            format!("Internal topics are missing: {}", summarize(&names)),
         ))
     }
 }

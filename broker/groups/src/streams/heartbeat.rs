@@ -174,10 +174,12 @@ impl Draft<'_, '_> {
         if (has_become_ready || self.group.state() == ModernState::Assigning)
             && self.group.current(id).assigned.is_empty()
         {
-            statuses.push(Status::new(
-                StatusCode::AssignmentDelayed,
-                "The assignment is delayed, so that more members can join.",
-            ));
+            let detail = if self.assignment_delay_ms.is_some() {
+                "Assignment delayed due to the configured initial rebalance delay."
+            } else {
+                "The assignment is delayed, so that more members can join."
+            };
+            statuses.push(Status::new(StatusCode::AssignmentDelayed, detail));
         }
         statuses.extend(problem);
         if let Some(failed) = &self.memory.shutdown_by {

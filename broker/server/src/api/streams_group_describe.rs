@@ -64,7 +64,7 @@ fn blocked_by(broker: &Broker, id: &str, group: &StreamsGroupDescription) -> Opt
             && broker.image().topic(&error.topic).is_none()
             && topics(group).any(|topic| *topic == error.topic)
     });
-    Some(error.map_or_else(|| reason.into(), |error| format!("{reason} {error}").into()))
+    Some(error.map_or_else(|| reason.into(), |error| format!("{reason}; {error}").into()))
 }
 
 fn topology(group: &StreamsGroupDescription) -> DescribedTopology {

@@ -59,11 +59,13 @@ pub(crate) fn handle(
 
 fn respond(member: &Member, version: i16, response: &StreamsHeartbeatResponse) -> StreamsGroupHeartbeatResponse {
     let creation_error = member.create_in_background(&response.missing_topics);
+    let creation_error =
+        member.denial(&response.missing_topics).or_else(|| creation_error.as_ref().map(ToString::to_string));
     let known = response.statuses.iter().filter(|status| version >= 1 || status.code != StatusCode::MissingClientTags);
     let statuses = known.map(|status| StreamsStatus {
         status_code: status.code as i8,
         status_detail: match (status.code, &creation_error) {
-            (StatusCode::MissingInternalTopics, Some(error)) => format!("{} {error}", status.detail).into(),
+            (StatusCode::MissingInternalTopics, Some(error)) => format!("{}; {error}", status.detail).into(),
             _ => (*status.detail).into(),
         },
     });

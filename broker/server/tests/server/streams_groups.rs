@@ -167,11 +167,15 @@ async fn offsets_need_the_epoch_of_the_member() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_may_not_create_topics_gets_the_reason_and_blocks_no_other_one() {
     let cluster = cluster(&[]).await;
-    let reason = "Cannot create topic open-0: the client is not authorized";
-    heartbeat_until(&cluster, "alice", &mut join(1), misses_topics(reason)).await;
+    let first = heartbeat_until(&cluster, "alice", &mut join(1), |_| true).await;
+    assert!(misses_topics("open-0; Unauthorized to CREATE on topics open-0.")(&first), "{first:?}");
+    let (reason, deadline) = ("Cannot create topic open-0: the client is not authorized", Instant::now() + TIMEOUT);
+    while !describe(&cluster, "alice").await.error_message.unwrap().contains(reason) {
+        assert!(Instant::now() < deadline, "the description lacks the reason");
+        sleep(Duration::from_millis(5)).await;
+    }
     let group = describe(&cluster, "alice").await;
     assert_eq!((group.error_code, &*group.group_state), (0, "NotReady"));
-    assert!(group.error_message.unwrap().contains(reason));
     assert!(cluster.image().topic("open-0").is_none());
 
     // The broker's clock stands still, so alice still backs off.

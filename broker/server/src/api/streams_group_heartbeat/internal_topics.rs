@@ -11,11 +11,13 @@ use odradek_groups::InternalTopic;
 use odradek_metadata::MAX_PARTITIONS_PER_REQUEST;
 use odradek_net::ConnectionContext;
 use odradek_platform::failure::catch_panic;
+use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse};
 use odradek_wire::{ApiKey, ErrorCode, RequestHeader, frame};
 use tokio::time::timeout;
 
 use crate::api::nested_request::{StartRequest, decode_response};
+use crate::authorization::Access;
 use crate::broker::Broker;
 use crate::groups::CreationError;
 
@@ -23,6 +25,8 @@ use crate::groups::CreationError;
 const VERSION: i16 = 6;
 /// The response has some 1.2 KB of settings for each topic. A later heartbeat starts the creation of further topics.
 const MAX_TOPICS_PER_REQUEST: usize = 200;
+/// A heartbeat checks the permissions for as many topics as its status names. The creation checks all of them.
+const MAX_CHECKED_TOPICS: usize = 3;
 /// The `request.timeout.ms` of clients.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -51,6 +55,21 @@ impl Member {
             tokio::spawn(member.create(Arc::clone(missing)));
         }
         creations.last_error(&self.group_id).filter(|error| missing.iter().any(|topic| topic.name == error.topic))
+    }
+
+    /// Names the first missing topics if the member may not create them, without waiting for the creation to fail.
+    pub(super) fn denial(&self, missing: &[InternalTopic]) -> Option<String> {
+        if missing.is_empty() {
+            return None;
+        }
+        let access = Access::of(&self.broker, &self.connection);
+        if access.is_visible(Operation::Create, ResourceType::Cluster, CLUSTER_NAME) {
+            return None;
+        }
+        let names = missing.iter().take(MAX_CHECKED_TOPICS).map(|topic| &*topic.name);
+        let denied: Vec<&str> =
+            names.filter(|name| !access.is_visible(Operation::Create, ResourceType::Topic, name)).collect();
+        (!denied.is_empty()).then(|| format!("Unauthorized to CREATE on topics {}.", denied.join(", ")))
     }
 
     async fn create(self, missing: Arc<[InternalTopic]>) {
