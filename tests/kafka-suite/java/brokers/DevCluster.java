@@ -31,8 +31,9 @@ public final class DevCluster implements AutoCloseable {
     final int size;
     final Map<String, String> settings;
     final Set<Integer> stopped = ConcurrentHashMap.newKeySet();
-    /** The tests of unclean elections stop both of their brokers. Three spare ones stand in for Kafka's separate controller. */
-    private final int spares = RunningTest.className.endsWith(".UncleanLeaderElectionTest") ? 3 : 0;
+    /** The tests of unclean elections stop most of their brokers. Three spare ones stand in for Kafka's separate controller. */
+    private final int spares = RunningTest.className.matches(".*\\.(UncleanLeaderElection|LeaderElectionCommand)Test")
+        || RunningTest.testName.startsWith("testElectUnclean") ? 3 : 0;
     private final List<String> racks;
     private final Security security;
     private final Substitutes.RelayedUsers relayedUsers;

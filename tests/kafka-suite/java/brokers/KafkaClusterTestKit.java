@@ -40,6 +40,11 @@ public class KafkaClusterTestKit implements AutoCloseable {
         if (!Substitutes.isRunning("EligibleLeaderReplicasIntegrationTest")) FEATURES.forEach((feature, level) -> {
             if (nodes.bootstrapMetadata().featureLevel(feature) < level) throw RunningTest.notApplicable("A lowered feature level: " + feature);
         });
+        // Our brokers are also the controllers.
+        for (TestKitNode node : nodes.controllerNodes().values())
+            node.propertyOverrides().forEach((name, value) -> {
+                if (!Settings.isLayout(name)) settings.put(name, value);
+            });
         List<String> racks = new ArrayList<>();
         // The brokers of `odradek dev` share all settings but the rack.
         for (TestKitNode node : nodes.brokerNodes().values()) {

@@ -58,6 +58,8 @@ public abstract class QuorumTestHarness implements kafka.utils.Logging {
         if (test.clientSaslProperties().isDefined())
             settings.put("sasl.enabled.mechanisms", test.clientSaslProperties().get().getProperty("sasl.mechanism"));
         var logins = protocol.startsWith("SASL") ? Configuration.getConfiguration().getAppConfigurationEntry("KafkaServer") : null;
+        if (logins == null && protocol.startsWith("SASL"))
+            logins = Configuration.getConfiguration().getAppConfigurationEntry(test.listenerName().value().toLowerCase(Locale.ROOT) + ".KafkaServer");
         // Where the brokers have different logins, the clients' mechanism comes last.
         if (logins != null)
             settings.put("sasl.jaas.config", logins[logins.length - 1].getOptions().entrySet().stream()

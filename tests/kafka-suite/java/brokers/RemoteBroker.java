@@ -45,7 +45,8 @@ public final class RemoteBroker {
             .runs("shutdown", () -> cluster.stopBroker(id))
             .returns("awaitShutdown", null)
             .on("isShutdown", call -> cluster.stopped.contains(id))
-            .on("brokerState", call -> cluster.stopped.contains(id) ? BrokerState.NOT_RUNNING : BrokerState.RUNNING)
+            // Kafka's broker keeps this state after its shutdown.
+            .on("brokerState", call -> cluster.stopped.contains(id) ? BrokerState.SHUTTING_DOWN : BrokerState.RUNNING)
             .returns("metadataCache", cache)
             .returns("lifecycleManager", new Stub().returns("initialUnfenceFuture", completedFuture(null)))
             .returns("sharedServer", new Stub().returns("loader", new Stub().returns("lastAppliedOffset", 0L)))

@@ -36,13 +36,15 @@ public final class Settings {
         return String.valueOf(value);
     }
 
-    static boolean isLayout(String name) {
+    public static boolean isLayout(String name) {
         return name.matches(LAYOUT);
     }
 
     /** Ends the test if it needs a setting that Odradek lacks, or removes the setting if the test can do without it. */
     static void checkApplicable(Map<String, String> settings) {
         if (RunningTest.className.contains(".remote.")) throw RunningTest.notApplicable("Tiered storage");
+        // These tests need a controller that outlives all brokers. Clients would use a spare broker instead of bootstrapping again.
+        if (RunningTest.className.endsWith(".ClientRebootstrapTest")) throw RunningTest.notApplicable(RunningTest.CONTROLLERS);
         // The tools' classes also configure this plugin for tests that do not need it.
         if (RunningTest.className.contains(".tools.")) settings.remove("group.streams.topology.description.plugin.class");
         if (RunningTest.className.matches(TOLERANT_CLASSES)) return;

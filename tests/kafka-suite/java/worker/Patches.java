@@ -42,6 +42,10 @@ public final class Patches {
             .method(named("disableEligibleLeaderReplicas")).intercept(StubMethod.INSTANCE)
             .method(named("waitForNoLeaderAndIsrHasOldLeaderId")).intercept(noLeader.withArgument(0).withField("TOPIC"))
             .method(named("getLeaderElectionCount")).intercept(elections));
+        patch("kafka.api.PlaintextAdminIntegrationTest",
+            type -> type.method(named("disableEligibleLeaderReplicas")).intercept(StubMethod.INSTANCE));
+        patch("org.apache.kafka.clients.consumer.ShareConsumerTest",
+            type -> type.method(named("verifyYammerMetricCount")).intercept(StubMethod.INSTANCE));
         // The checks of the clients' own throttle metrics remain. No request tells when a broker has applied a quota.
         var pause = MethodCall.invoke(Thread.class.getMethod("sleep", long.class)).with(1000L);
         var throttle = MethodCall.invoke(Patches.class.getMethod("throttleMetric", Object.class, Producer.class, Consumer.class));

@@ -16,6 +16,7 @@ public final class RunningTest {
     /** The brokers' log, and what the runner did to them. */
     static final StringBuffer LOG = new StringBuffer();
     static volatile String className;
+    static volatile String testName;
     static volatile String obstacle;
     /** Describes a panic or a fatal error of a broker, until the worker has reported it. */
     static volatile String crash;

@@ -73,6 +73,7 @@ public class Worker implements TestExecutionListener, ExecutionCondition, Before
     @Override
     public void executionStarted(TestIdentifier test) {
         RunningTest.begin();
+        RunningTest.testName = name(test.getUniqueId());
         if (!test.isTest()) return;
         System.err.println("=== " + job.name() + " " + name(test.getUniqueId()));
         send(Map.of("event", "start", "test", name(test.getUniqueId())));
