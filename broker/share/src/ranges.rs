@@ -18,6 +18,9 @@ pub(crate) enum State {
         not_before: Timestamp,
         /// The member whose lock has expired, and that may still acknowledge the records. Otherwise [`NO_OWNER`].
         last_owner: Owner,
+        /// Whether a member released the records after the first of two attempts. It is not stored, so a new leader
+        /// assumes a crash.
+        is_released: bool,
     },
     /// Never delivered. Records with a timestamp below `not_before` are finished; the others wait for theirs.
     Delayed {
@@ -40,7 +43,7 @@ pub(crate) enum State {
 impl State {
     /// The state of available records that no member may acknowledge.
     pub(crate) fn available(not_before: Timestamp) -> Self {
-        Self::Available { not_before, last_owner: NO_OWNER }
+        Self::Available { not_before, last_owner: NO_OWNER, is_released: false }
     }
 }
 
@@ -93,6 +96,11 @@ impl Range {
         matches!(self.state, State::Available { .. } | State::Delayed { .. })
     }
 
+    /// Whether these records get the second of their two attempts together, because their worker survived the first one.
+    pub(crate) fn is_released_batch(&self) -> bool {
+        matches!(self.state, State::Available { is_released: true, .. }) && self.offsets() > 1
+    }
+
     pub(crate) fn delayed_until(&self) -> Option<Timestamp> {
         if let State::Delayed { not_before, .. } = self.state { Some(not_before) } else { None }
     }
@@ -112,7 +120,9 @@ impl Range {
     /// Changes only an available range.
     pub(crate) fn with_last_owner(self, last_owner: Owner) -> Self {
         match self.state {
-            State::Available { not_before, .. } => Self { state: State::Available { not_before, last_owner }, ..self },
+            State::Available { not_before, is_released, .. } => {
+                Self { state: State::Available { not_before, last_owner, is_released }, ..self }
+            }
             _ => self,
         }
     }

@@ -29,8 +29,7 @@ pub(super) struct Arguments {
     /// The topic for failed jobs, by default dlq.TOPIC. With an empty name, the queue skips failed jobs.
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
-    /// How often a job is delivered before it is dead (share.delivery.count.limit); by default 5. With fewer than 3, a
-    /// job that crashes its worker can take the other jobs of its batch to the dead letters.
+    /// How often a job is delivered before it is dead (share.delivery.count.limit); by default 5.
     #[arg(long, value_name = "N")]
     attempts: Option<u32>,
     /// How long a worker may hold a job (share.record.lock.duration.ms); by default 30s.

@@ -45,6 +45,10 @@ impl SharePartition {
             let change = match kind {
                 // The expiry has already counted the attempt and started the back-off.
                 RELEASE if range.last_owner().is_some() => range.with_last_owner(NO_OWNER),
+                RELEASE if range.delivery_count == 1 && self.config.delivery_count_limit == 2 => {
+                    let not_before = self.back_off_until(&range, now);
+                    Range { state: State::Available { not_before, last_owner: NO_OWNER, is_released: true }, ..range }
+                }
                 RELEASE => self.fail(range, self.back_off_until(&range, now)),
                 REJECT => self.archive(range, true),
                 RENEW => Range { state: self.lock(owner, now), ..range },

@@ -118,10 +118,10 @@ impl SharePartition {
             .then(|| if range.half > 0 { range.offsets().min(range.half.into()) } else { (range.offsets() / 2).max(1) })
     }
 
-    /// False for the first two attempts, whatever the limit is (`SharePartition.java`). Otherwise a single crash of a worker
-    /// would cost one round trip for each of its records.
+    /// Whether a crash of the next worker would use up the attempts of these records. False for a first attempt, even if it
+    /// is the only one: those records are under no suspicion.
     pub(super) fn is_last_attempt(&self, range: &Range) -> bool {
-        range.delivery_count >= (self.config.delivery_count_limit - 1).max(2)
+        range.delivery_count >= (self.config.delivery_count_limit - 1).max(1) && !range.is_released_batch()
     }
 
     pub(super) fn spare_locks(&self) -> i64 {

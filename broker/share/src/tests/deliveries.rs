@@ -121,7 +121,7 @@ fn a_late_acknowledgement_counts_until_another_worker_receives_the_job() {
 
 #[test]
 fn a_poison_job_takes_no_other_to_the_dead_letters() {
-    for (limit, expected) in [(3, vec![16, 16, 1]), (7, vec![16, 16, 16, 16, 8, 4, 1])] {
+    for (limit, expected) in [(2, vec![16, 1]), (3, vec![16, 16, 1]), (7, vec![16, 16, 16, 16, 8, 4, 1])] {
         let (mut queue, a) = Queue::new(16);
         queue.config.delivery_count_limit = limit;
         let mut sizes = Vec::new();
