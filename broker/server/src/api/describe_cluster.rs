@@ -62,7 +62,7 @@ pub(crate) fn handle(
     }
     let Ok(max_clients @ 1..) = usize::try_from(request.max_clients) else { return HandlerOutcome::ready(response) };
     let sees_all = context.access.is_visible(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
-    let query = ClientQuery::new(max_clients, &request.client_search, (!sees_all).then(|| context.connection.flow()));
+    let query = ClientQuery::new(max_clients, &request.client_search, (!sees_all).then(|| context.connection.clone()));
     let broker = Arc::clone(broker);
     HandlerOutcome::Expensive(Box::new(move || {
         response.clients = broker.clients.list(&query);

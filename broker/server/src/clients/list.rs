@@ -21,18 +21,18 @@ pub(crate) struct ClientQuery {
     limit: usize,
     /// In lower case.
     words: Vec<String>,
-    /// The caller's own account or address, if it may not see other clients.
-    only: Option<Flow>,
+    /// The caller's connection, if it may see only its own clients.
+    only: Option<ConnectionContext>,
 }
 
 impl ClientQuery {
-    pub(crate) fn new(limit: usize, search: &str, only: Option<Flow>) -> Self {
+    pub(crate) fn new(limit: usize, search: &str, only: Option<ConnectionContext>) -> Self {
         let words = search.split_whitespace().take(MAX_SEARCH_WORDS).map(|word| shortened_name(word).to_lowercase());
         Self { limit: limit.min(MAX_LISTED), words: words.collect(), only }
     }
 
     fn may_show(&self, context: &ConnectionContext) -> bool {
-        !context.must_authenticate() && self.only.as_ref().is_none_or(|own| *own == context.flow())
+        !context.must_authenticate() && self.only.as_ref().is_none_or(|own| has_same_owner(own, context))
     }
 
     fn finds(&self, identity: &Identity) -> bool {
@@ -41,6 +41,12 @@ impl ClientQuery {
             self.words.iter().all(|word| text.contains(word.as_str()))
         }
     }
+}
+
+/// Without authentication, the whole address has to match. A flow covers an IPv6 network, which the pods of a node share.
+fn has_same_owner(one: &ConnectionContext, other: &ConnectionContext) -> bool {
+    let flow = one.flow();
+    flow == other.flow() && (matches!(flow, Flow::Principal(_)) || one.address.ip() == other.address.ip())
 }
 
 /// Principal, client id, name and version of the software, and host.

@@ -171,6 +171,16 @@ async fn the_list_shows_other_accounts_only_with_a_permission() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_anonymous_client_does_not_see_its_neighbours_in_an_ipv6_network() {
+    let cluster = Cluster::with_settings(1, &[SETTINGS[0]]);
+    for (address, host) in [("[fd00::1]:1", "fd00::1"), ("[fd00::2]:1", "fd00::2")] {
+        let connection = ConnectionContext::new("test".into(), address.parse().unwrap(), CancellationToken::new());
+        let listed = list(&cluster, &connection, 10, "").await.listed;
+        assert_eq!(listed.iter().map(|one| one.host.as_str()).collect::<Vec<_>>(), [host]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_collector_that_never_responds_delays_no_push() {
     let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", collector.local_addr().unwrap());
