@@ -74,6 +74,10 @@ impl Clients {
 
     /// Reads a payload of at most `max_bytes`, keeps its figures for the list, and passes it to the exporter.
     pub(crate) fn receive(&self, push: &AdmittedPush, max_bytes: usize) -> Result<(), TelemetryError> {
+        // Any client can push, even to a cluster that does not use client metrics.
+        if push.selection.prefixes().is_empty() {
+            return Ok(());
+        }
         let (account, max_bytes) = (push.connection.context.account(), max_bytes.min(self.max_payload_bytes()));
         let payload =
             if push.payload.is_empty() { Ok(Vec::new()) } else { decompress(push.codec, &push.payload, max_bytes) };

@@ -181,6 +181,11 @@ async fn an_anonymous_client_does_not_see_its_neighbours_in_an_ipv6_network() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_payload_that_no_subscription_asks_for_is_not_read() {
+    assert_eq!(push(&Cluster::new(1), &client("eve"), b"\x0a\x7f").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_collector_that_never_responds_delays_no_push() {
     let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", collector.local_addr().unwrap());
