@@ -64,24 +64,26 @@ impl Exporter {
         *self.endpoint.lock() = (!url.is_empty()).then(|| Arc::from(url));
     }
 
-    /// Queues as much of a report as the account's shares allow.
-    pub(super) fn offer(&self, mut report: Report, account: &Account, sender: &Sender) {
+    /// Queues as much of a report as the account's shares allow. Returns the number of bytes that it has encoded.
+    pub(super) fn offer(&self, mut report: Report, account: &Account, sender: &Sender) -> usize {
         if self.endpoint.lock().is_none() {
-            return;
+            return 0;
         }
         let pushed = report.points();
         self.series.lock().apply(&mut report, account, sender, self.clock.monotonic());
         let points = report.points();
         self.metrics.pushed.over_series_limit.inc_by((pushed - points) as u64);
         if points == 0 {
-            return;
+            return 0;
         }
         let body = report.encode(sender, self.clock.now_ms());
+        let encoded = body.len();
         if self.queue.lock().offer(account, ExportBatch { body, points }) {
             self.queued.notify_one();
         } else {
             self.metrics.pushed.over_queue_limit.inc_by(points as u64);
         }
+        encoded
     }
 
     /// Sends what is queued, until `stopping`. The system's certificate authorities are read from `disk`.

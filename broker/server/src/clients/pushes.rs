@@ -93,7 +93,9 @@ impl Clients {
         self.metrics.pushed.invalid.inc_by(report.dropped_points() as u64);
         let until = self.clock.monotonic().0 + 2 * i64::from(push.selection.interval_ms) + FIGURE_GRACE_MS;
         *push.connection.figures.lock() = Some((standard_set::figures(&report), MonotonicTime(until)));
-        self.exporter.offer(report, &account, &push.sender);
+        // Each forwarded point repeats the principal and the client id, so a report can be many times its payload's size.
+        let encoded = self.exporter.offer(report, &account, &push.sender);
+        self.rate.lock().charge(&account, encoded.saturating_sub(work));
         Ok(())
     }
 

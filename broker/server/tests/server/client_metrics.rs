@@ -39,10 +39,15 @@ async fn call<R: Request>(cluster: &Cluster, connection: &ConnectionContext, req
 
 /// A payload in which a producer reports this latency.
 fn latency(milliseconds: f64) -> Vec<u8> {
+    latency_of_node(0, milliseconds)
+}
+
+fn latency_of_node(node: u32, milliseconds: f64) -> Vec<u8> {
     fn field(number: u8, content: &[u8]) -> Vec<u8> {
         [&[(number << 3) | 2, content.len() as u8][..], content].concat()
     }
-    let point = [vec![0x21], milliseconds.to_le_bytes().to_vec()].concat();
+    let label = [field(1, b"node"), field(2, &field(1, node.to_string().as_bytes()))].concat();
+    let point = [vec![0x21], milliseconds.to_le_bytes().to_vec(), field(7, &label)].concat();
     field(1, &field(2, &field(2, &[field(1, LATENCY.as_bytes()), field(5, &field(1, &point))].concat())))
 }
 
@@ -183,6 +188,20 @@ async fn an_anonymous_client_does_not_see_its_neighbours_in_an_ipv6_network() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_payload_that_no_subscription_asks_for_is_not_read() {
     assert_eq!(push(&Cluster::new(1), &client("eve"), b"\x0a\x7f").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_account_pays_for_the_labels_that_the_broker_adds() {
+    let cluster = Cluster::with_settings(1, &[ENABLED, ("client.metrics.otlp.endpoint", "http://127.0.0.1:1")]);
+    // Keeps the limit in its first second.
+    cluster.clock.advance(-3_600_000);
+    // With this name, 0.3 MB of points grow to 1.2 MB. The account's share is 4 MiB.
+    let eve = client(&"e".repeat(250));
+    let payload: Vec<u8> = (0..3500).flat_map(|node| latency_of_node(node, 1.0)).collect();
+    for _ in 0..4 {
+        assert_eq!(push(&cluster, &eve, &payload).await, 0);
+    }
+    assert_eq!(call(&cluster, &eve, &GetTelemetrySubscriptionsRequest::default()).await.error_code, 89);
 }
 
 #[tokio::test(flavor = "multi_thread")]
