@@ -78,7 +78,10 @@ impl SeriesLimit {
             *self = Self { period: now.0 / SERIES_PERIOD_MS, ..Self::default() };
         }
         let mut of_sender = DefaultHasher::new();
-        (sender, &report.attributes).hash(&mut of_sender);
+        // The port is not forwarded, so a client that connects again continues its series.
+        let client = &sender.client;
+        (&sender.principal, &client.instance_id, &client.client_id, &client.address).hash(&mut of_sender);
+        (&client.software_name, &client.software_version, &report.attributes).hash(&mut of_sender);
         report.metrics.retain(|name, metric| {
             metric.points.retain(|labels, _| {
                 let mut hasher = of_sender.clone();
@@ -161,7 +164,9 @@ mod tests {
         let mut kept = |user: &str, topics: &[&str], now: i64| {
             let payload: Vec<u8> = topics.iter().flat_map(|topic| gauge("a", &[("topic", *topic)], 1.0)).collect();
             let mut report = parse(&payload, "*").unwrap();
-            let sender = Sender { principal: user.to_owned(), ..Sender::default() };
+            let mut sender = Sender { principal: user.to_owned(), ..Sender::default() };
+            // Each push arrives on a new connection.
+            sender.client.port = now.to_string();
             limit.apply(&mut report, &Account::user(user), &sender, MonotonicTime(now));
             report.points()
         };

@@ -20,7 +20,7 @@ const DELTA: i32 = 1;
 const CUMULATIVE: i32 = 2;
 
 /// What the broker knows about the client that has pushed a report.
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Default)]
 pub struct Sender {
     pub cluster_id: String,
     /// The identity that the client has proved, such as `User:alice`.

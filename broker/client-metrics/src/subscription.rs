@@ -84,7 +84,7 @@ pub enum SubscriptionError {
 }
 
 /// What a subscription can select a client by.
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Default)]
 pub struct ClientAttributes {
     /// In Kafka's text form of a UUID.
     pub instance_id: String,
