@@ -280,6 +280,21 @@ rows:
     queries:
     - legend: remaining
       expr: sum(odradek_reassignment_remaining_bytes{$scope})
+- title: Client metrics
+  panels:
+  - title: Pushes of clients
+    description: Accepted pushes of client metrics. Clients push only if spec.clientMetrics or a subscription asks them to.
+    unit: reqps
+    queries:
+    - legend: "{{instance}}"
+      expr: sum by (instance) (rate(odradek_client_metrics_pushes_total{$scope}[$__rate_interval]))
+  - title: Pushed data points
+    description: Data points a second that the collector has accepted, or that the brokers have dropped.
+    queries:
+    - legend: forwarded
+      expr: sum(rate(odradek_client_metrics_forwarded_points_total{$scope}[$__rate_interval]))
+    - legend: "dropped: {{reason}}"
+      expr: sum by (reason) (rate(odradek_client_metrics_dropped_points_total{$scope}[$__rate_interval]))
 - title: Schema registry
   panels:
   - title: Registry requests
