@@ -278,9 +278,19 @@ fn alter_broker(
             continue;
         }
         let refuse = |reason: String| Err(AlterSettingsError::InvalidChange(reason));
-        let kind = kind_in_scope(name, of).map_err(AlterSettingsError::InvalidChange)?;
+        let kind = match operation {
+            // After a rollback, the metadata can contain settings that only a later version knows.
+            // A slash marks a whole scope of that version, which replacing all broker settings must not erase.
+            SettingOperation::Delete if !name.contains('/') => SettingKind::Text,
+            _ => kind_in_scope(name, of).map_err(AlterSettingsError::InvalidChange)?,
+        };
         let present = new_settings.get(name).cloned();
         let value = apply_operation(name, operation, present.as_deref(), kind.is_list(), "")?;
+        // Brokers of earlier versions ignore a rate that is not written as an integer.
+        let value = value.map(|value| match kind {
+            SettingKind::Rate if value.trim().parse::<i64>().is_err() => kind.normalize(&value).unwrap_or(value),
+            _ => value,
+        });
         if value == present {
             continue;
         }

@@ -58,6 +58,17 @@ fn settings_are_set_deleted_and_validated_together() {
 }
 
 #[test]
+fn broker_settings_can_be_read_and_deleted_after_a_rollback() {
+    let mut cluster = Cluster::of(1);
+    let (scope, rate) = (BrokerSettingsScope::AllBrokers, "log.cleaner.io.max.bytes.per.second");
+    cluster.apply(&[scope.record("of.a.later.version", Some("1".to_owned())).into()]).expect("a valid record");
+    let operations = [("of.a.later.version", SettingOperation::Delete), (rate, set("1.5E7"))];
+    assert_eq!(alter(&mut cluster, vec![changes(SettingsResource::Broker(scope), &operations)]), [Ok(())]);
+    let settings = cluster.image.broker_settings(scope).expect("given");
+    assert_eq!(settings.iter().collect::<Vec<_>>(), [(&rate.to_owned(), &"15000000".to_owned())]);
+}
+
+#[test]
 fn throttles_are_topic_lists_and_broker_rates() {
     let mut cluster = Cluster::of(2);
     cluster.topic("t", &[&[1, 2]], &[]);
