@@ -174,10 +174,17 @@ impl Loggers {
             return Err(format!("at most {MAX_OVERRIDES} log levels can be set at run time; remove some first"));
         }
         if next != *present {
-            // A warning, as in Kafka, and logged before a higher level can hide it.
-            tracing::warn!(%principal, overrides = summary(&next), "a client changed the log levels");
             *present = next;
-            self.apply(&present);
+            // A warning, as in Kafka. Either the old or the new levels may hide warnings, so the order depends on them.
+            let report =
+                || tracing::warn!(%principal, overrides = summary(&present), "a client changed the log levels");
+            if tracing::enabled!(tracing::Level::WARN) {
+                report();
+                self.apply(&present);
+            } else {
+                self.apply(&present);
+                report();
+            }
             self.changed.notify_one();
         }
         Ok(())

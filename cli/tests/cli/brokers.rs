@@ -150,6 +150,11 @@ fn a_log_level_applies_to_one_broker_until_it_ends_or_the_broker_restarts() {
     assert!(dev.error(&["broker", "log-level", "7", "info"]).contains("odradek broker list"));
 
     dev.ok(&["broker", "log-level", "2", "error"]);
+    dev.ok(&["broker", "log-level", "2", "trace"]);
+    wait_until("both changes are logged", || {
+        let log = std::fs::read_to_string(dev.process.log()).unwrap();
+        log.contains("root=ERROR") && log.contains("root=TRACE")
+    });
     dev.brokers(&["stop", "2"]);
     dev.brokers(&["restart", "2"]);
     wait_until("the broker has its configured levels", || levels() == configured);
