@@ -115,7 +115,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum DevCommand {
-    /// List, kill, pause and restart the brokers of a running `odradek dev`.
+    /// List, stop, kill, pause and restart the brokers of a running `odradek dev`.
     Broker(broker::Arguments),
 }
 
