@@ -28,6 +28,7 @@ pub struct ClientQuotas {
     /// bytes, which a sampled rate would forget at the end of its window.
     dead_letters: Mutex<ClientQuotaManager<TokenBucket>>,
     fetch: SharedManager<SampledRate>,
+    request_time: SharedManager<SampledRate>,
     controller_mutation: SharedManager<TokenBucket>,
     connection_creation: SharedManager<SampledRate>,
     /// The longest time for which a refused connection stays open.
@@ -92,6 +93,7 @@ impl ClientQuotas {
             produce: rate(QuotaKey::ProducerByteRate),
             dead_letters: Mutex::new(ClientQuotaManager::new(QuotaKey::ProducerByteRate, clients)),
             fetch: rate(QuotaKey::ConsumerByteRate),
+            request_time: rate(QuotaKey::RequestPercentage),
             controller_mutation: SharedManager::new(ClientQuotaManager::new(
                 QuotaKey::ControllerMutationRate,
                 controller,
@@ -107,11 +109,13 @@ impl ClientQuotas {
     pub fn set_quotas(&self, quotas: &QuotaIndex) {
         self.produce.lock().set_quotas(quotas);
         self.fetch.lock().set_quotas(quotas);
+        self.request_time.lock().set_quotas(quotas);
         self.controller_mutation.lock().set_quotas(quotas);
         self.connection_creation.lock().set_quotas(quotas);
         for (key, is_enabled) in [
             (QuotaKey::ProducerByteRate, &self.produce.is_enabled),
             (QuotaKey::ConsumerByteRate, &self.fetch.is_enabled),
+            (QuotaKey::RequestPercentage, &self.request_time.is_enabled),
             (QuotaKey::ControllerMutationRate, &self.controller_mutation.is_enabled),
             (QuotaKey::ConnectionCreationRate, &self.connection_creation.is_enabled),
         ] {
@@ -166,6 +170,25 @@ impl ClientQuotas {
     pub(crate) fn admit_fetch(&self, client: &QuotaClient, bytes: usize) -> bool {
         let admission = self.fetch.lock().admit(client.subject(), bytes as u64, self.clock.monotonic());
         self.apply(client, QuotaKey::ConsumerByteRate, admission)
+    }
+
+    /// The sender of a request, if it may have a quota for the time of its requests.
+    pub(crate) fn requester(&self, connection: &ConnectionContext, client_id: &str) -> Option<QuotaClient> {
+        self.request_time.client(connection, client_id)
+    }
+
+    /// Throttles the connection if the client's earlier requests have taken too much time. Returns the sender of the new
+    /// request if it has a quota for that time.
+    pub(crate) fn begin_request(&self, connection: &ConnectionContext, client_id: &str) -> Option<QuotaClient> {
+        let client = self.requester(connection, client_id)?;
+        let time_ms = self.request_time.lock().throttle_for_time(client.subject(), self.clock.monotonic())?;
+        self.throttle(&client, QuotaKey::RequestPercentage, time_ms);
+        Some(client)
+    }
+
+    /// Records time that a thread has spent on a request.
+    pub(crate) fn record_request_time(&self, client: &QuotaClient, time: Duration) {
+        self.request_time.lock().record_time(client.subject(), time, self.clock.monotonic());
     }
 
     /// The sender of a request to the controller, if it may have a quota.

@@ -5,11 +5,13 @@
 //! - `api_table`: the handler and the properties of each API.
 //! - `forwarding`: requests that only the controller can answer.
 //! - `private`: requests of other brokers and of the operator.
+//! - `request_meter`: the time that requests take, for clients with a quota for it.
 //! - `sasl`: the authentication of clients.
 mod api_table;
 mod forwarding;
 mod private;
 mod refused_request;
+mod request_meter;
 mod sasl;
 
 use std::net::IpAddr;
@@ -33,6 +35,7 @@ use odradek_wire::{
 use tokio::net::TcpListener;
 
 use self::api_table::{AnsweredBy, Api};
+use self::request_meter::RequestMeter;
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::metrics::{Metrics, TimedRequest};
@@ -184,8 +187,14 @@ impl Dispatcher {
     fn start_on_request_thread(
         &self,
         connection: &ConnectionContext,
-        work: Box<dyn FnOnce() -> StartedRequest + Send>,
+        mut work: Box<dyn FnOnce() -> StartedRequest + Send>,
     ) -> StartedRequest {
+        // To the request's own meter, work on another thread looks like a wait.
+        let quotas = &self.broker.client_quotas;
+        if let Some(client) = quotas.requester(connection, connection.client_id()) {
+            let mut meter = RequestMeter::new(quotas, client);
+            work = Box::new(move || meter.measure(work));
+        }
         let (broker, flow) = (Arc::clone(&self.broker), connection.flow());
         let is_private = *connection.listener == *PRIVATE_LISTENER;
         StartedRequest::Starting(Box::pin(async move {
@@ -285,12 +294,15 @@ impl Service for Dispatcher {
             Ok(request) => request,
             Err(outcome) => return StartedRequest::Complete(outcome),
         };
-        if connection.set_client_id(request.header.client_id.as_deref().unwrap_or_default())
-            && *connection.listener != *PRIVATE_LISTENER
-        {
+        let client_id = request.header.client_id.as_deref().unwrap_or_default();
+        if connection.set_client_id(client_id) && *connection.listener != *PRIVATE_LISTENER {
             self.broker.clients.connections.add(connection, self.broker.platform.clock.now_ms());
         }
-        self.begin(request, connection)
+        let quotas = &self.broker.client_quotas;
+        let Some(client) = quotas.begin_request(connection, client_id) else { return self.begin(request, connection) };
+        let mut meter = RequestMeter::new(quotas, client);
+        let started = meter.measure(|| self.begin(request, connection));
+        meter.measure_rest(started)
     }
 
     fn refuse_connection(&self, listener: &str, address: IpAddr) -> Option<Duration> {

@@ -27,7 +27,7 @@ pub enum QuotaKey {
     ProducerByteRate,
     /// Bytes of records in Fetch responses.
     ConsumerByteRate,
-    /// Share of the time of request threads. Stored without effect.
+    /// Time spent on handling requests, in percent of one thread.
     RequestPercentage,
     /// Created and deleted partitions.
     ControllerMutationRate,

@@ -341,3 +341,22 @@ async fn too_many_new_connections_of_an_address_are_refused() {
     served.tasks.close();
     tokio::time::timeout(TIMEOUT, served.tasks.wait()).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_request_quota_counts_work_but_not_waiting() {
+    let served = Served::start().await;
+    set(&served.cluster, "client-id=busy", "request_percentage", 1e-9).await;
+    set(&served.cluster, "client-id=waiting", "request_percentage", 30.0).await;
+    let fetch = |max_wait_ms| FetchRequest { max_wait_ms, min_bytes: 1, ..served.fetch(0) };
+
+    // The client's ApiVersions request has already used up its quota.
+    let mut busy = served.client("busy").await;
+    let throttle_ms = busy.call(fetch(0)).await.unwrap().throttle_time_ms;
+    assert!((1..=1000).contains(&throttle_ms), "{throttle_ms}");
+    let metrics = scrape(&served.cluster.broker);
+    assert!(metrics.contains("odradek_throttled_requests_total{quota=\"request_percentage\"}"), "{metrics}");
+
+    let mut waiting = served.client("waiting").await;
+    waiting.call(fetch(700)).await.unwrap();
+    assert_eq!(waiting.call(fetch(0)).await.unwrap().throttle_time_ms, 0);
+}

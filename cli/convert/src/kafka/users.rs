@@ -116,8 +116,8 @@ fn assign_quota<'a>(
 ) {
     for (limit, value) in &quota.limits {
         match &quota.entity[..] {
-            entity if limit == "request_percentage" => {
-                let message = "is omitted, since it has no effect in Odradek; limit the byte rates instead";
+            entity @ [QuotaEntity { kind, name: Some(_) }] if kind == "user" && limit == "request_percentage" => {
+                let message = "is omitted, since a User has no such quota; set it for the default user instead";
                 conversion.report(Severity::Lost, &quota_object(entity), limit, message);
             }
             [QuotaEntity { kind, name: Some(name) }] if kind == "user" && quota_field(limit).is_some() => {

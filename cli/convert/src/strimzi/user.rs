@@ -31,7 +31,9 @@ pub(super) fn convert(context: &Context<'_>) -> Option<Value> {
         return None;
     };
     let quotas = spec.get("quotas");
-    quotas.get("requestPercentage").lose("Odradek has no quota for the time of requests; limit the bytes instead");
+    quotas
+        .get("requestPercentage")
+        .lose("a User has no such quota; set request_percentage for the default user instead");
     let new = json!({
         "clusterRef": {"name": context.cluster},
         "authentication": authentication,

@@ -2,6 +2,7 @@
 //! Applies one kind of quota to all clients of a broker (`ClientQuotaManager`).
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use odradek_model::MonotonicTime;
 
@@ -77,6 +78,22 @@ impl ClientQuotaManager<SampledRate> {
         let Some((limit, rate)) = self.meter(subject, now) else { return 0 };
         rate.record(amount as f64, window, now);
         rate.throttle_ms(limit, window, now)
+    }
+
+    /// Records time that was spent on a client, for a quota in percent of one thread.
+    pub fn record_time(&mut self, subject: QuotaSubject<'_>, time: Duration, now: MonotonicTime) {
+        let window = self.window;
+        if let Some((_, rate)) = self.meter(subject, now) {
+            rate.record(time.as_secs_f64() * 100.0, window, now);
+        }
+    }
+
+    /// How many milliseconds a client has to wait because of its recorded time; `None` without a quota. The wait lasts at
+    /// most one sample, since a stalled thread can make a cheap request look expensive.
+    pub fn throttle_for_time(&mut self, subject: QuotaSubject<'_>, now: MonotonicTime) -> Option<i64> {
+        let window = self.window;
+        let (limit, rate) = self.meter(subject, now)?;
+        Some(rate.throttle_ms(limit, window, now).min(window.sample_ms))
     }
 
     /// Records what a client wants to use if its rate then stays within the quota, or if the client has used nothing

@@ -52,6 +52,7 @@ public final class Patches {
         patch("kafka.api.QuotaTestClients", type -> type
             .method(namedOneOf("verifyThrottleTimeMetric", "verifyThrottleTimeRequestChannelMetric")).intercept(StubMethod.INSTANCE)
             .method(named("throttleMetric")).intercept(throttle.withArgument(0).withField("producer", "consumer"))
+            .method(named("exemptRequestMetric")).intercept(throttle.with("request").withField("producer", "consumer"))
             .method(named("waitForQuotaUpdate")).intercept(pause));
         patch("kafka.server.ControllerMutationQuotaTest", type -> type.method(named("waitUserQuota")).intercept(pause));
         Class.forName("suite.Substitutes").getMethod("patch").invoke(null);
