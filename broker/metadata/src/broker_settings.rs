@@ -198,8 +198,8 @@ mod tests {
         assert!(error.contains("\"num.partition\"") && error.contains("num.partitions"), "{error}");
         let error = parse("num.partitions", "0").unwrap_err().to_string();
         assert!(error.contains("num.partitions") && error.contains("from 1 to"), "{error}");
-        let error = parse("delete.topic.enable", "false").unwrap_err().to_string();
-        assert!(error.contains("delete.topic.enable") && error.contains("must be true"), "{error}");
+        let error = parse("log.cleaner.enable", "false").unwrap_err().to_string();
+        assert!(error.contains("log.cleaner.enable") && error.contains("must be true"), "{error}");
         for value in ["soon", "0"] {
             let error = parse("log.retention.ms", value).unwrap_err().to_string();
             assert!(error.contains("log.retention.ms") && error.contains(value), "{error}");

@@ -76,6 +76,13 @@ pub(crate) fn handle(
             }
         }
     }
+    if broker.settings.number("delete.topic.enable") == 0 {
+        // Older clients do not know the specific code.
+        let code = if context.version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled };
+        let reason = "topics cannot be deleted, because the brokers have the setting delete.topic.enable=false";
+        invalid.extend(topics.iter().map(|topic| failed(topic, code, reason)));
+        return HandlerOutcome::ready(DeleteTopicsResponse { throttle_time_ms: 0, responses: invalid });
+    }
     let share_state = broker.image().topic(SHARE_STATE_TOPIC).map(|topic| topic.id);
     let protected = topics.extract_if(.., |topic| match topic {
         TopicReference::Name(name) => name == SHARE_STATE_TOPIC,

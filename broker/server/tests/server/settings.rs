@@ -12,9 +12,9 @@ use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_replication_tasks::Replica;
 use odradek_wire::messages::{
     AlterConfigOp, AlterConfigsRequest, AlterConfigsResource, AlterableConfig, ConfigResourceType, CreatableTopic,
-    CreatableTopicConfig, CreateTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    DescribeConfigsResourceResult, IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ReplacedConfig,
-    ReplacedConfigs,
+    CreatableTopicConfig, CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest,
+    DescribeConfigsResource, DescribeConfigsResourceResult, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+    ReplacedConfig, ReplacedConfigs,
 };
 
 use crate::support::Folder;
@@ -484,4 +484,17 @@ async fn unused_settings_are_described_once_they_are_set_and_unsafe_ones_are_rej
     let unsafe_change = changes(BROKER, "", &[("max.connection.creation.rate", SET, Some("10"))]);
     let (code, message) = alter_one(&cluster, unsafe_change).await;
     assert!(code != 0 && message.contains("max.connections.per.ip"), "{code} {message}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_deletion_of_topics_can_be_disabled() {
+    let cluster = Cluster::with_settings(1, &[("delete.topic.enable", "false")]);
+    cluster.topic("t", &[&[0]]).await;
+    let by_name = DeleteTopicsRequest { topic_names: vec!["t".into()], ..DeleteTopicsRequest::default() };
+    let topics = vec![DeleteTopicState { name: None, topic_id: cluster.image().topic("t").unwrap().id.0 }];
+    let by_id = DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() };
+    for (request, version, code) in [(&by_name, 2, 42), (&by_name, 3, 73), (&by_id, 6, 73)] {
+        assert_eq!(cluster.ask(request, version).await.responses[0].error_code, code);
+    }
+    assert!(cluster.image().topic("t").is_some());
 }

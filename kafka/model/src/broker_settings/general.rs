@@ -90,7 +90,12 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "1",
         "Replication factor of topics that are created without one.",
     ),
-    default_only("delete.topic.enable", "true", "Whether topics can be deleted.", "topics can always be deleted"),
+    obeyed(
+        "delete.topic.enable",
+        SettingKind::Boolean,
+        "true",
+        "Whether topics can be deleted. Set it on all brokers, since the current controller decides.",
+    ),
     obeyed("fetch.max.bytes", SettingKind::int_from(1024), "57671680", "Maximum bytes of records in a Fetch response."),
     no_effect(
         "fetch.purgatory.purge.interval.requests",
