@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The metadata as coordinators read it.
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_coordinator::ClusterMetadata;
 use odradek_metadata::Image;
-use odradek_model::TopicId;
+use odradek_metadata::setting_values::BrokerLayers;
+use odradek_model::{BrokerId, GROUP_SETTINGS, TopicId};
 
 /// The arguments of [`odradek_coordinator::CoordinatorMachine::set_metadata`].
 #[derive(Debug)]
@@ -15,8 +17,8 @@ pub struct MetadataChange {
 }
 
 impl MetadataChange {
-    /// `None` if coordinators would read the same from both images, as after a change of leaders or ISRs.
-    pub fn between(before: &Image, after: &Arc<Image>) -> Option<Self> {
+    /// `None` if the coordinators of `broker` would read the same from both images, as after a change of leaders or ISRs.
+    pub fn between(before: &Image, after: &Arc<Image>, broker: BrokerId) -> Option<Self> {
         let changed = after.topics_changed_since(before).into_iter().filter_map(|id| {
             match (before.topic_by_id(id), after.topic_by_id(id)) {
                 (Some(old), Some(new)) if old.partitions.len() == new.partitions.len() => None,
@@ -24,28 +26,44 @@ impl MetadataChange {
             }
         });
         let topics: Vec<_> = changed.collect();
-        let is_changed = !topics.is_empty() || after.group_settings_changed_since(before);
-        is_changed.then(|| Self { metadata: Arc::new(ImageMetadata(Arc::clone(after))), topics })
+        let group_defaults = dynamic_group_defaults(after, broker);
+        let is_changed = !topics.is_empty()
+            || after.group_settings_changed_since(before)
+            || group_defaults != dynamic_group_defaults(before, broker);
+        is_changed
+            .then(|| Self { metadata: Arc::new(ImageMetadata { image: Arc::clone(after), group_defaults }), topics })
     }
 }
 
+/// The defaults for groups among the dynamic settings of a broker, by the names of the group settings.
+fn dynamic_group_defaults(image: &Image, broker: BrokerId) -> BTreeMap<&'static str, String> {
+    let without_file = BTreeMap::new();
+    let layers = BrokerLayers::new(image, broker, &without_file);
+    let dynamic = GROUP_SETTINGS.iter().filter(|setting| setting.default.dynamic.is_some());
+    dynamic.filter_map(|setting| Some((setting.name, layers.get(setting.default.name)?.to_owned()))).collect()
+}
+
 #[derive(Debug)]
-struct ImageMetadata(Arc<Image>);
+struct ImageMetadata {
+    image: Arc<Image>,
+    group_defaults: BTreeMap<&'static str, String>,
+}
 
 impl ClusterMetadata for ImageMetadata {
     fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
-        self.0.topic(name).map(|topic| (topic.id, topic.partitions.len() as i32))
+        self.image.topic(name).map(|topic| (topic.id, topic.partitions.len() as i32))
     }
 
     fn topic_name(&self, id: TopicId) -> Option<&str> {
-        self.0.topic_by_id(id).map(|topic| topic.name.as_str())
+        self.image.topic_by_id(id).map(|topic| topic.name.as_str())
     }
 
     fn topic_names<'a>(&'a self, after: &'a str) -> Box<dyn Iterator<Item = &'a str> + 'a> {
-        Box::new(self.0.topic_names_after(after))
+        Box::new(self.image.topic_names_after(after))
     }
 
     fn group_config(&self, group: &str, name: &str) -> Option<&str> {
-        self.0.group_settings(group)?.get(name).map(String::as_str)
+        let own = self.image.group_settings(group).and_then(|settings| settings.get(name));
+        own.or_else(|| self.group_defaults.get(name)).map(String::as_str)
     }
 }

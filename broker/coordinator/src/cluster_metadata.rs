@@ -16,6 +16,7 @@ pub trait ClusterMetadata: Debug + Send + Sync {
     /// The names above `after` in ascending order, those of internal topics included.
     fn topic_names<'a>(&'a self, after: &'a str) -> Box<dyn Iterator<Item = &'a str> + 'a>;
 
-    /// A config that is set for this group, such as `consumer.session.timeout.ms`.
+    /// A config that is set for this group, such as `consumer.session.timeout.ms`, or else its default among the
+    /// dynamic settings of this broker.
     fn group_config(&self, group: &str, name: &str) -> Option<&str>;
 }

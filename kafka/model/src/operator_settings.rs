@@ -4,7 +4,7 @@
 //!
 //! These settings override the configuration file, and dynamic settings override them in turn.
 
-use crate::{DynamicScope, SettingKind, TopicSettings, UnusedSetting, dynamic_broker_setting};
+use crate::{DynamicScope, GROUP_SETTINGS, SettingKind, TopicSettings, UnusedSetting, dynamic_broker_setting};
 
 /// The name of the broker resource in IncrementalAlterConfigs that stands for the operator's settings.
 pub const OPERATOR_RESOURCE: &str = "operator";
@@ -18,6 +18,10 @@ pub const LOG_LEVEL: &str = "log.level";
 /// Unlike dynamic settings, these include all names of a topic's default, such as `log.retention.hours`. So a change from
 /// one name to another is atomic, and the default retention does not apply in between.
 pub fn operator_setting(name: &str) -> Option<SettingKind> {
+    // The defaults of groups stay in the file, where a starting broker checks them against their bounds.
+    if GROUP_SETTINGS.iter().any(|setting| setting.default.name == name) {
+        return None;
+    }
     if let Some((kind, scope)) = dynamic_broker_setting(name) {
         return (scope != DynamicScope::SingleBroker && UnusedSetting::find(name).is_none()).then_some(kind);
     }

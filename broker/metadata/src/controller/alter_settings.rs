@@ -303,6 +303,11 @@ fn alter_broker(
                 if let Err(allowed) = kind.normalize(value) {
                     return refuse(format!("invalid value {value:?} for broker setting {name}: {allowed}"));
                 }
+                if GROUP_SETTINGS.iter().any(|setting| setting.default.name == name) {
+                    let mut configured = BTreeMap::clone(&settings.configured);
+                    configured.insert(name.clone(), value.clone());
+                    check_group_settings(&BTreeMap::new(), &configured).map_err(AlterSettingsError::InvalidChange)?;
+                }
                 new_settings.insert(name.clone(), value.clone());
             }
             None => drop(new_settings.remove(name)),

@@ -64,7 +64,7 @@ impl Broker {
         let update_coordinators = || {
             self.update_throttles(image);
             self.client_quotas.set_quotas(image.client_quotas());
-            if let Some(change) = MetadataChange::between(&before, image) {
+            if let Some(change) = MetadataChange::between(&before, image, self.id) {
                 self.all_coordinators().for_each(|(_, coordinators)| coordinators.set_metadata(&change));
             }
             if delta.changes.iter().any(|change| MANAGED_TOPICS.contains(&change.topic.name.as_str())) {

@@ -252,7 +252,10 @@ async fn a_new_coordinator_knows_the_topics_that_were_created_without_it() {
     cluster.topic("open-2", &[&[0]]).await;
     let before = cluster.image();
     cluster.set(0, BrokerState::Fenced);
-    assert!(MetadataChange::between(&before, &cluster.image()).is_none(), "only leaders and ISRs have changed");
+    assert!(
+        MetadataChange::between(&before, &cluster.image(), cluster.broker.id).is_none(),
+        "only leaders and ISRs have changed"
+    );
     cluster.set(0, BrokerState::Unfenced);
     reconcile(&cluster, member, &["open [0]", "open-2 [0]"]).await;
 }

@@ -2,6 +2,7 @@
 //! Settings of groups: changes, descriptions, bounds and permissions.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use odradek_coordinator_tasks::MetadataChange;
 use odradek_wire::messages::{
     AlterConfigsRequest, AlterConfigsResource, ConfigResourceType, IncrementalAlterConfigsRequest,
     ListConfigResourcesRequest, ReplacedConfigs,
@@ -77,4 +78,29 @@ async fn the_number_of_groups_with_settings_is_limited() {
     assert_eq!(alter_one(&cluster, set("new", SESSION, "50000")).await.0, 44);
     assert_eq!(alter_one(&cluster, changes(GROUP, "0", &[(SESSION, DELETE, None)])).await.0, 0);
     assert_eq!(alter_one(&cluster, set("new", SESSION, "50000")).await.0, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn coordinators_follow_the_dynamic_default_of_the_assignment_interval() {
+    let cluster = Cluster::new(1);
+    for group_type in ["consumer", "share", "streams"] {
+        let name = format!("{group_type}.assignment.interval.ms");
+        let default = format!("group.{name}");
+        let of_broker = |id, operation, value| {
+            changes(ConfigResourceType::Broker as i8, id, &[(default.as_str(), operation, value)])
+        };
+        assert_eq!(alter_one(&cluster, of_broker("", SET, Some("15001"))).await.0, 42);
+        for (change, expected) in [
+            (of_broker("", SET, Some("2000")), "2000"),
+            (of_broker("0", SET, Some("1500")), "1500"),
+            (of_broker("0", DELETE, None), "2000"),
+            (set("g", &name, "3000"), "3000"),
+        ] {
+            let before = cluster.image();
+            assert_eq!(alter_one(&cluster, change).await.0, 0);
+            let seen = MetadataChange::between(&before, &cluster.image(), cluster.broker.id).unwrap();
+            assert_eq!(seen.metadata.group_config("g", &name), Some(expected));
+            assert_eq!(described(&cluster, GROUP, "g", &name).await.unwrap().value.as_deref(), Some(expected));
+        }
+    }
 }

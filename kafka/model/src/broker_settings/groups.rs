@@ -25,7 +25,8 @@ const SETTINGS: &[GroupSetting] = &[
             SettingKind::int_from(0),
             "1000",
             "Minimum time between two target assignments of a consumer group.",
-        ),
+        )
+        .dynamic(),
         min: Some(obeyed(
             "group.consumer.min.assignment.interval.ms",
             SettingKind::int_from(0),
@@ -100,7 +101,8 @@ const SETTINGS: &[GroupSetting] = &[
             SettingKind::int_from(0),
             "1000",
             "Minimum time between two target assignments of a streams group.",
-        ),
+        )
+        .dynamic(),
         min: Some(obeyed(
             "group.streams.min.assignment.interval.ms",
             SettingKind::int_from(0),

@@ -40,7 +40,8 @@ pub(super) const SETTINGS: &[GroupSetting] = &[
             SettingKind::int_from(0),
             "1000",
             "Minimum time between two target assignments of a share group.",
-        ),
+        )
+        .dynamic(),
         min: Some(obeyed(
             "group.share.min.assignment.interval.ms",
             SettingKind::int_from(0),

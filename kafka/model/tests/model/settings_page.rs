@@ -42,7 +42,8 @@ from other keys of its configuration.
 Settings that can change without a restart are set with `kafka-configs`, for one broker or for all;
 `cordoned.log.dirs` only for one. The defaults for topics above can change too; `min.insync.replicas` and
 `unclean.leader.election.enable` only for all brokers. In `spec.config` of a `Cluster`, these settings and all names of the
-defaults for topics [change without a restart](../guides/clusters.md#settings) too.
+defaults for topics [change without a restart](../guides/clusters.md#settings) too, except for the assignment intervals
+of groups.
 
 | Setting | Default | Changes need a restart | Meaning |
 |---|---|---|---|
