@@ -78,8 +78,9 @@ fn a_login_that_is_not_converted_keeps_its_protocol() {
 /// name, and the messages about the added setting.
 fn with_setting((pointer, name): (&str, &str), key: &str, value: &str) -> (Value, String) {
     let mut items = json!(sample());
+    // Connect ignores spaces around the name of a class.
     items[3]["spec"]["config"]["transforms.drop.type"] =
-        json!("org.apache.kafka.connect.transforms.ReplaceField$Value");
+        json!(" org.apache.kafka.connect.transforms.ReplaceField$Value");
     items.pointer_mut(pointer).unwrap()["config"][key] = json!(value);
     let file = File { name: "input".to_owned(), text: json!({"kind": "List", "items": items}).to_string() };
     let target = Target { namespace: Some("new".to_owned()), cluster: None };

@@ -93,7 +93,7 @@ pub(super) fn rename_filters(config: &mut Map<String, Value>, is_mirror: bool, g
             _ => continue,
         };
         let class = config.get(&format!("{prefix}.type")).and_then(Value::as_str).unwrap_or_default();
-        let is_renamed = class.starts_with("org.apache.kafka.connect.transforms.ReplaceField")
+        let is_renamed = class.trim().starts_with("org.apache.kafka.connect.transforms.ReplaceField")
             || (is_mirror && ["topics.blacklist", "groups.blacklist", "config.properties.blacklist"].contains(&key));
         // If both names are set, the new one has always taken precedence.
         if is_renamed
