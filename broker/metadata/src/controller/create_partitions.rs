@@ -190,19 +190,15 @@ pub(super) fn first_record(image: &Image, topic_id: &Bytes, index: i32, replicas
     Some(record.into())
 }
 
-/// Kafka's message for a placement error, unless that would count cordoned or stopping brokers as unregistered.
+/// The message for a placement error, which tells cordoned or stopping brokers from unregistered ones.
 pub(super) fn placement_message(image: &Image, replication_factor: usize, error: PlacementError) -> String {
     let registered = image.brokers().count();
     let reason = match error {
         PlacementError::TooFewBrokers(available) if available < registered => format!(
-            "The target replication factor of {replication_factor} cannot be reached because only {available} of \
-             {registered} broker(s) accept new replicas. The others are cordoned or shutting down."
+            "only {available} of {registered} broker(s) accept new replicas; the others are cordoned or shutting down"
         ),
-        PlacementError::TooFewBrokers(available) => format!(
-            "The target replication factor of {replication_factor} cannot be reached because only {available} \
-             broker(s) are registered."
-        ),
-        PlacementError::AllFenced => "All brokers are currently fenced or in controlled shutdown.".to_owned(),
+        PlacementError::TooFewBrokers(available) => format!("only {available} broker(s) are registered"),
+        PlacementError::AllFenced => "every broker is fenced or shutting down".to_owned(),
     };
-    format!("Unable to replicate the partition {replication_factor} time(s): {reason}")
+    format!("cannot place partitions with a replication factor of {replication_factor}: {reason}")
 }
