@@ -391,13 +391,14 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "1048576",
         "Maximum bytes of a partition in a follower's fetch.",
     ),
+    // With 0 here or in replica.fetch.wait.max.ms, idle followers would fetch without a pause.
     obeyed(
         "replica.fetch.min.bytes",
         SettingKind::int_from(i32::MIN),
         "1",
         "Minimum bytes of a Fetch response to a follower.",
     )
-    .at_least(0),
+    .at_least(1),
     obeyed(
         "replica.fetch.response.max.bytes",
         SettingKind::int_from(0),
@@ -410,7 +411,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "500",
         "Maximum time that a leader waits for replica.fetch.min.bytes.",
     )
-    .at_least(0),
+    .at_least(10),
     // Each checkpoint costs an fsync.
     obeyed(
         "replica.high.watermark.checkpoint.interval.ms",
