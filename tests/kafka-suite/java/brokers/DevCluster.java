@@ -106,7 +106,7 @@ public final class DevCluster implements AutoCloseable {
             process.waitFor();
             return false;
         }
-        List<String> rejected = pairs.stream().filter(REJECTED::contains).toList();
+        List<String> rejected = settings.keySet().stream().filter(Settings::isKnownToKafka).map(this::pair).filter(REJECTED::contains).toList();
         if (!rejected.isEmpty()) RunningTest.rejected = rejected.toString();
         RunningTest.LOG.append("rejected settings: " + rejected + "\n");
         hasStarted = true;
@@ -121,12 +121,13 @@ public final class DevCluster implements AutoCloseable {
     private boolean dropRejectedSetting(String log) {
         int start = log.lastIndexOf("odradek: --set");
         if (start < 0) return false;
-        for (String word : log.substring(start).split("[^\\w.]+"))
-            for (String name : settings.keySet()) {
-                // Errors shorten long names.
-                boolean isNamed = name.equals(word) || word.length() >= 60 && name.startsWith(word.substring(0, 60));
-                if (isNamed && REJECTED.add(pair(name))) return true;
-            }
+        // The error about an unknown name ends with a list of the known ones.
+        String error = log.substring(start).split("; supported: ")[0];
+        for (String word : error.split("[^\\w.]+"))
+            if (settings.containsKey(word) && REJECTED.add(pair(word))) return true;
+        // Errors shorten long names.
+        for (String name : settings.keySet())
+            if (name.length() >= 60 && error.contains(name.substring(0, 60)) && REJECTED.add(pair(name))) return true;
         return false;
     }
 

@@ -40,6 +40,12 @@ public final class Settings {
         return name.matches(LAYOUT);
     }
 
+    /** Some tests set names that are no broker settings, such as those of topics. Kafka ignores them, and we reject them. */
+    static boolean isKnownToKafka(String name) {
+        return org.apache.kafka.server.config.AbstractKafkaConfig.CONFIG_DEF.names().contains(name)
+            || name.matches("super.users|allow.everyone.if.no.acl.found");
+    }
+
     /** Ends the test if it needs a setting that Odradek lacks, or removes the setting if the test can do without it. */
     static void checkApplicable(Map<String, String> settings) {
         if (RunningTest.className.contains(".remote.")) throw RunningTest.notApplicable("Tiered storage");
