@@ -154,8 +154,8 @@ struct LocalSettings<'a, 'b> {
 impl<'a, 'b> LocalSettings<'a, 'b> {
     fn new(local: BrokerId, topic: &'a Arc<TopicImage>, defaults: &'b TopicDefaults, planted: Planted) -> Self {
         let mut settings = TopicSettings::resolve(&topic.overrides, defaults).unwrap_or_else(|error| {
-            tracing::error!(topic = %topic.name, %error, "stored topic settings are invalid; using defaults");
-            TopicSettings::default()
+            tracing::error!(topic = %topic.name, %error, "ignoring the stored topic settings that are invalid");
+            TopicSettings::resolve_readable(&topic.overrides, defaults)
         });
         if topic.name.is_internal() {
             // A controller of an earlier version accepts any policy. Retention must not run before a later one restores it.

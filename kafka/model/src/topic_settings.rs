@@ -272,6 +272,14 @@ impl TopicSettings {
         Ok(settings)
     }
 
+    /// Like [`Self::resolve`], but skips the overrides that this version cannot read. After a rollback, a setting of a
+    /// later version must not cost a topic its retention or its cleanup policy.
+    pub fn resolve_readable(overrides: &TopicOverrides, defaults: &TopicDefaults) -> Self {
+        let mut readable = overrides.clone();
+        readable.retain(|name, value| Self::normalize(name, value).is_ok());
+        Self::resolve(&readable, defaults).unwrap_or_default()
+    }
+
     /// Checks settings that depend on each other. Not part of [`Self::resolve`], so that a changed default of the
     /// brokers does not make a topic's stored settings invalid.
     ///
@@ -434,6 +442,13 @@ mod tests {
             settings.set("cleanup.policy", text).expect(text);
             assert_eq!(settings.cleanup, CleanupPolicy { delete, compact }, "{text:?}");
         }
+    }
+
+    #[test]
+    fn an_unknown_stored_setting_does_not_hide_the_others() {
+        let mut overrides = one("of.a.later.version", "1");
+        overrides.extend(one("retention.ms", "-1"));
+        assert_eq!(TopicSettings::resolve_readable(&overrides, &TopicDefaults::default()).retention_ms, None);
     }
 
     #[test]
