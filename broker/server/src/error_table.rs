@@ -229,6 +229,7 @@ pub(crate) fn produce_code(error: &ProduceError) -> ErrorCode {
         | ProduceError::TransactionalWithoutProducer
         | ProduceError::Malformed { .. }
         | ProduceError::Decompress(_)
+        | ProduceError::RecordTooLarge { .. }
         | ProduceError::InvalidRecords { timestamps: false, .. } => ErrorCode::InvalidRecord,
         ProduceError::InvalidRecords { timestamps: true, .. } => ErrorCode::InvalidTimestamp,
         ProduceError::ZstdNotSupported(_) | ProduceError::UnknownCompression(_) => {

@@ -74,6 +74,8 @@ pub struct TopicSettings {
     pub segment_ms: i64,
     /// `max.message.bytes`: maximum size of a compressed record batch, including its header.
     pub max_message_bytes: u32,
+    /// `max.decompressed.message.bytes`: maximum size of one record of a compressed batch, after decompression.
+    pub max_decompressed_message_bytes: u32,
     /// `min.insync.replicas`: minimum number of in-sync replicas for writes with acks=all. At least 1.
     pub min_insync_replicas: i32,
     /// `message.timestamp.type`.
@@ -201,6 +203,7 @@ impl Default for TopicSettings {
             segment_bytes: 1 << 30,
             segment_ms: 7 * 24 * 3_600_000,
             max_message_bytes: 1_048_588,
+            max_decompressed_message_bytes: 2_147_483_639,
             min_insync_replicas: 1,
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,
@@ -338,6 +341,7 @@ impl TopicSettings {
             "index.interval.bytes" => self.index_interval_bytes = size(),
             "leader.replication.throttled.replicas" => self.leader_throttled = replicas(&value),
             "max.compaction.lag.ms" => self.max_compaction_lag_ms = long(),
+            "max.decompressed.message.bytes" => self.max_decompressed_message_bytes = size(),
             "max.message.bytes" => self.max_message_bytes = size(),
             "message.timestamp.after.max.ms" => self.timestamp_after_max_ms = long(),
             "message.timestamp.before.max.ms" => self.timestamp_before_max_ms = long(),

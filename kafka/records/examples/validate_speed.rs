@@ -19,6 +19,7 @@ fn main() {
         produce_version: 12,
         compression: StoredCompression::Producer,
         max_message_bytes: 2 << 20,
+        max_decompressed_message_bytes: u32::MAX,
         segment_bytes: 1 << 30,
         timestamp_type: TimestampType::CreateTime,
         timestamp_before_max_ms: i64::MAX,

@@ -52,6 +52,8 @@ pub struct ProduceRules {
     /// `max.message.bytes`: maximum size of a compressed batch, including its header, also after it was compressed
     /// again.
     pub max_message_bytes: u32,
+    /// `max.decompressed.message.bytes`: maximum size of one record of a compressed batch, without its length field.
+    pub max_decompressed_message_bytes: u32,
     /// `segment.bytes`: a batch must fit into a segment.
     pub segment_bytes: u32,
     /// `message.timestamp.type`.
@@ -76,6 +78,7 @@ impl ProduceRules {
             produce_version,
             compression: settings.compression,
             max_message_bytes: settings.max_message_bytes,
+            max_decompressed_message_bytes: settings.max_decompressed_message_bytes,
             segment_bytes: settings.segment_bytes,
             timestamp_type: settings.timestamp_type,
             timestamp_before_max_ms: settings.timestamp_before_max_ms,
@@ -197,6 +200,16 @@ pub enum ProduceError {
     DecompressedTooLarge {
         /// Limit.
         max: usize,
+    },
+    /// INVALID_RECORD (87).
+    #[error("record {batch_index} has {size} bytes after decompression, max.decompressed.message.bytes is {max}")]
+    RecordTooLarge {
+        /// Index of the record in the batch.
+        batch_index: i32,
+        /// Size of the record.
+        size: usize,
+        /// Limit.
+        max: u32,
     },
     /// INVALID_RECORD (87), or INVALID_TIMESTAMP (32) if the timestamp of a record is invalid.
     #[error("{}", records_text(*.timestamps, .errors, *.total))]

@@ -54,10 +54,15 @@ pub(super) fn stored_value<'a>(name: &str, value: &'a str) -> Result<&'a str, Se
     }
 }
 
+/// Whether brokers know a topic setting only from feature level 7 on.
+fn needs_level_7(setting: &SettingDescription) -> bool {
+    setting.is_for_schemas() || setting.name == "max.decompressed.message.bytes"
+}
+
 /// Whether all brokers know a topic setting at the cluster's feature level.
 pub fn is_topic_setting_supported(image: &Image, name: &str) -> bool {
     let level = image.feature_level();
-    if TopicSettings::description(name).is_some_and(SettingDescription::is_for_schemas) {
+    if TopicSettings::description(name).is_some_and(needs_level_7) {
         return level >= Feature::ShareGroups.level();
     }
     level >= Feature::Compaction.level()
@@ -79,7 +84,7 @@ fn check_feature_level(image: &Image, name: &str, value: &str) -> Result<(), Set
         && (!needs_share_groups || level >= Feature::ShareGroups.level());
     match TopicSettings::description(name) {
         Some(description) if !is_supported => {
-            let reason = if needs_share_groups || description.is_for_schemas() {
+            let reason = if needs_share_groups || needs_level_7(description) {
                 "it needs feature level 7"
             } else if level < Feature::Replication.level() && LEVEL_2_SETTINGS.contains(&name) {
                 "it needs feature level 2"
@@ -135,6 +140,7 @@ mod tests {
             ("compression.type", "producer", 1),
             ("compression.type", "zstd", Feature::Compaction.level()),
             ("confluent.value.schema.validation", "false", Feature::ShareGroups.level()),
+            ("max.decompressed.message.bytes", "512", Feature::ShareGroups.level()),
             ("cleanup.policy", "", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "false", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "TRUE", Feature::ShareGroups.level()),

@@ -202,11 +202,6 @@ const REJECTED_SETTINGS: &[Section] = &[
         settings: &[("connection.failed.authentication.delay.ms", RejectedExcept(&["0", "100"]))],
     },
     Section {
-        reason: "only the memory limit of the broker bounds the size of a decompressed record",
-        is_for_node: false,
-        settings: &[("max.decompressed.message.bytes", RejectedExcept(&["2147483639"]))],
-    },
-    Section {
         reason: "delegation tokens are not supported",
         is_for_node: false,
         settings: &[("delegation.token.secret.key", REJECTED)],

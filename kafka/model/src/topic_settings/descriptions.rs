@@ -104,7 +104,7 @@ const RETENTION_MS: SettingKind = SettingKind::OrNegative(&SettingKind::Long { m
 const RETENTION: SettingKind = SettingKind::OrNegative(&SettingKind::Int { min: 1, max: i32::MAX });
 
 /// All topic settings, ordered by name.
-pub(super) const DESCRIPTIONS: [SettingDescription; 40] = [
+pub(super) const DESCRIPTIONS: [SettingDescription; 41] = [
     SettingDescription {
         name: "cleanup.policy",
         broker_settings: &[same("log.cleanup.policy", "delete")],
@@ -269,6 +269,15 @@ pub(super) const DESCRIPTIONS: [SettingDescription; 40] = [
         default: "9223372036854775807",
         support: SettingSupport::Obeyed,
         meaning: "Age at which a record must be compacted, in milliseconds.",
+    },
+    SettingDescription {
+        name: "max.decompressed.message.bytes",
+        broker_settings: &[same("max.decompressed.message.bytes", "2147483639")],
+        kind: SettingKind::Int { min: 1, max: 2_147_483_639 },
+        default: "2147483639",
+        support: SettingSupport::Obeyed,
+        meaning: "Maximum size of one record of a compressed batch in bytes, after decompression. It applies only to \
+         new records.",
     },
     SettingDescription {
         name: "max.message.bytes",

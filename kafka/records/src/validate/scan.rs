@@ -173,9 +173,12 @@ fn scan_stream(
     count: i32,
     validator: &mut RecordValidator<'_>,
 ) -> Result<(), ProduceError> {
+    let max = validator.rules.max_decompressed_message_bytes;
     loop {
-        let rest = scan_ordinary_records(stream.buffer.bytes(), count, validator).len();
-        stream.consume(stream.buffer.available() - rest);
+        // A record above the limit does not fit into this window, so the fast loop needs no check of its own.
+        let window = stream.buffer.available().min(max as usize);
+        let rest = scan_ordinary_records(&stream.buffer.bytes()[..window], count, validator).len();
+        stream.consume(window - rest);
         if validator.next_index() == count {
             break;
         }
@@ -184,6 +187,9 @@ fn scan_stream(
         let length = read_varint(&mut cursor).ok_or_else(|| malformed(validator, MalformedRecord::Truncated))?;
         let prefix = stream.buffer.available() - cursor.rest().len();
         let length = usize::try_from(length).map_err(|_| malformed(validator, MalformedRecord::Number("length")))?;
+        if length > max as usize {
+            return Err(ProduceError::RecordTooLarge { batch_index: validator.next_index(), size: length, max });
+        }
         stream.consume(prefix);
         if length <= MAX_WHOLE_RECORD_BYTES {
             stream.ensure(length);

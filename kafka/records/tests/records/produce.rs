@@ -17,6 +17,7 @@ fn rules() -> ProduceRules {
         produce_version: 12,
         compression: StoredCompression::Producer,
         max_message_bytes: 1_048_588,
+        max_decompressed_message_bytes: u32::MAX,
         segment_bytes: 1 << 30,
         timestamp_type: TimestampType::CreateTime,
         timestamp_before_max_ms: i64::MAX,
@@ -316,6 +317,26 @@ fn corrupt_records_with_a_valid_checksum_are_invalid() {
         let expected = matches!(text, ProduceError::Decompress(_) | ProduceError::Malformed { .. });
         // The end mark of LZ4 may be missing only as a whole.
         assert!(expected, "{compression:?}: {text}");
+    }
+}
+
+#[test]
+fn only_compressed_records_have_a_size_limit_of_their_own() {
+    for compression in [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd]
+    {
+        let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+        for size in [10, 10, 500, 10] {
+            builder.append(NOW, None, Some(&[0; 500][..size]), &[]);
+        }
+        let batch = builder.build();
+        let error = |max| {
+            let limited = ProduceRules { max_decompressed_message_bytes: max, ..rules() };
+            validate_produced(&batch, &limited, NOW, &mut 0).err()
+        };
+        // The other fields of the largest record take 7 bytes.
+        assert_eq!(error(507), None);
+        let expected = ProduceError::RecordTooLarge { batch_index: 2, size: 507, max: 506 };
+        assert_eq!(error(506), (compression != Compression::None).then_some(expected));
     }
 }
 

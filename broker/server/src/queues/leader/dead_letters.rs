@@ -104,6 +104,7 @@ pub(crate) async fn append_dead_letters(
     let rules = ProduceRules {
         compression: StoredCompression::Producer,
         max_message_bytes: MAX_LETTER_BYTES as u32,
+        max_decompressed_message_bytes: u32::MAX,
         segment_bytes: MAX_LETTER_BYTES as u32,
         decompressed_bytes_max: MAX_DECOMPRESSED_BYTES,
         timestamp_before_max_ms: i64::MAX,
