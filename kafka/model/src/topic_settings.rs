@@ -68,7 +68,7 @@ pub struct TopicSettings {
     pub retention_ms: Option<i64>,
     /// `retention.bytes`: size of the partition above which old segments are deleted; `None` (-1) is unlimited.
     pub retention_bytes: Option<u64>,
-    /// `segment.bytes`: size at which a segment is rolled. At least 1 MiB.
+    /// `segment.bytes`: size at which a segment is rolled. At least 1 MiB, unless `internal.segment.bytes` replaces it.
     pub segment_bytes: u32,
     /// `segment.ms`: age at which a segment is rolled. At least 1.
     pub segment_ms: i64,
@@ -266,10 +266,10 @@ impl TopicSettings {
         for (name, value) in defaults.overrides.iter().chain(overrides) {
             settings.set(name, value)?;
         }
-        // Levels are separate settings, so the codec gets its level last.
-        for name in ["compression.gzip.level", "compression.zstd.level"] {
-            if let Some(level) = overrides.get(name).or_else(|| defaults.overrides.get(name)) {
-                settings.set(name, level)?;
+        // These modify the result of other settings, so they are applied last.
+        for name in ["compression.gzip.level", "compression.zstd.level", "internal.segment.bytes"] {
+            if let Some(value) = overrides.get(name).or_else(|| defaults.overrides.get(name)) {
+                settings.set(name, value)?;
             }
         }
         Ok(settings)
@@ -339,6 +339,7 @@ impl TopicSettings {
             "flush.ms" => self.flush_ms = Some(long()).filter(|ms| *ms != i64::MAX),
             "follower.replication.throttled.replicas" => self.follower_throttled = replicas(&value),
             "index.interval.bytes" => self.index_interval_bytes = size(),
+            "internal.segment.bytes" if size() > 0 => self.segment_bytes = size(),
             "leader.replication.throttled.replicas" => self.leader_throttled = replicas(&value),
             "max.compaction.lag.ms" => self.max_compaction_lag_ms = long(),
             "max.decompressed.message.bytes" => self.max_decompressed_message_bytes = size(),
@@ -453,6 +454,13 @@ mod tests {
         let mut overrides = one("of.a.later.version", "1");
         overrides.extend(one("retention.ms", "-1"));
         assert_eq!(TopicSettings::resolve_readable(&overrides, &TopicDefaults::default()).retention_ms, None);
+    }
+
+    #[test]
+    fn the_internal_segment_size_has_precedence() {
+        let mut overrides = one("internal.segment.bytes", "200");
+        overrides.extend(one("segment.bytes", "2000000"));
+        assert_eq!(TopicSettings::resolve(&overrides, &TopicDefaults::default()).map(|s| s.segment_bytes), Ok(200));
     }
 
     #[test]

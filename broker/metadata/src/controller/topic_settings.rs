@@ -56,7 +56,7 @@ pub(super) fn stored_value<'a>(name: &str, value: &'a str) -> Result<&'a str, Se
 
 /// Whether brokers know a topic setting only from feature level 7 on.
 fn needs_level_7(setting: &SettingDescription) -> bool {
-    setting.is_for_schemas() || setting.name == "max.decompressed.message.bytes"
+    setting.is_for_schemas() || setting.is_internal() || setting.name == "max.decompressed.message.bytes"
 }
 
 /// Whether all brokers know a topic setting at the cluster's feature level.

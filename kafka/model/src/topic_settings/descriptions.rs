@@ -56,9 +56,14 @@ impl SettingDescription {
         self.name.starts_with("confluent.")
     }
 
+    /// Whether it is meant only for tests. Kafka hides such a setting unless it is set.
+    pub fn is_internal(&self) -> bool {
+        self.name.starts_with("internal.")
+    }
+
     /// Whether responses list it for a topic. Tools copy these lists to Kafka, which refuses names that it does not know.
     pub fn is_listed(&self, overrides: &TopicOverrides) -> bool {
-        !self.is_for_schemas() || overrides.contains_key(self.name)
+        !(self.is_for_schemas() || self.is_internal()) || overrides.contains_key(self.name)
     }
 
     /// Documentation, with the reason if the setting has no effect.
@@ -104,7 +109,7 @@ const RETENTION_MS: SettingKind = SettingKind::OrNegative(&SettingKind::Long { m
 const RETENTION: SettingKind = SettingKind::OrNegative(&SettingKind::Int { min: 1, max: i32::MAX });
 
 /// All topic settings, ordered by name.
-pub(super) const DESCRIPTIONS: [SettingDescription; 41] = [
+pub(super) const DESCRIPTIONS: [SettingDescription; 42] = [
     SettingDescription {
         name: "cleanup.policy",
         broker_settings: &[same("log.cleanup.policy", "delete")],
@@ -237,6 +242,14 @@ pub(super) const DESCRIPTIONS: [SettingDescription; 41] = [
         default: "4096",
         support: SettingSupport::Obeyed,
         meaning: "Number of bytes between two entries of an index.",
+    },
+    SettingDescription {
+        name: "internal.segment.bytes",
+        broker_settings: &[],
+        kind: SettingKind::int_from(0),
+        default: "0",
+        support: SettingSupport::Obeyed,
+        meaning: "Replaces segment.bytes unless it is 0. It is meant for tests that need segments below 1 MiB.",
     },
     SettingDescription {
         name: "leader.replication.throttled.replicas",
