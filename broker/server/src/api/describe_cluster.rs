@@ -26,7 +26,8 @@ pub(crate) fn handle(
     if context.version >= 1 && request.endpoint_type != BROKERS {
         let (code, message) = match request.endpoint_type {
             CONTROLLERS => {
-                (ErrorCode::MismatchedEndpointType, "this listener serves brokers, not controllers".to_owned())
+                let message = "Odradek has no separate controllers; use bootstrap.servers, not bootstrap.controllers";
+                (ErrorCode::MismatchedEndpointType, message.to_owned())
             }
             other => (ErrorCode::UnsupportedEndpointType, format!("unsupported endpoint type {other}")),
         };

@@ -33,6 +33,15 @@ const LONG: i8 = 5;
 const DOUBLE: i8 = 6;
 const LIST: i8 = 7;
 
+/// Group settings that Kafka 4.4 treats as internal, and describes only if they are set.
+const INTERNAL_GROUP_SETTINGS: [&str; 5] = [
+    "share.assignor.offload.enable",
+    "streams.acceptable.recovery.lag",
+    "streams.assignor.offload.enable",
+    "streams.num.warmup.replicas",
+    "streams.task.offset.interval.ms",
+];
+
 impl Authorize for DescribeConfigsRequest {
     fn authorize(&mut self, access: &Access, _version: i16) -> Authorization<DescribeConfigsResponse> {
         let refused = refuse_settings(
@@ -157,15 +166,13 @@ fn group(broker: &Broker, id: &str) -> Outcome {
     }
     let image = broker.image();
     let layers = BrokerLayers::new(&image, broker.id, &broker.settings.configured);
-    let configs = GROUP_SETTINGS.iter().map(|setting| {
+    let configs = GROUP_SETTINGS.iter().filter_map(|setting| {
         let value = layers.group_setting(setting, image.group_settings(id).and_then(|own| own.get(setting.name)));
-        describe(
-            setting.name,
-            value,
-            setting.default.kind,
-            setting.default.support.document(setting.default.meaning),
-            false,
-        )
+        if value.source() == Source::Default && INTERNAL_GROUP_SETTINGS.contains(&setting.name) {
+            return None;
+        }
+        let documentation = setting.default.support.document(setting.default.meaning);
+        Some(describe(setting.name, value, setting.default.kind, documentation, false))
     });
     Ok(configs.collect())
 }

@@ -37,6 +37,10 @@ async fn a_setting_of_a_group_overrides_that_of_the_broker() {
     assert_eq!(session("other").await, "50000 from 4 of [4, 5]");
     let without_broker_setting = described(&cluster, GROUP, "g", "share.auto.offset.reset").await.unwrap();
     assert_eq!(without_broker_setting.synonyms[0].source, 5);
+    let internal = "streams.num.warmup.replicas";
+    assert!(described(&cluster, GROUP, "g", internal).await.is_none());
+    assert_eq!(alter_one(&cluster, set("g", internal, "5")).await.0, 0);
+    assert!(described(&cluster, GROUP, "g", internal).await.is_some());
     assert_eq!(listed().await, ["g"]);
     assert!(cluster.image().size() > size);
 
@@ -51,7 +55,7 @@ async fn invalid_and_forbidden_changes_are_refused() {
         Cluster::with_settings(1, &[SETTINGS[0], SETTINGS[1], ("group.consumer.min.session.timeout.ms", "3000")]);
     for (change, code, text) in [
         (set("g", "streams.session.timeout.ms", "44999"), 40, "group.streams.min.session.timeout.ms (45000)"),
-        (set("g", SESSION, "5000"), 40, "heartbeat.interval.ms (5000) must be below"),
+        (set("g", SESSION, "5000"), 40, "heartbeat.interval.ms (5000), but is"),
         (set("g", "streams.num.standby.replicas", "3"), 40, "group.streams.max.standby.replicas (2)"),
         (set("g", "streams.assignor.name", "uniform"), 40, "sticky"),
         (set("g", SESSION, "soon"), 40, "must be an integer"),

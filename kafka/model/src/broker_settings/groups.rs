@@ -359,21 +359,21 @@ pub fn check_group_settings(group: &BTreeMap<String, String>, broker: &BTreeMap<
     };
     for setting in GROUP_SETTINGS.iter() {
         let (name, value) = of_group(setting);
-        if let Some((min_name, min)) = setting.min.as_ref().map(of_broker)
-            && value < min
-        {
-            return Err(format!("{name} ({value}) must not be below {min_name} ({min})"));
-        }
-        if let Some((max_name, max)) = setting.max.as_ref().map(of_broker)
-            && value > max
-        {
-            return Err(format!("{name} ({value}) must not be above {max_name} ({max})"));
+        let (min, max) = (setting.min.as_ref().map(of_broker), setting.max.as_ref().map(of_broker));
+        let too_low = min.filter(|(_, min)| value < *min).map(|bound| (bound, "below", "greater"));
+        let too_high = max.filter(|(_, max)| value > *max).map(|bound| (bound, "above", "less"));
+        if let Some(((bound_name, bound), side, relation)) = too_low.or(too_high) {
+            let allowed = match min.zip(max) {
+                Some(((_, min), (_, max))) => format!("in the range {min} to {max} inclusive"),
+                None => format!("{relation} than or equal to {bound}"),
+            };
+            return Err(format!("{name} must be {allowed}. The value {value} is {side} {bound_name} ({bound})"));
         }
         if let Some(group_type) = setting.name.strip_suffix(".heartbeat.interval.ms") {
             let timeout = GroupSetting::find(&format!("{group_type}.session.timeout.ms"));
             let (timeout_name, timeout) = of_group(timeout.expect("each type of group has a session timeout"));
             if value >= timeout {
-                return Err(format!("{name} ({value}) must be below {timeout_name} ({timeout})"));
+                return Err(format!("{timeout_name} must be greater than {name} ({value}), but is {timeout}"));
             }
         }
     }
@@ -405,11 +405,11 @@ mod tests {
         for (settings, expected) in [
             (&[(timeout, "44999")][..], "min.session.timeout.ms (45000)"),
             (&[(timeout, "60001")], "max.session.timeout.ms (60000)"),
-            (&[(timeout, "5000"), (min, "1")], "heartbeat.interval.ms (5000) must be below"),
+            (&[(timeout, "5000"), (min, "1")], "heartbeat.interval.ms (5000), but is"),
             (&[("group.streams.num.standby.replicas", "3")], "max.standby.replicas (2)"),
             (
                 &[("group.streams.session.timeout.ms", "5000"), ("group.streams.min.session.timeout.ms", "1")],
-                "streams.heartbeat.interval.ms (5000) must be below",
+                "streams.heartbeat.interval.ms (5000), but is",
             ),
             (&[("group.consumer.assignors", " ")], "must not be empty"),
             (&[("group.coordinator.rebalance.protocols", "consumer")], "must have classic"),
