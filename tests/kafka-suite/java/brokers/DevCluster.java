@@ -175,8 +175,10 @@ public final class DevCluster implements AutoCloseable {
     }
 
     public void stopBroker(int broker) {
+        // These tests switch the controlled shutdown off, and need all brokers back within 6 s. Our clean shutdowns take longer.
+        boolean isUrgent = RunningTest.testName.contains("SubscribeWhenTopicUnavailable");
         // A clean shutdown of each broker after each test would only take time.
-        if (process != null && stopped.add(broker)) control(RunningTest.isTearingDown ? "kill" : "stop", broker, true);
+        if (process != null && stopped.add(broker)) control(isUrgent || RunningTest.isTearingDown ? "kill" : "stop", broker, true);
     }
 
     public void startBroker(int broker) {
