@@ -43,7 +43,10 @@ pub(crate) fn handle(
         let mut results = Vec::with_capacity(deletions.len());
         for (group_id, deletion) in deletions {
             let error = deletion.wait().await.unwrap_or_else(Some);
-            let error_message = error.as_ref().map(GroupError::to_string).map(Into::into);
+            // These two codes need no explanation, and Kafka sends none.
+            let explained =
+                error.filter(|error| !matches!(error, GroupError::NonEmptyGroup | GroupError::GroupIdNotFound));
+            let error_message = explained.as_ref().map(GroupError::to_string).map(Into::into);
             results.push(DeletableGroupResult { group_id, error_code: group_code(error), error_message });
         }
         DeleteGroupsResponse { results, ..DeleteGroupsResponse::default() }.into()

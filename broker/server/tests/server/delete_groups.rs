@@ -13,7 +13,7 @@ async fn delete_groups(groups: &Groups, ids: &[&str], version: i16) -> Vec<(Stri
     let request = DeleteGroupsRequest { groups_names: ids.iter().map(|id| (*id).into()).collect() };
     let response = later(&groups.broker, &request, version).await;
     let result = response.results.into_iter().map(|result| {
-        assert_eq!(result.error_message.is_some(), version >= 3 && result.error_code != 0);
+        assert!(result.error_message.is_none());
         (result.group_id.to_string(), result.error_code)
     });
     result.collect()
