@@ -7,6 +7,7 @@ use super::Draft;
 use super::records::{MemberMetadata, ResolvedRegex};
 use crate::error::Refusal;
 use crate::modern::Record;
+use crate::status::ModernState;
 use crate::subscription::Subscription;
 
 impl Draft<'_, '_> {
@@ -50,8 +51,19 @@ impl Draft<'_, '_> {
 
     pub(super) fn put_resolved(&mut self, regex: Arc<str>, topics: Arc<Subscription>) {
         if self.group.regexes().get(&regex) > 0 && self.group.resolved(&regex) != Some(&topics) {
+            let needs_epoch =
+                topics.len() > 0 || self.group.resolved(&regex).is_some() || self.may_have_targets(&regex);
             self.write(Record::Own(regex, Some(ResolvedRegex { topics, timestamp: self.context.wall_ms })));
-            self.raise_group_epoch();
+            if needs_epoch {
+                self.raise_group_epoch();
+            }
         }
+    }
+
+    /// Whether members with this regex may have partitions in their targets. These can come from a former regex, and must
+    /// then move to other members.
+    fn may_have_targets(&self, regex: &Arc<str>) -> bool {
+        let mut subscribers = self.group.members().filter(|(_, member)| member.topic_regex.as_ref() == Some(regex));
+        self.group.state() == ModernState::Assigning || subscribers.any(|(id, _)| !self.group.target(id).is_empty())
     }
 }

@@ -65,6 +65,7 @@ scenarios! {
     consumer_rebalancing
     consumer_static_members
     consumer_regexes
+    consumer_unmatched_regex
     consumer_journal
     consumer_migration
     streams_tasks
