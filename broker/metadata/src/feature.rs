@@ -2,7 +2,7 @@
 //! What each feature level adds. At level 1 a cluster has one broker, which registers unfenced and has no session.
 
 /// The highest feature level that this version supports.
-pub const SUPPORTED_FEATURE_LEVEL: u32 = Feature::ShareGroups.level();
+pub const SUPPORTED_FEATURE_LEVEL: u32 = Feature::Administration.level();
 
 /// A capability that a cluster uses only once all its brokers have it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,6 +23,9 @@ pub enum Feature {
     /// Share groups (KIP-932) with dead letters (KIP-1191). An older broker would neither serve their partitions nor store
     /// their state. Also the topic settings that validate schemas, which an older broker does not know.
     ShareGroups = 7,
+    /// The topic settings `max.decompressed.message.bytes` and `internal.segment.bytes`. An older broker would apply defaults
+    /// to a topic that has one of them, and delete its records after a week.
+    Administration = 8,
 }
 
 impl Feature {

@@ -54,15 +54,19 @@ pub(super) fn stored_value<'a>(name: &str, value: &'a str) -> Result<&'a str, Se
     }
 }
 
-/// Whether brokers know a topic setting only from feature level 7 on.
-fn needs_level_7(setting: &SettingDescription) -> bool {
-    setting.is_for_schemas() || setting.is_internal() || setting.name == "max.decompressed.message.bytes"
+/// Whether brokers know a topic setting only from feature level 8 on.
+fn needs_level_8(setting: &SettingDescription) -> bool {
+    matches!(setting.name, "internal.segment.bytes" | "max.decompressed.message.bytes")
 }
 
 /// Whether all brokers know a topic setting at the cluster's feature level.
 pub fn is_topic_setting_supported(image: &Image, name: &str) -> bool {
     let level = image.feature_level();
-    if TopicSettings::description(name).is_some_and(needs_level_7) {
+    let description = TopicSettings::description(name);
+    if description.is_some_and(needs_level_8) {
+        return level >= Feature::Administration.level();
+    }
+    if description.is_some_and(SettingDescription::is_for_schemas) {
         return level >= Feature::ShareGroups.level();
     }
     level >= Feature::Compaction.level()
@@ -84,7 +88,9 @@ fn check_feature_level(image: &Image, name: &str, value: &str) -> Result<(), Set
         && (!needs_share_groups || level >= Feature::ShareGroups.level());
     match TopicSettings::description(name) {
         Some(description) if !is_supported => {
-            let reason = if needs_share_groups || needs_level_7(description) {
+            let reason = if needs_level_8(description) {
+                "it needs feature level 8"
+            } else if needs_share_groups || description.is_for_schemas() {
                 "it needs feature level 7"
             } else if level < Feature::Replication.level() && LEVEL_2_SETTINGS.contains(&name) {
                 "it needs feature level 2"
@@ -140,12 +146,13 @@ mod tests {
             ("compression.type", "producer", 1),
             ("compression.type", "zstd", Feature::Compaction.level()),
             ("confluent.value.schema.validation", "false", Feature::ShareGroups.level()),
-            ("max.decompressed.message.bytes", "512", Feature::ShareGroups.level()),
+            ("max.decompressed.message.bytes", "512", Feature::Administration.level()),
+            ("internal.segment.bytes", "200", Feature::Administration.level()),
             ("cleanup.policy", "", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "false", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "TRUE", Feature::ShareGroups.level()),
         ] {
-            for level in 1..=Feature::ShareGroups.level() {
+            for level in 1..=crate::SUPPORTED_FEATURE_LEVEL {
                 match validate(level, name, value) {
                     Ok(_) => assert!(level >= needed, "{name}={value} at level {level}"),
                     Err(error) => {

@@ -27,7 +27,7 @@ of all brokers, then from `config` in their configuration (`spec.config` of a `C
 `kafka-configs --describe --all` shows the values in effect and where they come from. Settings that are newer than
 feature level 2 need [level 3](../guides/operating.md#versions-and-the-feature-level).
 Kafka lacks the settings `confluent.*`, which [validate schemas](../guides/schema-validation.md). They need level 7, and are
-shown only for topics that set them.
+shown only for topics that set them. `max.decompressed.message.bytes` and `internal.segment.bytes` need level 8.
 ";
 
 const BROKERS: &str = "
