@@ -6,8 +6,9 @@ import static scala.jdk.javaapi.CollectionConverters.*;
 import java.util.*;
 import java.util.stream.*;
 import javax.security.auth.login.Configuration;
-import org.apache.kafka.clients.consumer.GroupProtocol;
+import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.common.security.auth.SecurityProtocol;
+import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.utils.Time;
 import org.apache.kafka.server.common.MetadataVersion;
 import org.junit.jupiter.api.*;
@@ -68,6 +69,13 @@ public abstract class QuorumTestHarness implements kafka.utils.Logging {
         size = configs.size();
         cluster = new DevCluster(size, configs.stream().flatMap(one -> one.rack().stream()).toList(), protocol, settings);
         cluster.start();
+    }
+
+    /** Only for Substitutes. */
+    public Consumer<byte[], byte[]> consumerWithBrokerIdentity() {
+        Map<String, Object> settings = cluster.clientSettings();
+        settings.putAll(Map.of("group.id", "group", "group.protocol", groupProtocolFromTestParameters().name(), "auto.offset.reset", "earliest"));
+        return new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
     public ControllerServer controllerServer() {

@@ -6,8 +6,10 @@ import static net.bytebuddy.matcher.ElementMatchers.*;
 import java.security.*;
 import java.util.*;
 import java.util.function.Supplier;
+import kafka.server.QuorumTestHarness;
 import net.bytebuddy.asm.Advice;
 import net.bytebuddy.implementation.MethodCall;
+import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.common.security.auth.*;
 import org.apache.kafka.common.utils.Utils;
 
@@ -90,6 +92,7 @@ public final class Substitutes {
         Patches.patch("kafka.api.SaslPlainSslEndToEndAuthorizationTest", type -> type
             .method(named("clientPrincipal")).intercept(user.with("plain-user"))
             .method(named("kafkaPrincipal")).intercept(user.with("plain-admin")));
+        Patches.patch("kafka.api.BaseProducerSendTest", type -> type.visit(Advice.to(TlsConsumer.class).on(named("setUp"))));
         var key = MethodCall.invoke(Substitutes.class.getMethod("nextKey", String.class)).withAllArguments();
         Patches.patch("org.apache.kafka.test.TestSslUtils", type -> type.method(named("generateKeyPair")).intercept(key));
     }
@@ -119,6 +122,16 @@ public final class Substitutes {
         @Advice.OnMethodExit
         static void replace(@Advice.Return Properties settings) {
             if (replacesKerberos()) settings.put("sasl.mechanism", SCRAM);
+        }
+    }
+
+    /** The tests of producers read their records back through a second, plaintext listener, which our cluster lacks. */
+    static class TlsConsumer {
+        @Advice.OnMethodExit
+        static void replace(@Advice.This QuorumTestHarness test, @Advice.FieldValue(value = "consumer", readOnly = false) Consumer<?, ?> consumer) {
+            if (!isRunning("SslProducerSendTest")) return;
+            consumer.close();
+            consumer = test.consumerWithBrokerIdentity();
         }
     }
 

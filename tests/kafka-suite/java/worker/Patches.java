@@ -46,6 +46,9 @@ public final class Patches {
             type -> type.method(named("disableEligibleLeaderReplicas")).intercept(StubMethod.INSTANCE));
         patch("org.apache.kafka.clients.consumer.ShareConsumerTest",
             type -> type.method(named("verifyYammerMetricCount")).intercept(StubMethod.INSTANCE));
+        // One test starts to create a topic and then waits for its absence, which succeeds only if the brokers are slower than the test.
+        var noWait = MemberSubstitution.relaxed().method(named("waitTopicDeletion")).stub().on(named("testCannotSendToInternalTopic"));
+        patch("org.apache.kafka.clients.producer.ProducerFailureHandlingTest", type -> type.visit(noWait));
         // The checks of the clients' own throttle metrics remain. No request tells when a broker has applied a quota.
         var pause = MethodCall.invoke(Thread.class.getMethod("sleep", long.class)).with(1000L);
         var throttle = MethodCall.invoke(Patches.class.getMethod("throttleMetric", Object.class, Producer.class, Consumer.class));
