@@ -24,7 +24,8 @@ pub enum Feature {
     /// their state. Also the topic settings that validate schemas, which an older broker does not know.
     ShareGroups = 7,
     /// The topic settings `max.decompressed.message.bytes` and `internal.segment.bytes`. An older broker would apply defaults
-    /// to a topic that has one of them, and delete its records after a week.
+    /// to a topic that has one of them, and delete its records after a week. Also `DescribeQuorum`, which an older controller
+    /// could not answer.
     Administration = 8,
 }
 

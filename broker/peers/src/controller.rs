@@ -26,6 +26,7 @@ use odradek_metadata::{
 };
 use odradek_model::{Account, BrokerId, ControllerEpoch, Offset, ProbeOutcome};
 use odradek_net::Flow;
+pub use odradek_quorum::quorum::ReplicaDescription;
 use odradek_quorum::quorum::{Message, QuorumInput};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
@@ -110,6 +111,8 @@ pub struct ControllerStatus {
     pub in_contact: bool,
     /// The voters of the metadata log.
     pub voters: Vec<BrokerId>,
+    /// The replicas of the metadata log. Only the controller knows them.
+    pub replicas: Vec<ReplicaDescription>,
     /// When the API server last answered a request for the controller Lease.
     pub lease_answered_at: Option<Instant>,
     /// Whether the controller Lease is lost (coordination.md, "Lease recovery").

@@ -85,7 +85,7 @@ pub use message::{
     RequestId, SnapshotRequest, SnapshotResponse, StatusResponse,
 };
 pub use planted::PlantedBug;
-pub use replica_state::FollowerProgress;
+pub use replica_state::{FollowerProgress, ReplicaDescription};
 pub use settings::QuorumSettings;
 pub use sizes::{MAX_VOTERS, VoterSet, commit_quorum, promise_quorum};
 pub use storage::{LeaseRevision, LogBatch, QuorumStorage, StorageError, StoredVoterSet, VoterSets};

@@ -7,7 +7,8 @@ use arbitrary::{Result, Unstructured};
 use odradek_wire::{ApiKey, api_versions};
 
 /// The APIs that are newer than the corpus, each with a byte by which no older input chooses an API.
-const NEWER: [(u8, ApiKey); 2] = [(200, ApiKey::GetTelemetrySubscriptions), (201, ApiKey::PushTelemetry)];
+const NEWER: [(u8, ApiKey); 3] =
+    [(200, ApiKey::GetTelemetrySubscriptions), (201, ApiKey::PushTelemetry), (202, ApiKey::DescribeQuorum)];
 
 /// One of the APIs that brokers handle.
 pub(crate) fn choose_api(input: &mut Unstructured<'_>) -> Result<ApiKey> {

@@ -82,6 +82,7 @@ fn contents(key: ApiKey) -> Vec<Content> {
         ApiKey::AlterClientQuotas => administration::alter_client_quotas(),
         ApiKey::DescribeUserScramCredentials => administration::describe_user_scram_credentials(),
         ApiKey::AlterUserScramCredentials => administration::alter_user_scram_credentials(),
+        ApiKey::DescribeQuorum => administration::describe_quorum(),
         ApiKey::UpdateFeatures => administration::update_features(),
         ApiKey::DescribeCluster => administration::describe_cluster(),
         ApiKey::UnregisterBroker => administration::unregister_broker(),

@@ -16,7 +16,7 @@ use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, ControllerEpoch, Pro
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_quorum::quorum::{
     AppendError, KnownBroker, LeaseCallId, MemberStatus, Message, MessageBody, QuorumEffect, QuorumInput, QuorumMember,
-    QuorumSettings, QuorumStorage, StorageError, VoterSets,
+    QuorumSettings, QuorumStorage, ReplicaDescription, StorageError, VoterSets,
 };
 use odradek_quorum::{LeaseChange, LeaseView};
 
@@ -274,6 +274,11 @@ impl MetadataNode {
         if let Err(error) = self.member.storage().sync_stored_end() {
             tracing::debug!(%error, "cannot fsync the stored end of the metadata log");
         }
+    }
+
+    /// See [`QuorumMember::describe_replicas`].
+    pub fn describe_replicas(&self, origin: Timestamp) -> Vec<ReplicaDescription> {
+        self.member.describe_replicas(origin)
     }
 
     /// Status of the quorum member.

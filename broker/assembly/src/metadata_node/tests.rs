@@ -396,6 +396,17 @@ fn three_voters() -> (Cluster, i32) {
 }
 
 #[test]
+fn only_the_controller_describes_the_replicas() {
+    let (mut cluster, leader) = three_voters();
+    cluster.until("three voters without lag", |cluster| {
+        let (replicas, end) = (cluster.node(leader).describe_replicas(0), cluster.node(leader).member().position.end);
+        replicas.len() == 3
+            && replicas.iter().all(|one| one.is_voter && one.log_end == Some(end) && one.caught_up_at.is_some())
+    });
+    assert!(cluster.node((leader + 1) % 3).describe_replicas(0).is_empty());
+}
+
+#[test]
 fn another_broker_becomes_controller_soon_after_the_controllers_death() {
     let (mut cluster, leader) = three_voters();
     let other = (0..3).find(|id| *id != leader).unwrap();

@@ -301,6 +301,7 @@ impl NodeThread {
 
     fn publish_status(&self) {
         let member = self.parts.node.member();
+        let origin = self.parts.clock.now_ms().saturating_sub_unsigned(self.now_ms());
         self.parts.inbox.publish_status(ControllerStatus {
             epoch: member.controller.epoch,
             controller: member.controller.holder.map(|holder| holder.broker_id),
@@ -309,6 +310,7 @@ impl NodeThread {
             log_end: member.position.end,
             in_contact: member.in_contact && self.parts.node.has_commit_quorum(),
             voters: member.voters.iter().map(|voter| voter.broker_id).collect(),
+            replicas: self.parts.node.describe_replicas(origin),
             lease_answered_at: member.lease_answered_at.map(|at| self.started.into_std() + Duration::from_millis(at)),
             lease_is_lost: member.lease_is_lost,
         });

@@ -4,7 +4,7 @@
 //! The controller tracks how much of the log the follower holds, whether the follower is making progress, and whether
 //! responses reach it.
 
-use odradek_model::{BrokerId, Offset, Voter};
+use odradek_model::{BrokerId, Offset, Timestamp, Voter};
 
 use super::member::{QuorumMember, Role};
 use super::message::{FetchRequest, FlowControl, SnapshotRequest};
@@ -20,12 +20,26 @@ pub struct FollowerProgress {
     pub gets_no_responses: bool,
 }
 
+/// A replica of the metadata log, as the controller describes it to administrators. The offset and the times are `None` if
+/// the controller has not learned them in its epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReplicaDescription {
+    pub id: Voter,
+    pub is_voter: bool,
+    pub log_end: Option<Offset>,
+    pub last_fetch_at: Option<Timestamp>,
+    /// When the replica last had all committed records.
+    pub caught_up_at: Option<Timestamp>,
+}
+
 /// State of a follower.
 #[derive(Debug)]
 pub(super) struct ReplicaState {
     /// The follower has fsynced all records below this offset, and they match the controller's log in this epoch.
     pub(super) acknowledged_end: Offset,
     pub(super) last_fetch_at: u64,
+    /// See [`ReplicaDescription::caught_up_at`].
+    caught_up_at: Option<u64>,
     /// When the follower last had the whole log, or more of it than before.
     last_progress_at: u64,
     /// The furthest part that the follower has requested since its log last grew: the offset of the batch or the
@@ -42,6 +56,7 @@ impl ReplicaState {
         Self {
             acknowledged_end: 0,
             last_fetch_at: now,
+            caught_up_at: None,
             last_progress_at: now,
             furthest_part: (0, 0),
             commit_end: 0,
@@ -74,11 +89,37 @@ impl<S: QuorumStorage> QuorumMember<S> {
         Some(FollowerProgress { commit_end: replica.commit_end, gets_no_responses })
     }
 
+    /// The voters, and the other brokers that have fetched in this epoch. Empty on other brokers than the controller.
+    /// `origin` is the time of the wall clock at which this member's time was 0.
+    pub fn describe_replicas(&self, origin: Timestamp) -> Vec<ReplicaDescription> {
+        let Role::Controller(state) = &self.role else { return Vec::new() };
+        let observers = state.followers.keys().chain([&self.voter]).filter(|id| !state.voters.contains(*id));
+        let describe = |id: &Voter| {
+            let (log_end, last_fetch_at, caught_up_at) = match state.followers.get(id) {
+                _ if *id == self.voter => (Some(self.storage.position().end), Some(self.now), Some(self.now)),
+                Some(replica) => (Some(replica.acknowledged_end), Some(replica.last_fetch_at), replica.caught_up_at),
+                None => (None, None, None),
+            };
+            ReplicaDescription {
+                id: *id,
+                is_voter: state.voters.contains(id),
+                log_end,
+                last_fetch_at: last_fetch_at.map(|at| origin.saturating_add_unsigned(at)),
+                caught_up_at: caught_up_at.map(|at| origin.saturating_add_unsigned(at)),
+            }
+        };
+        state.voters.iter().chain(observers).map(describe).collect()
+    }
+
     /// Records a fetch of this epoch. It acknowledges its position if the logs match.
     pub(super) fn record_fetch(&mut self, voter: Voter, fetch: &FetchRequest, is_match: bool) {
         let (now, log_end, end) = (self.now, self.storage.position().end, fetch.position.end);
+        let is_caught_up = is_match && end >= self.commit_end;
         let Some(replica) = self.record_request(voter, fetch.flow, (end, fetch.at)) else { return };
         replica.commit_end = fetch.commit_end;
+        if is_caught_up {
+            replica.caught_up_at = Some(now);
+        }
         if is_match && (end > replica.acknowledged_end || end == log_end) {
             replica.last_progress_at = now;
             replica.acknowledged_end = replica.acknowledged_end.max(end);

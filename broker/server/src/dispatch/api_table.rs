@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_metadata::Feature::{self, ConsumerGroups, ShareGroups, Transactions};
+use odradek_metadata::Feature::{self, Administration, ConsumerGroups, ShareGroups, Transactions};
 use odradek_net::{ConnectionContext, StartedRequest};
 use odradek_wire::ApiKey;
 use odradek_wire::messages::{
@@ -98,6 +98,7 @@ api_table! {
     AlterClientQuotas => api::alter_client_quotas::handle, Controller, BySize, None;
     DescribeUserScramCredentials => api::describe_user_scram_credentials::handle, Broker, High, None;
     AlterUserScramCredentials => api::alter_user_scram_credentials::handle, Controller, BySize, None;
+    DescribeQuorum => api::describe_quorum::handle, Controller, BySize, Some(Administration);
     UpdateFeatures => api::update_features::handle, Controller, BySize, None;
     DescribeCluster => api::describe_cluster::handle, Broker, BySize, None;
     DescribeProducers => api::describe_producers::handle, Broker, BySize, Some(Transactions);

@@ -10,9 +10,10 @@ use odradek_model::BrokerId;
 use odradek_server::broker::Broker;
 use odradek_wire::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, CreatePartitionsAssignment, CreatePartitionsRequest,
-    CreatePartitionsTopic, ElectLeadersRequest, ElectLeadersResponse, FeatureUpdateKey, IncrementalAlterConfigsRequest,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, MetadataRequest, ReassignablePartition,
-    ReassignableTopic, TopicPartitions, UnregisterBrokerRequest, UpdateFeaturesRequest,
+    CreatePartitionsTopic, DescribeQuorumPartition, DescribeQuorumRequest, DescribeQuorumTopic, ElectLeadersRequest,
+    ElectLeadersResponse, FeatureUpdateKey, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsTopics, METADATA_LOG_TOPIC, MetadataRequest, ReassignablePartition, ReassignableTopic,
+    TopicPartitions, UnregisterBrokerRequest, UpdateFeaturesRequest,
 };
 
 use crate::settings::{SET, TOPIC, changes};
@@ -328,4 +329,20 @@ async fn assert_all_fail(broker: &Arc<Broker>, code: i16) {
     assert_eq!(elected(&election), [format!("t-0 {code}"), format!("t-1 {code}")]);
     assert_eq!(unregister.error_code, code);
     assert!(unregister.error_message.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_metadata_log_has_a_quorum() {
+    let cluster = Cluster::new(1);
+    let request = |name: &str| DescribeQuorumRequest {
+        topics: vec![DescribeQuorumTopic {
+            topic_name: name.into(),
+            partitions: vec![DescribeQuorumPartition::default()],
+        }],
+    };
+    for version in 0..=2 {
+        let response = cluster.ask(&request(METADATA_LOG_TOPIC), version).await;
+        assert_eq!((response.error_code, response.topics[0].partitions[0].leader_id), (0, 0));
+        assert_eq!(cluster.ask(&request("orders"), version).await.error_code, 3);
+    }
 }

@@ -318,6 +318,7 @@ apis! {
     AlterClientQuotas = 49, Modifies, alter_client_quotas, AlterClientQuotasRequest, AlterClientQuotasResponse;
     DescribeUserScramCredentials = 50, Reads, describe_user_scram_credentials, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse;
     AlterUserScramCredentials = 51, Modifies, alter_user_scram_credentials, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse;
+    DescribeQuorum = 55, Reads, describe_quorum, DescribeQuorumRequest, DescribeQuorumResponse;
     UpdateFeatures = 57, Modifies, update_features, UpdateFeaturesRequest, UpdateFeaturesResponse;
     DescribeCluster = 60, Reads, describe_cluster, DescribeClusterRequest, DescribeClusterResponse;
     DescribeProducers = 61, Reads, describe_producers, DescribeProducersRequest, DescribeProducersResponse;

@@ -169,6 +169,7 @@ fn their_default(key: ApiKey, version: i16, direction: &str) -> Option<Bytes> {
         AlterClientQuotas,
         DescribeUserScramCredentials,
         AlterUserScramCredentials,
+        DescribeQuorum,
         UpdateFeatures,
         DescribeCluster,
         UnregisterBroker,

@@ -12,12 +12,13 @@ use odradek_wire::messages::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic, CreateTopicsRequest, DeleteAclsFilter,
     DeleteAclsRequest, DeleteTopicState, DeleteTopicsRequest, DescribableLogDirTopic, DescribeAclsRequest,
     DescribeClientQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    DescribeLogDirsRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest, EntityData, FeatureUpdateKey,
+    DescribeLogDirsRequest, DescribeQuorumPartition, DescribeQuorumRequest, DescribeQuorumTopic,
+    DescribeUserScramCredentialsRequest, ElectLeadersRequest, EntityData, FeatureUpdateKey,
     GetTelemetrySubscriptionsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, OpData, PushTelemetryRequest, QuotaMatchType,
-    ReassignablePartition, ReassignableTopic, ReplacedConfig, ReplacedConfigs, SaslAuthenticateRequest,
-    SaslHandshakeRequest, ScramCredentialDeletion, ScramCredentialUpsertion, TopicPartitions, UnregisterBrokerRequest,
-    UpdateFeaturesRequest, UserName,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, METADATA_LOG_TOPIC, OpData,
+    PushTelemetryRequest, QuotaMatchType, ReassignablePartition, ReassignableTopic, ReplacedConfig, ReplacedConfigs,
+    SaslAuthenticateRequest, SaslHandshakeRequest, ScramCredentialDeletion, ScramCredentialUpsertion, TopicPartitions,
+    UnregisterBrokerRequest, UpdateFeaturesRequest, UserName,
 };
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
@@ -355,6 +356,15 @@ pub(super) fn alter_user_scram_credentials() -> Vec<Content> {
             AlterUserScramCredentialsRequest { deletions: space.list(deletion), upsertions: Vec::new() }
         }),
     ]
+}
+
+pub(super) fn describe_quorum() -> Vec<Content> {
+    vec![short("replicas", 2, || DescribeQuorumRequest {
+        topics: vec![DescribeQuorumTopic {
+            topic_name: METADATA_LOG_TOPIC.into(),
+            partitions: vec![DescribeQuorumPartition::default()],
+        }],
+    })]
 }
 
 pub(super) fn update_features() -> Vec<Content> {

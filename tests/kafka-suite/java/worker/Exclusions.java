@@ -24,6 +24,10 @@ final class Exclusions {
         {"PlaintextEndToEndAuthorizationTest", "testListenerName", PLUGIN},
         {"SslAdminIntegrationTest", ".*ynchronousAuthorizer.*", PLUGIN},
         {"SslAdminIntegrationTest", "testListNodesFromControllers.*", CONTROLLERS},
+        // These expect the test's separate controllers as voters, and all brokers as observers.
+        {"DescribeQuorumRequestTest|KRaftClusterTest|MetadataQuorumCommandTest", "testDescribeQuorum.*", CONTROLLERS},
+        {"BootstrapControllersIntegrationTest", "testDescribeMetadataQuorum", CONTROLLERS},
+        {"ReconfigurableQuorumIntegrationTest", ".*", CONTROLLERS},
         {"EligibleLeaderReplicasIntegrationTest", "test(ElrMember|LastKnownLeader).*", CONTROLLERS + ": most brokers stop"},
         {"AlterUserScramCredentialsRequestTest", "testMetadataVersionTooLow", "A lowered feature level"},
         {"DynamicBrokerReconfigurationTest", ".*", LAYOUT},
