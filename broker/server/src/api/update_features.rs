@@ -33,7 +33,9 @@ pub(crate) fn handle(
         [update] if *update.feature == *FEATURE_LEVEL => u32::try_from(update.max_version_level).unwrap_or(0),
         updates if are_in_effect(broker, updates) => return HandlerOutcome::ready(succeeded(updates)),
         _ => {
-            let message = format!("the only feature is {FEATURE_LEVEL}");
+            let message = format!(
+                "Only {FEATURE_LEVEL} can be changed, in a request of its own. UpdateFeatures does not support this feature."
+            );
             return HandlerOutcome::ready(failed((ErrorCode::InvalidUpdateVersion, message)));
         }
     };
