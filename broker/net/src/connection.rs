@@ -193,8 +193,10 @@ impl<'a> Pipeline<'a> {
 
     /// Whether no further request is read until one that changes nothing has finished. A Fetch can wait for minutes.
     fn is_held_up_by_read(&self) -> bool {
-        let is_waiting_read =
-            |oldest: &InFlight| oldest.effect == RequestEffect::Reads && matches!(oldest.state, State::Pending(_));
+        let is_waiting_read = |oldest: &InFlight| {
+            matches!(oldest.effect, RequestEffect::Reads | RequestEffect::ReadsInOrder)
+                && matches!(oldest.state, State::Pending(_))
+        };
         !self.has_room() && self.requests.front().is_some_and(is_waiting_read)
     }
 

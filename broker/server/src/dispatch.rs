@@ -274,6 +274,10 @@ impl Service for Dispatcher {
             // responses of many megabytes would all be in memory at the same time.
             return RequestEffect::Modifies;
         }
+        if matches!(key, Some(ApiKey::ListOffsets | ApiKey::OffsetForLeaderEpoch)) {
+            // The end of a log must not seem to move backwards after the response to a Fetch that was waiting for records.
+            return RequestEffect::ReadsInOrder;
+        }
         // Brokers send their private requests one at a time, or do not depend on the order.
         key.map_or(RequestEffect::Reads, ApiKey::effect)
     }

@@ -133,3 +133,14 @@ async fn the_repetitions_of_a_long_group_name_count_towards_the_quota() {
     assert_eq!(commit(&cluster, &"g".repeat(249), "t", "").await.throttle_time_ms, 0);
     assert!(commit(&cluster, &"g".repeat(32_000), "t", "").await.throttle_time_ms > 0);
 }
+
+/// Otherwise a consumer computes a negative lag, and Kafka Streams stops processing.
+#[tokio::test(flavor = "multi_thread")]
+async fn end_offsets_are_not_read_while_an_earlier_fetch_waits() {
+    let cluster = with_topics(&["t"]).await;
+    let effect = |key: ApiKey| Dispatcher::new(Arc::clone(&cluster.broker)).effect(&key.code().to_be_bytes());
+    for key in [ApiKey::ListOffsets, ApiKey::OffsetForLeaderEpoch] {
+        assert!(!effect(key).may_start_during(effect(ApiKey::Fetch)), "{key:?}");
+        assert!(!effect(ApiKey::Fetch).may_start_during(effect(key)), "{key:?}");
+    }
+}

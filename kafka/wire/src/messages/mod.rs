@@ -32,6 +32,9 @@ pub trait Request: Message {
 pub enum RequestEffect {
     /// Nothing that another request could depend on.
     Reads,
+    /// Nothing either, but the response must be at least as recent as all earlier ones, and no more recent than later ones.
+    /// Only brokers make this distinction; [`ApiKey::effect`] does not.
+    ReadsInOrder,
     /// Appends records. The next append needs only the position of this one.
     Appends,
     /// Anything else.
@@ -42,9 +45,9 @@ impl RequestEffect {
     /// Whether a request with this effect may start while an earlier one of its connection is unfinished.
     pub const fn may_start_during(self, earlier: Self) -> bool {
         match earlier {
-            Self::Reads => true,
+            Self::Reads => !matches!(self, Self::ReadsInOrder),
             Self::Appends => matches!(self, Self::Appends),
-            Self::Modifies => false,
+            Self::ReadsInOrder | Self::Modifies => false,
         }
     }
 }
