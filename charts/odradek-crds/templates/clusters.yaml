@@ -221,6 +221,25 @@ spec:
                 required:
                 - type
                 type: object
+              clientMetrics:
+                description: |-
+                  Asks clients to push their own latency, errors, retries and lag to the brokers (KIP-714). Set it to {} for the
+                  defaults. It changes without a restart.
+                properties:
+                  intervalSeconds:
+                    description: Seconds between two pushes of a client. Defaults to 30.
+                    format: int32
+                    maximum: 300
+                    minimum: 1
+                    type: integer
+                  otlpEndpoint:
+                    description: |-
+                      URL of an OpenTelemetry Collector or a Prometheus that accepts OTLP over HTTP. Its path defaults to /v1/metrics.
+                      If unset, only the console and the command line show figures.
+                    maxLength: 512
+                    pattern: ^https?://[A-Za-z0-9.:\[\]-]+(/[!-~]*)?$
+                    type: string
+                type: object
               clientsCa:
                 description: The CA that signs the certificates of clients.
                 properties:
