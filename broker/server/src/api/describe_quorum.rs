@@ -55,7 +55,9 @@ pub(crate) fn handle(
     let listener: &str = &context.connection.listener;
     let node = |id: BrokerId| {
         let endpoint = image.broker(id).and_then(|member| broker.endpoint(member, listener));
-        let address = endpoint.map(|(host, port)| QuorumListener { name: listener.into(), host: host.into(), port });
+        // Java's AdminClient rejects a listener name with lower-case letters.
+        let name = listener.to_ascii_uppercase().into();
+        let address = endpoint.map(|(host, port)| QuorumListener { name, host: host.into(), port });
         QuorumNode { node_id: id.0, listeners: address.into_iter().collect() }
     };
     HandlerOutcome::ready(DescribeQuorumResponse {

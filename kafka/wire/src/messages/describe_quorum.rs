@@ -18,6 +18,7 @@ pub struct DescribeQuorumRequest {
 
 /// A requested topic.
 #[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(kafka_name = "TopicData")]
 pub struct DescribeQuorumTopic {
     pub topic_name: Text,
     pub partitions: Vec<DescribeQuorumPartition>,
@@ -25,6 +26,7 @@ pub struct DescribeQuorumTopic {
 
 /// A requested partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(kafka_name = "PartitionData")]
 pub struct DescribeQuorumPartition {
     pub partition_index: i32,
 }
@@ -45,6 +47,7 @@ pub struct DescribeQuorumResponse {
 
 /// The result for a topic.
 #[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(kafka_name = "TopicData")]
 pub struct DescribedQuorumTopic {
     pub topic_name: Text,
     pub partitions: Vec<DescribedQuorum>,
@@ -52,6 +55,7 @@ pub struct DescribedQuorumTopic {
 
 /// The result for a partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(kafka_name = "PartitionData")]
 pub struct DescribedQuorum {
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
@@ -68,6 +72,7 @@ pub struct DescribedQuorum {
 
 /// A replica of the metadata log. An unknown offset or time is -1.
 #[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(kafka_name = "ReplicaState")]
 pub struct QuorumReplica {
     pub replica_id: i32,
     #[wire(versions = "2+")]
@@ -81,6 +86,7 @@ pub struct QuorumReplica {
 
 /// A voter with its addresses.
 #[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(kafka_name = "Node")]
 pub struct QuorumNode {
     pub node_id: i32,
     pub listeners: Vec<QuorumListener>,
@@ -88,6 +94,7 @@ pub struct QuorumNode {
 
 /// An address of a voter.
 #[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(kafka_name = "Listener")]
 pub struct QuorumListener {
     pub name: Text,
     pub host: Text,
