@@ -369,10 +369,16 @@ pub fn check_group_settings(group: &BTreeMap<String, String>, broker: &BTreeMap<
             };
             return Err(format!("{name} must be {allowed}. The value {value} is {side} {bound_name} ({bound})"));
         }
+    }
+    // A value outside of its bounds is the more specific error, so this check comes second.
+    for setting in GROUP_SETTINGS.iter() {
         if let Some(group_type) = setting.name.strip_suffix(".heartbeat.interval.ms") {
-            let timeout = GroupSetting::find(&format!("{group_type}.session.timeout.ms"));
-            let (timeout_name, timeout) = of_group(timeout.expect("each type of group has a session timeout"));
+            let session = GroupSetting::find(&format!("{group_type}.session.timeout.ms"));
+            let session = session.expect("each type of group has a session timeout");
+            let ((name, value), (source, timeout)) = (of_group(setting), of_group(session));
             if value >= timeout {
+                // Whoever sets a group's interval can also set its timeout, but perhaps not the broker's default.
+                let timeout_name = if group.is_empty() { source } else { session.name };
                 return Err(format!("{timeout_name} must be greater than {name} ({value}), but is {timeout}"));
             }
         }
