@@ -239,12 +239,14 @@ async fn no_response_has_a_name_that_its_client_may_not_see() {
     hidden.extend([MEMBER, &offset_metadata(0, 1), &offset_metadata(1, 0), &offset_metadata(1, 1)].map(Into::into));
     let mut visible = of_topic(VISIBLE).to_vec();
     visible.push(offset_metadata(0, 0).into());
-    let all = [hidden.clone(), visible.clone()].concat();
+    let all = [hidden.clone(), visible.clone(), vec!["library-of-alice".into()]].concat();
     // Reads come first, as clients may read what they have written: names that they know.
     let mut keys: Vec<ApiKey> = api_versions::advertised().collect();
     keys.sort_by_key(|key| key.effect() != RequestEffect::Reads);
     for (user, hidden) in [("alice", hidden), ("bob", all)] {
         let client = client(user);
+        // The list of clients repeats this name, which would otherwise come from a random ApiVersions request.
+        client.set_client_software(&format!("library-of-{user}"), "1");
         let mut shown = BTreeSet::new();
         for &key in &keys {
             let (mut responses, mut in_sessions) = (0, BTreeSet::new());

@@ -36,7 +36,7 @@ final class Exclusions {
     };
 
     static Optional<String> reason(String className, String method) {
-        return Arrays.stream(RULES).filter(rule -> className.matches("(.*\\.)?(" + rule[0] + ")") && method.matches(rule[1]))
-            .map(rule -> rule[2]).findFirst();
+        return Arrays.stream(RULES).filter(row -> className.matches("(.*\\.)?(" + row[0] + ")") && method.matches(row[1]))
+            .map(row -> row[2]).findFirst();
     }
 }
