@@ -4,10 +4,12 @@
 //! This part needs the connections to the other brokers and the metadata that this broker has applied. It also asks the
 //! replica manager whether the logs of a new topic exist yet.
 //!
+//! - `handover` notices that a request failed because this broker has stopped being the controller.
 //! - `lost_leaders` delays responses that name leaders until those leaders can serve requests.
 //! - `reconnections` makes clients reconnect after a broker has become silent.
 //! - `view` describes the state of the cluster, and `partition_health` counts the partitions that lack a leader or replicas.
 //! - `stop_check` asks the controller whether a broker may stop.
+pub(crate) mod handover;
 mod lost_leaders;
 mod partition_health;
 mod reconnections;
@@ -105,7 +107,7 @@ impl Cluster {
         client: Option<Flow>,
         command: C,
     ) -> Result<C::Reply, ControllerError> {
-        let committed = self.controller.execute_for(client, command).await?;
+        let committed = self.controller.execute_for(client, command).await.inspect_err(handover::note)?;
         self.metadata.wait_until_applied(committed.end).await;
         Ok(committed.reply)
     }

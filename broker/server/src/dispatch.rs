@@ -119,11 +119,8 @@ impl Dispatcher {
                 }
             }
         };
-        let forwards = requires_controller
-            && !request.is_answered_here
-            && !body.needs_receiving_broker()
-            && !self.broker.cluster.controller_client.is_controller();
-        if forwards {
+        let may_forward = requires_controller && !request.is_answered_here && !body.needs_receiving_broker();
+        if may_forward && !self.broker.cluster.controller_client.is_controller() {
             return forwarding::forward(self, request, connection);
         }
         let context = RequestContext { version, header, connection, request_bytes: request.bytes.len(), access };
@@ -132,7 +129,8 @@ impl Dispatcher {
             Some(refusals) => outcome.with_refusals(refusals),
             None => outcome,
         };
-        self.respond(outcome, reply, connection, request.is_on_request_thread)
+        let started = self.respond(outcome, reply, connection, request.is_on_request_thread);
+        if may_forward { forwarding::forward_after_handover(self, started, request, connection) } else { started }
     }
 
     /// Encodes the response when the handler has it. `is_on_request_thread`: the calling thread may do expensive work.
@@ -255,7 +253,8 @@ pub(crate) struct ParsedRequest {
     pub(crate) bytes: Bytes,
     /// When its header was parsed.
     pub(crate) received: Instant,
-    /// Whether this broker answers although only the controller can execute the request: it could not be forwarded.
+    /// Whether this broker answers although only the controller can execute the request: it could not be
+    /// forwarded, or another broker has forwarded it already.
     pub(crate) is_answered_here: bool,
     /// Whether the thread that starts the request may do expensive work.
     pub(crate) is_on_request_thread: bool,

@@ -125,6 +125,32 @@ async fn a_forwarded_request_takes_effect_before_its_response() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_request_reaches_the_successor_of_a_controller_that_steps_down() {
+    for is_forwarded in [false, true] {
+        let (mut one, mut two, mut three) =
+            (TestBroker::start(1).await, TestBroker::start(2).await, TestBroker::start(3).await);
+        one.connect_to(&[&two, &three]);
+        two.connect_to(&[&three]);
+        one.run_controller(following(1, 2), |_| {});
+        two.run_changing_controller(leading(1), |ask, inbox| {
+            let NodeEvent::Command(_, answer) = ask else { return };
+            let _ = answer.send(Err(ControllerError::NotController { controller: Some(BrokerId(2)), epoch: 1 }));
+            inbox.publish_status(following(2, 3));
+        });
+        three.run_controller(leading(2), |ask| {
+            let NodeEvent::Command(_, answer) = ask else { return };
+            let _ = answer.send(Ok(CommittedReply { reply: created("orders"), epoch: 2, end: 0 }));
+        });
+        let request = CreateTopicsRequest {
+            topics: vec![CreatableTopic { name: "orders".into(), num_partitions: 1, ..CreatableTopic::default() }],
+            ..CreateTopicsRequest::default()
+        };
+        let response = connect(if is_forwarded { one.plain } else { two.plain }).await.call(request).await.unwrap();
+        assert_eq!(response.topics[0].error_code, 0, "forwarded: {is_forwarded}: {response:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_quota_of_the_controller_throttles_the_connection_to_another_broker() {
     let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
     one.connect_to(&[&two]);

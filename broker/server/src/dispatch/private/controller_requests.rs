@@ -23,6 +23,7 @@ use super::super::api_table::{AnsweredBy, Api};
 use super::{PrivateRequest, reply};
 use crate::authorization::Access;
 use crate::broker::Broker;
+use crate::cluster::handover::unless_handed_over;
 
 /// Maximum length of a principal: a certificate's name, the longest kind in Kafka, has a few hundred characters.
 const MAX_PRINCIPAL_BYTES: usize = 4096;
@@ -113,15 +114,21 @@ fn envelope(
         let response = EnvelopeResponse::failed(unavailable(&ControllerError::Busy));
         return Ok(StartedRequest::Complete(RequestOutcome::Reply(reply(header, &response)?)));
     }
-    let inbound = match dispatcher.parse(request.request.unwrap_or_default(), &client) {
+    let mut inbound = match dispatcher.parse(request.request.unwrap_or_default(), &client) {
         // A request that any broker can answer is never forwarded, so no broker forwards an envelope again.
         Ok(inbound) if Api::of(inbound.header.key).answered_by == AnsweredBy::Controller => inbound,
         _ => return Err(CloseReason::Malformed),
     };
+    inbound.is_answered_here = true;
     let dispatcher = dispatcher.clone();
     let started = dispatcher.begin(inbound, &client);
     Ok(StartedRequest::Pending(Box::pin(async move {
-        let finished = started.outcome().await;
+        let Some(finished) = unless_handed_over(started.outcome()).await else {
+            // The sender tries the next controller.
+            let error = ControllerError::NotController { controller: None, epoch: status.epoch };
+            let response = EnvelopeResponse::failed(unavailable(&error));
+            return reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply);
+        };
         let response = match finished {
             RequestOutcome::Reply(reply) | RequestOutcome::ReplyAndClose(reply, _) => {
                 let mut bytes = Vec::with_capacity(reply.parts.iter().map(ResponsePart::len).sum());

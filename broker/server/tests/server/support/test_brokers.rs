@@ -115,12 +115,21 @@ impl TestBroker {
         status: ControllerStatus,
         mut answer: impl FnMut(NodeEvent) + Send + 'static,
     ) {
+        self.run_changing_controller(status, move |ask, _| answer(ask));
+    }
+
+    /// The same, but `answer` can publish another status.
+    pub(crate) fn run_changing_controller(
+        &mut self,
+        status: ControllerStatus,
+        mut answer: impl FnMut(NodeEvent, &ControllerInbox) + Send + 'static,
+    ) {
         let inbox = self.inbox.take().unwrap();
         inbox.publish_status(status);
         std::thread::spawn(move || {
             loop {
                 match inbox.next(TIMEOUT) {
-                    NextEvent::Event(ask) => answer(ask),
+                    NextEvent::Event(ask) => answer(ask, &inbox),
                     NextEvent::TimedOut => {}
                     NextEvent::Closed => return,
                 }
