@@ -377,7 +377,7 @@ pub fn check_group_settings(group: &BTreeMap<String, String>, broker: &BTreeMap<
             let session = session.expect("each type of group has a session timeout");
             let ((name, value), (source, timeout)) = (of_group(setting), of_group(session));
             if value >= timeout {
-                // Whoever sets a group's interval can also set its timeout, but perhaps not the broker's default.
+                // The owner of a group may change the group's timeout, but perhaps not the brokers' default for it.
                 let timeout_name = if group.is_empty() { source } else { session.name };
                 return Err(format!("{timeout_name} must be greater than {name} ({value}), but is {timeout}"));
             }
