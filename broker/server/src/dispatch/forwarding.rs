@@ -12,8 +12,6 @@ use crate::cluster::handover::unless_handed_over;
 /// Timeout of a forwarded request: half of the clients' `request.timeout.ms` (30 s), so that they get an error
 /// instead of trying another broker.
 const FORWARDING_TIMEOUT: Duration = Duration::from_secs(15);
-/// A controller that steps down rejects its commands and then publishes its status, in the same step of its thread.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Completes a request that this broker has started as the controller. If it steps down first, its successor answers.
 pub(super) fn forward_after_handover(
@@ -27,11 +25,9 @@ pub(super) fn forward_after_handover(
     }
     let (dispatcher, peer) = (dispatcher.clone(), peer.clone());
     StartedRequest::Pending(Box::pin(async move {
-        if let Some(outcome) = unless_handed_over(started.outcome()).await {
+        if let Some(outcome) = unless_handed_over(&dispatcher.broker().cluster.controller, started.outcome()).await {
             return outcome;
         }
-        let mut status = dispatcher.broker().cluster.controller.status();
-        _ = tokio::time::timeout(STATUS_TIMEOUT, status.wait_for(|status| !status.is_controller)).await;
         forward(&dispatcher, inbound, &peer).outcome().await
     }))
 }

@@ -151,6 +151,25 @@ async fn a_request_reaches_the_successor_of_a_controller_that_steps_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_request_is_not_repeated_at_a_controller_that_rejects_it_and_stays() {
+    let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
+    one.connect_to(&[&two]);
+    one.run_controller(following(1, 2), |_| {});
+    let (attempt, attempts) = std::sync::mpsc::sync_channel(1000);
+    two.run_controller(leading(1), move |ask| {
+        let NodeEvent::Command(_, answer) = ask else { return };
+        attempt.send(()).unwrap();
+        let _ = answer.send(Err(ControllerError::NotController { controller: Some(BrokerId(2)), epoch: 1 }));
+    });
+    let request = CreateTopicsRequest {
+        topics: vec![CreatableTopic { name: "orders".into(), num_partitions: 1, ..CreatableTopic::default() }],
+        ..CreateTopicsRequest::default()
+    };
+    let response = connect(one.plain).await.call(request).await.unwrap();
+    assert_eq!((response.topics[0].error_code, attempts.try_iter().count()), (ErrorCode::NotController.code(), 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_quota_of_the_controller_throttles_the_connection_to_another_broker() {
     let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
     one.connect_to(&[&two]);

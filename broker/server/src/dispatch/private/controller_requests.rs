@@ -123,7 +123,8 @@ fn envelope(
     let dispatcher = dispatcher.clone();
     let started = dispatcher.begin(inbound, &client);
     Ok(StartedRequest::Pending(Box::pin(async move {
-        let Some(finished) = unless_handed_over(started.outcome()).await else {
+        let Some(finished) = unless_handed_over(&dispatcher.broker().cluster.controller, started.outcome()).await
+        else {
             // The sender tries the next controller.
             let error = ControllerError::NotController { controller: None, epoch: status.epoch };
             let response = EnvelopeResponse::failed(unavailable(&error));
