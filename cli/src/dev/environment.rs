@@ -57,7 +57,7 @@ impl Environment {
         )
     }
 
-    /// The broker settings, except those of `overrides` and their synonyms in other units.
+    /// Takes the broker settings from the variables. Skips a setting if `overrides` sets it, in the same unit or another.
     pub(super) fn take_settings(&mut self, overrides: &[(String, String)]) -> Result<Vec<(String, String)>> {
         let is_set = |name: &str| overrides.iter().any(|(set, _)| set == name);
         let topic_defaults = TopicSettings::descriptions()
