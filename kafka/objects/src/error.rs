@@ -2,6 +2,7 @@
 //! The errors of object stores.
 use std::fmt::Display;
 use std::ops::Range;
+use std::time::Duration;
 
 use thiserror::Error;
 
@@ -84,6 +85,11 @@ impl StoreFailure {
     /// The object is larger than `max_bytes`.
     pub fn too_large(max_bytes: usize) -> Self {
         StoreErrorKind::TooLarge.because(format!("the object is larger than {max_bytes} bytes"))
+    }
+
+    /// The store has not responded in time.
+    pub fn timed_out(timeout: Duration) -> Self {
+        StoreErrorKind::Unavailable.because(format!("the store did not respond within {timeout:?}"))
     }
 
     /// Adds the operation, the URL of the store, and the key or prefix.

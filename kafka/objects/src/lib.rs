@@ -12,13 +12,17 @@
 //! The crate must not depend on the content of objects, on the broker, or on an HTTP client.
 
 mod config;
+mod directory;
 mod error;
 mod key;
+mod memory;
 mod store;
 
 pub use config::{BucketUrl, Cloud, InvalidConfig, StoreConfig, StoreUrl};
+pub use directory::DirectoryStore;
 pub use error::{Operation, StoreError, StoreErrorKind, StoreFailure};
 pub use key::{check_key, check_prefix};
+pub use memory::{MemoryStore, StoreFaults};
 pub use store::{
     MAX_DELETE_KEYS, MAX_PAGE_ITEMS, MAX_READ_BYTES, OPERATION_TIMEOUT, ObjectInfo, ObjectStore, Page, StoreFuture,
     check_deletion, check_range,

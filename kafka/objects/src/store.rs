@@ -41,6 +41,14 @@ pub struct Page<T> {
     pub has_more: bool,
 }
 
+impl<T> Page<T> {
+    /// The first page of these items.
+    pub(crate) fn first(max_items: usize, all: impl IntoIterator<Item = T>) -> Self {
+        let mut all = all.into_iter();
+        Self { items: all.by_ref().take(max_items).collect(), has_more: all.next().is_some() }
+    }
+}
+
 /// A bucket, or the part of a bucket below a prefix. All keys are relative to that prefix; [`check_key`] has their syntax.
 ///
 /// A write that has succeeded is durable, and all later reads and listings see it. Readers never see a part of a write.

@@ -19,6 +19,8 @@ const FILE_API_PATHS: &[(&str, &str)] = &[
         "broker/server/src/collector/process.rs",
         "reads the process's own use of resources from the kernel, which is not the broker's data",
     ),
+    ("kafka/objects/src/directory.rs", "an adapter of the port to object stores, which the simulation replaces"),
+    ("kafka/objects/cloud/src/credentials.rs", "reads a mounted Secret and CAs, which are not the broker's data"),
 ];
 
 /// Words that must not occur in the tree, with the reason. Written in halves so that this file passes.
