@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, header};
-use http_body_util::{BodyExt as _, Limited};
+use http_body_util::{BodyExt, Limited};
 pub use reqwest::Url;
 use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs;
@@ -32,6 +32,7 @@ use tokio::time::{Instant, timeout_at};
 use tower::BoxError;
 use tower::util::MapResultLayer;
 
+use proxy::Proxies;
 pub use proxy::{InvalidProxy, proxy_server};
 
 /// An idle connection is not used after this time. Servers close theirs after 5 s or more, and a request that crosses
@@ -82,7 +83,7 @@ pub fn trusting(authorities: RootCertStore) -> Arc<ClientConfig> {
 #[derive(Clone, Debug)]
 pub struct HttpClient {
     tls: Option<Arc<ClientConfig>>,
-    uses_proxies: bool,
+    proxies: Proxies,
     timeout: Duration,
     connect_timeout: Duration,
     pool: Arc<Pool>,
@@ -105,12 +106,12 @@ impl HttpClient {
     /// A client that never uses a proxy. The scheme `https` needs `tls`. `timeout` is for one request, including the
     /// connection and the whole response.
     pub fn direct(tls: Option<Arc<ClientConfig>>, timeout: Duration) -> Self {
-        Self { tls, uses_proxies: false, timeout, connect_timeout: timeout, pool: Arc::default() }
+        Self { tls, proxies: Proxies::None, timeout, connect_timeout: timeout, pool: Arc::default() }
     }
 
     /// As [`Self::direct`], but uses the proxy that the environment names for a URL ([`proxy_server`]).
     pub fn external(tls: Option<Arc<ClientConfig>>, timeout: Duration) -> Self {
-        Self { uses_proxies: true, ..Self::direct(tls, timeout) }
+        Self { proxies: Proxies::Environment, ..Self::direct(tls, timeout) }
     }
 
     /// Sets a shorter timeout for opening a connection, including DNS, a proxy's tunnel and the TLS handshake.
@@ -122,7 +123,15 @@ impl HttpClient {
     /// Turns this client into one that never uses a proxy.
     #[must_use]
     pub fn without_proxy(self) -> Self {
-        Self { uses_proxies: false, pool: Arc::default(), ..self }
+        Self { proxies: Proxies::None, pool: Arc::default(), ..self }
+    }
+
+    /// Uses this proxy in place of `HTTPS_PROXY` and `HTTP_PROXY`. Local hosts and those in `NO_PROXY` still bypass it.
+    ///
+    /// # Errors
+    /// Fails if `proxy` is not an `http://` URL.
+    pub fn with_proxy(self, proxy: &str) -> Result<Self, InvalidProxy> {
+        Ok(Self { proxies: Proxies::configured(proxy)?, pool: Arc::default(), ..self })
     }
 
     /// Checks that this client can send a request to `uri`. A server that forwards its callers' URLs calls this first, so
@@ -150,9 +159,30 @@ impl HttpClient {
     /// # Errors
     /// Fails if the URL or the variable of its proxy is invalid, the connection fails, or the timeout expires.
     pub async fn start(&self, request: Request<Bytes>, is_repeatable: bool) -> Result<PendingResponse<'_>, HttpError> {
+        self.start_with(&request, reqwest::Body::from, is_repeatable).await
+    }
+
+    /// As [`Self::start`], for a body of several buffers, which are not joined first. The request is never repeated.
+    ///
+    /// # Errors
+    /// Fails if the URL or the variable of its proxy is invalid, the connection fails, or the timeout expires.
+    pub async fn start_streaming<B>(&self, request: &Request<B>) -> Result<PendingResponse<'_>, HttpError>
+    where
+        B: BodyExt<Data = Bytes> + Clone + Send + Sync + 'static,
+        B::Error: Error + Send + Sync,
+    {
+        self.start_with(request, reqwest::Body::wrap, false).await
+    }
+
+    async fn start_with<B: Clone>(
+        &self,
+        request: &Request<B>,
+        into_body: fn(B) -> reqwest::Body,
+        is_repeatable: bool,
+    ) -> Result<PendingResponse<'_>, HttpError> {
         let (uri, deadline) = (request.uri().clone(), Instant::now() + self.timeout);
         let url = self.check(&uri).map_err(|reason| self.error(&uri, reason, false))?;
-        let exchange = Box::pin(self.exchange(&request, &url, is_repeatable));
+        let exchange = Box::pin(self.exchange(request, into_body, &url, is_repeatable));
         match timeout_at(deadline + CONNECT_GRACE, exchange).await {
             Ok(Ok(response)) => Ok(PendingResponse { client: self, uri, deadline, response }),
             Ok(Err((error, was_sent))) => Err(self.error(&uri, describe(&error), was_sent)),
@@ -180,15 +210,16 @@ impl HttpClient {
     }
 
     /// The error says whether the server may have received the request.
-    async fn exchange(
+    async fn exchange<B: Clone>(
         &self,
-        request: &Request<Bytes>,
+        request: &Request<B>,
+        into_body: fn(B) -> reqwest::Body,
         url: &Url,
         is_repeatable: bool,
     ) -> Result<reqwest::Response, (reqwest::Error, bool)> {
         let send = |client: &reqwest::Client| {
             let builder = client.request(request.method().clone(), url.clone());
-            builder.headers(request.headers().clone()).body(request.body().clone()).send()
+            builder.headers(request.headers().clone()).body(into_body(request.body().clone())).send()
         };
         let may_be_reused = self.pool.has_had_response.load(Ordering::Relaxed);
         // If an idle connection closes before any part of the request is written, reqwest itself takes another one.
@@ -223,11 +254,10 @@ impl HttpClient {
         // any limit, the connection would keep its socket and the unsent body after the request has timed out.
         #[cfg(target_os = "linux")]
         let builder = builder.tcp_user_timeout(self.timeout.saturating_add(Duration::from_secs(1)));
-        if self.uses_proxies {
+        match self.proxies.clone() {
+            Proxies::None => builder,
             // `check` has rejected the request if the variable is invalid.
-            builder.proxy(reqwest::Proxy::custom(|url| proxy::from_environment(url).ok().flatten()))
-        } else {
-            builder
+            proxies => builder.proxy(reqwest::Proxy::custom(move |url| proxies.url_for(url).ok().flatten())),
         }
     }
 
@@ -248,9 +278,7 @@ impl HttpClient {
         let url = Url::parse(&(printable(uri).replace('\\', "%5C") + &query)).map_err(|error| error.to_string())?;
         // Escaping can make the URL longer than hyper allows.
         url.as_str().parse::<Uri>().map_err(|error| error.to_string())?;
-        if self.uses_proxies {
-            proxy::from_environment(&url).map_err(|error| error.to_string())?;
-        }
+        self.proxies.url_for(&url).map_err(|error| error.to_string())?;
         Ok(url)
     }
 
@@ -260,7 +288,7 @@ impl HttpClient {
 
     fn error(&self, uri: &Uri, reason: String, was_sent: bool) -> HttpError {
         let url = printable(uri);
-        let proxy = Url::parse(&url).ok().filter(|_| self.uses_proxies).and_then(|url| proxy_server(&url).ok()?);
+        let proxy = Url::parse(&url).ok().and_then(|url| self.proxies.server_for(&url).ok()?);
         let route = proxy.map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default();
         HttpError { target: url + &route, reason, was_sent }
     }

@@ -3,7 +3,9 @@
 //!
 //! reqwest can read these variables itself. But it would send requests for this machine to the proxy, ignore entries
 //! such as `*.example.com`, and not tell us which proxy to name in an error.
+use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use http::Uri;
 use ipnet::IpNet;
@@ -13,9 +15,9 @@ use thiserror::Error;
 /// Domains that a proxy cannot resolve for us: this machine, and the Services of Kubernetes.
 const LOCAL_DOMAINS: [&str; 3] = ["localhost", "svc", "svc.cluster.local"];
 
-/// The variable for a URL's scheme does not name a proxy. The message omits the value, which may contain a password.
+/// A variable or a setting does not name a proxy. The message omits the value, which may contain a password.
 #[derive(Debug, Error)]
-#[error("the variable {0} is not an http:// URL; correct it, and percent-encode its password")]
+#[error("{0} is not an http:// URL; correct it, and percent-encode its password")]
 pub struct InvalidProxy(String);
 
 /// The host and port of the proxy that an external client uses for a URL, or `None` if it connects directly.
@@ -23,13 +25,50 @@ pub struct InvalidProxy(String);
 /// # Errors
 /// Fails if the URL needs a proxy, but the variable is invalid.
 pub fn proxy_server(url: &Url) -> Result<Option<String>, InvalidProxy> {
-    let server = |proxy: Url| format!("{}:{}", proxy.host_str().unwrap_or_default(), proxy.port().unwrap_or(80));
-    Ok(from_environment(url)?.map(server))
+    Proxies::Environment.server_for(url)
 }
 
-/// The URL of the proxy, with its user and password.
-pub(crate) fn from_environment(url: &Url) -> Result<Option<Url>, InvalidProxy> {
-    choose(url, |name| std::env::var(name).ok())
+/// Where a client takes its proxies from.
+#[derive(Clone)]
+pub(crate) enum Proxies {
+    None,
+    Environment,
+    Configured(Arc<Url>),
+}
+
+impl Proxies {
+    pub(crate) fn configured(given: &str) -> Result<Self, InvalidProxy> {
+        let proxy = parse(given).ok_or_else(|| InvalidProxy("the proxy".to_owned()))?;
+        Ok(Self::Configured(Arc::new(proxy)))
+    }
+
+    /// The URL of the proxy, with its user and password.
+    pub(crate) fn url_for(&self, url: &Url) -> Result<Option<Url>, InvalidProxy> {
+        match self {
+            Self::None => Ok(None),
+            Self::Environment => choose(url, |name| std::env::var(name).ok()),
+            Self::Configured(proxy) => choose(url, |name| {
+                if name.eq_ignore_ascii_case("NO_PROXY") { std::env::var(name).ok() } else { Some(proxy.to_string()) }
+            }),
+        }
+    }
+
+    /// The host and port of the proxy.
+    pub(crate) fn server_for(&self, url: &Url) -> Result<Option<String>, InvalidProxy> {
+        let server = |proxy: Url| format!("{}:{}", proxy.host_str().unwrap_or_default(), proxy.port().unwrap_or(80));
+        Ok(self.url_for(url)?.map(server))
+    }
+}
+
+/// Omits the URL, which may contain a password.
+impl fmt::Debug for Proxies {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::None => "None",
+            Self::Environment => "Environment",
+            Self::Configured(_) => "Configured",
+        })
+    }
 }
 
 fn choose(url: &Url, environment: impl Fn(&str) -> Option<String>) -> Result<Option<Url>, InvalidProxy> {
@@ -41,13 +80,17 @@ fn choose(url: &Url, environment: impl Fn(&str) -> Option<String>) -> Result<Opt
     if is_exempt(url, &variable("NO_PROXY").unwrap_or_default()) {
         return Ok(None);
     }
-    let given = if given.contains("://") { given } else { format!("http://{given}") };
+    parse(&given).map(Some).ok_or_else(|| InvalidProxy(format!("the variable {name}")))
+}
+
+fn parse(given: &str) -> Option<Url> {
+    let given = if given.contains("://") { given.to_owned() } else { format!("http://{given}") };
     // With `/`, `?` or `#` in a password, its beginning would count as the server, which errors name.
     let has_whole_account =
         |proxy: &Url| ![Some(proxy.path()), proxy.query(), proxy.fragment()].iter().flatten().any(|p| p.contains('@'));
     // reqwest would silently bypass a proxy whose URL hyper cannot parse.
     let is_usable = |proxy: &Url| proxy.scheme() == "http" && proxy.as_str().parse::<Uri>().is_ok();
-    Url::parse(&given).ok().filter(is_usable).filter(has_whole_account).map(Some).ok_or(InvalidProxy(name))
+    Url::parse(&given).ok().filter(is_usable).filter(has_whole_account)
 }
 
 /// `no_proxy` lists hosts, domains, IP addresses, CIDR ranges or `*`, each with an optional port. Names are not resolved to
