@@ -1,0 +1,297 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The client of a bucket for one set of credentials. Each method makes a single attempt.
+use std::str::FromStr;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::path::Path;
+use object_store::{ClientOptions, CopyOptions, GetOptions, GetRange, PutOptions, PutPayload, RetryConfig};
+use odradek_http::{HttpClient, Url, trusting};
+use odradek_objects::StoreErrorKind::{InvalidConfig, NotFound, Unavailable};
+use odradek_objects::{
+    BucketUrl, Cloud, MAX_PAGE_ITEMS, OPERATION_TIMEOUT, ObjectInfo, Page, StoreConfig, StoreFailure, check_deletion,
+    check_key, check_prefix, check_range,
+};
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use crate::credentials::{AZURE_ACCOUNT, Credentials};
+use crate::failure::{self, Secrets};
+use crate::transport::{Expected, Transport};
+
+/// Includes DNS, a proxy's tunnel and TLS. It allows for one lost DNS query, which the resolver repeats after 5 s.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+trait Backend: object_store::ObjectStore + PaginatedListStore {}
+
+impl<T: object_store::ObjectStore + PaginatedListStore> Backend for T {}
+
+/// The items of a listing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listed {
+    Objects,
+    /// Each has the size 0.
+    Prefixes,
+}
+
+pub(crate) struct Client {
+    backend: Box<dyn Backend>,
+    /// The prefix in the URL of the store.
+    root: String,
+    secrets: Secrets,
+}
+
+impl Client {
+    /// Sends no request, but may block to read the system's CAs or a key file.
+    pub(crate) fn build(
+        config: &StoreConfig,
+        url: &BucketUrl,
+        credentials: &Credentials,
+    ) -> Result<Self, StoreFailure> {
+        config.validate().map_err(|error| InvalidConfig.because(error.to_string()))?;
+        let endpoint = config.endpoint.as_deref().map(Url::parse).transpose();
+        let endpoint = endpoint.map_err(|error| InvalidConfig.because(format!("the endpoint is invalid: {error}")))?;
+        let secrets = Secrets(credentials.secrets());
+        let parts = BackendParts {
+            bucket: &url.bucket,
+            endpoint: endpoint.as_ref().map(|endpoint| endpoint.as_str().trim_end_matches('/')),
+            credentials,
+            transport: Transport::new(http_client(config, credentials)?, secrets.clone()),
+        };
+        let backend = match url.cloud {
+            Cloud::S3 => parts.s3(config.region.as_deref()),
+            Cloud::Google => parts.google(),
+            Cloud::Azure => parts.azure(azure_account(credentials, endpoint.as_ref())?),
+        };
+        let backend = backend.map_err(|error| failure::of_library(&error, InvalidConfig, &secrets))?;
+        Ok(Self { backend, root: url.prefix.clone(), secrets })
+    }
+
+    pub(crate) async fn put(&self, key: &str, payload: PutPayload) -> Result<(), StoreFailure> {
+        let path = self.path(key)?;
+        self.convert(self.backend.put_opts(&path, payload, PutOptions::default()).await).map(drop)
+    }
+
+    pub(crate) async fn get(&self, key: &str, expected: Expected) -> Result<Bytes, StoreFailure> {
+        let (path, mut options) = (self.path(key)?, GetOptions::default());
+        if let Expected::Range(range) = &expected {
+            check_range(range)?;
+            options.range = Some(GetRange::Bounded(range.clone()));
+        }
+        options.extensions.insert(expected);
+        let response = self.convert(self.backend.get_opts(&path, options).await)?;
+        self.convert(response.bytes().await)
+    }
+
+    pub(crate) async fn list(
+        &self,
+        listed: Listed,
+        prefix: &str,
+        start_after: Option<&str>,
+        max_items: usize,
+    ) -> Result<Page<ObjectInfo>, StoreFailure> {
+        check_prefix(prefix)?;
+        let (whole_prefix, max_items) = (format!("{}{prefix}", self.root), max_items.clamp(1, MAX_PAGE_ITEMS));
+        let mut options = PaginatedListOptions {
+            // SeaweedFS ignores the prefix if the start lies before it.
+            offset: start_after.filter(|after| *after > prefix).map(|after| format!("{}{after}", self.root)),
+            delimiter: (listed == Listed::Prefixes).then(|| "/".into()),
+            max_keys: Some(max_items),
+            ..PaginatedListOptions::default()
+        };
+        options.extensions.insert(Expected::Listing);
+        // A store may return empty pages before the end, and Azurite ignores the start. The caller's deadline ends the loop.
+        loop {
+            let requested = (!whole_prefix.is_empty()).then_some(whole_prefix.as_str());
+            let page = self.convert(self.backend.list_paginated(requested, options.clone()).await)?;
+            let entries: Vec<(String, u64)> = match listed {
+                Listed::Objects => {
+                    page.result.objects.iter().map(|item| (item.location.to_string(), item.size)).collect()
+                }
+                Listed::Prefixes => page.result.common_prefixes.iter().map(|path| (format!("{path}/"), 0)).collect(),
+            };
+            let mut items: Vec<ObjectInfo> = entries
+                .into_iter()
+                .filter(|(key, _)| key.starts_with(&whole_prefix) && *key != whole_prefix)
+                .map(|(key, size)| ObjectInfo { key: key[self.root.len()..].to_owned(), size })
+                .filter(|item| Some(item.key.as_str()) > start_after)
+                .collect();
+            options.page_token = page.page_token.filter(|token| !token.is_empty());
+            options.offset = None;
+            if !items.is_empty() || options.page_token.is_none() {
+                let has_more = options.page_token.is_some() || items.len() > max_items;
+                items.sort_unstable_by(|left, right| left.key.cmp(&right.key));
+                items.truncate(max_items);
+                return Ok(Page { items, has_more });
+            }
+        }
+    }
+
+    pub(crate) async fn delete(&self, keys: &[String]) -> Result<(), StoreFailure> {
+        check_deletion(keys)?;
+        let mut results = self.backend.delete_stream(self.paths(keys)?);
+        while let Some(result) = results.next().await {
+            // Azure reports a missing object within its response to the batch, and Google in a response of its own.
+            if !matches!(result, Err(object_store::Error::NotFound { .. }))
+                && let Err(failure) = self.convert(result)
+                && failure.kind != NotFound
+            {
+                return Err(failure);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn copy(&self, from: &str, to: &str) -> Result<(), StoreFailure> {
+        let (source, target) = (self.path(from)?, self.path(to)?);
+        let result = self.convert(self.backend.copy_opts(&source, &target, CopyOptions::default()).await);
+        // Stores differ in how they report a missing source: SeaweedFS calls it an invalid argument.
+        if result.as_ref().is_err_and(|failure| failure.kind == InvalidConfig)
+            && self.get(from, Expected::Range(0..1)).await.is_err_and(|failure| failure.kind == NotFound)
+        {
+            return Err(StoreFailure::not_found());
+        }
+        result
+    }
+
+    fn path(&self, key: &str) -> Result<Path, StoreFailure> {
+        check_key(key)?;
+        Path::parse(format!("{}{key}", self.root)).map_err(|error| InvalidConfig.because(error.to_string()))
+    }
+
+    fn paths(&self, keys: &[String]) -> Result<BoxStream<'static, object_store::Result<Path>>, StoreFailure> {
+        let paths = keys.iter().map(|key| self.path(key)).collect::<Result<Vec<Path>, StoreFailure>>()?;
+        Ok(futures::stream::iter(paths).map(Ok).boxed())
+    }
+
+    fn convert<T>(&self, result: object_store::Result<T>) -> Result<T, StoreFailure> {
+        result.map_err(|error| failure::of_library(&error, Unavailable, &self.secrets))
+    }
+}
+
+/// What the builders of all three clouds need. Each resets the client options that the environment may have set, because
+/// the transport recognises metadata servers by them.
+struct BackendParts<'a> {
+    bucket: &'a str,
+    endpoint: Option<&'a str>,
+    credentials: &'a Credentials,
+    transport: Transport,
+}
+
+impl BackendParts<'_> {
+    /// The variables that the library knows for one cloud.
+    fn settings<Key: FromStr>(&self) -> Vec<(Key, String)> {
+        let variables = self.credentials.variables.iter();
+        variables.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value.clone()))).collect()
+    }
+
+    fn s3(self, region: Option<&str>) -> object_store::Result<Box<dyn Backend>> {
+        // A CRC lets the store reject a damaged upload, without the processor time of a SHA-256 of each byte.
+        let mut builder =
+            AmazonS3Builder::new().with_unsigned_payload(true).with_checksum_algorithm(Checksum::CRC64NVME);
+        for (key, value) in self.settings() {
+            builder = builder.with_config(key, value);
+        }
+        if let Some(endpoint) = self.endpoint {
+            builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
+        }
+        if let Some(region) = region {
+            builder = builder.with_region(region);
+        }
+        let builder = builder.with_bucket_name(self.bucket).with_client_options(ClientOptions::new());
+        Ok(Box::new(builder.with_retry(no_retries()).with_http_connector(self.transport).build()?))
+    }
+
+    fn google(self) -> object_store::Result<Box<dyn Backend>> {
+        let mut builder = GoogleCloudStorageBuilder::new();
+        for (key, value) in self.settings() {
+            builder = builder.with_config(key, value);
+        }
+        if let Some(endpoint) = self.endpoint {
+            builder = builder.with_base_url(endpoint);
+        }
+        let builder = builder.with_bucket_name(self.bucket).with_client_options(ClientOptions::new());
+        Ok(Box::new(builder.with_retry(no_retries()).with_http_connector(self.transport).build()?))
+    }
+
+    fn azure(self, account: &str) -> object_store::Result<Box<dyn Backend>> {
+        let mut builder = MicrosoftAzureBuilder::new().with_account(account);
+        for (key, value) in self.settings() {
+            builder = builder.with_config(key, value);
+        }
+        if let Some(endpoint) = self.endpoint {
+            builder = builder.with_endpoint(endpoint.to_owned());
+        }
+        let builder = builder.with_container_name(self.bucket).with_client_options(ClientOptions::new());
+        Ok(Box::new(builder.with_retry(no_retries()).with_http_connector(self.transport).build()?))
+    }
+}
+
+/// The store retries whole operations instead. The library would log each of its retries.
+fn no_retries() -> RetryConfig {
+    RetryConfig { max_retries: 0, ..RetryConfig::default() }
+}
+
+/// Azure's endpoints name the account in their host, and emulators in their path.
+fn azure_account<'a>(credentials: &'a Credentials, endpoint: Option<&'a Url>) -> Result<&'a str, StoreFailure> {
+    let in_endpoint = endpoint.and_then(|endpoint| match endpoint.path().trim_matches('/') {
+        "" => endpoint.domain()?.split('.').next(),
+        path => Some(path),
+    });
+    let account = credentials.variables.get(AZURE_ACCOUNT).map(String::as_str).or(in_endpoint);
+    account.filter(|account| account.bytes().all(|byte| byte.is_ascii_alphanumeric())).ok_or_else(|| {
+        InvalidConfig.because(format!(
+            "the storage account is missing or invalid; provide {AZURE_ACCOUNT}, or set the endpoint to \
+             https://ACCOUNT.blob.core.windows.net"
+        ))
+    })
+}
+
+fn http_client(config: &StoreConfig, credentials: &Credentials) -> Result<HttpClient, StoreFailure> {
+    static SYSTEM_AUTHORITIES: LazyLock<RootCertStore> = LazyLock::new(|| {
+        let mut authorities = RootCertStore::empty();
+        authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        authorities
+    });
+    let mut authorities = RootCertStore::clone(&SYSTEM_AUTHORITIES);
+    if let (Some(pem), Some(path)) = (&credentials.authorities, &config.ca_file) {
+        let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok);
+        if authorities.add_parsable_certificates(certificates).0 == 0 {
+            return Err(InvalidConfig.because(format!("the CA file {} contains no PEM certificate", path.display())));
+        }
+    }
+    let http =
+        HttpClient::external(Some(trusting(authorities)), OPERATION_TIMEOUT).with_connect_timeout(CONNECT_TIMEOUT);
+    match &config.proxy {
+        Some(proxy) => http.with_proxy(proxy).map_err(|error| InvalidConfig.because(error.to_string())),
+        None => Ok(http),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_metadata_server_is_not_reached_through_the_proxy() {
+        let url = BucketUrl { cloud: Cloud::S3, bucket: "records".into(), prefix: String::new() };
+        let config = StoreConfig {
+            proxy: Some("http://127.0.0.1:1".into()),
+            ..StoreConfig::new("s3://records".parse().unwrap())
+        };
+        // TCP cannot connect to a multicast address, so the request fails at once.
+        let variables = [("AWS_METADATA_ENDPOINT".to_owned(), "http://224.0.0.1".to_owned())].into();
+        let client = Client::build(&config, &url, &Credentials { variables, authorities: None }).unwrap();
+        let reason = client.put("a", PutPayload::default()).await.unwrap_err().reason;
+        assert!(reason.contains("workload identity") && reason.contains("224.0.0.1"), "{reason}");
+        assert!(!reason.contains("through the proxy"), "{reason}");
+    }
+}
