@@ -24,7 +24,9 @@ const PREFIXES: [&str; 10] = [
 /// Versions of Odradek other than `version` in charts, manifests, documentation and scripts.
 pub fn other_versions(files: &[SourceFile], version: &str) -> Vec<String> {
     let mut complaints = Vec::new();
-    for file in files.iter().filter(|file| CHECKED_PATHS.iter().any(|path| file.path.starts_with(path))) {
+    let checked = files.iter().filter(|file| CHECKED_PATHS.iter().any(|path| file.path.starts_with(path)));
+    // The lock file of npm contains only the versions of other projects.
+    for file in checked.filter(|file| !file.path.ends_with("/package-lock.json")) {
         for (number, line) in file.text.lines().enumerate() {
             let line = format!(" {}", line.replace(['"', '\''], "").replace(['{', '`'], " "));
             let after_prefixes = PREFIXES.iter().flat_map(|prefix| line.split(prefix).skip(1));
