@@ -1,12 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the checkout, and finds or builds its binaries.
+//! Finds the checkout, and finds or builds its binaries and the tools of tests.
 
+use crate::process::wait_with_deadline;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::io::{Read as _, Seek as _};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::LazyLock;
+use std::time::Duration;
+
+/// The longest build takes 7 minutes on 2 cores, and may have to wait for that of another process.
+const BUILD_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// The root of the repository. It is found at run time, since checkouts may share a build folder.
 ///
@@ -20,6 +26,30 @@ pub fn checkout() -> &'static Path {
         root.unwrap_or_else(|| panic!("{} is not in a checkout of Odradek", start.display())).to_owned()
     });
     &ROOT
+}
+
+/// The path that `tools/setup/tool` prints, after it has downloaded or built a missing tool.
+pub fn tool(name: &str) -> Result<PathBuf> {
+    static KNOWN: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
+    // Locked during the build, so that other threads wait for it.
+    let mut known = KNOWN.lock();
+    if let Some(path) = known.get(name) {
+        return Ok(path.clone());
+    }
+    let mut printed_to = tempfile::tempfile()?;
+    let mut command = Command::new(checkout().join("tools/setup/tool"));
+    // Standard error shows the progress.
+    command.arg(name).stdin(Stdio::null()).stdout(printed_to.try_clone()?).stderr(Stdio::inherit());
+    let mut child = command.spawn().context("running tools/setup/tool")?;
+    let status = wait_with_deadline(&mut child, BUILD_TIMEOUT, "tools/setup/tool")?;
+    ensure!(status.success(), "tools/setup/tool {name}: {status}");
+    let mut path = String::new();
+    printed_to.rewind()?;
+    printed_to.read_to_string(&mut path).context("reading the output of tools/setup/tool")?;
+    let path = PathBuf::from(path.trim_end());
+    ensure!(path.is_absolute(), "tools/setup/tool {name} printed {}, which is not a path", path.display());
+    known.insert(name.to_owned(), path.clone());
+    Ok(path)
 }
 
 /// The `odradek` binary: `ODRADEK_BIN`, or built by cargo.

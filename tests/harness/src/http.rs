@@ -73,6 +73,17 @@ pub fn request(server: SocketAddr, timeout: Duration, method: &str, path: &str, 
 
 /// Sends a request such as `GET /` to `host:port`, and returns the connection without reading the response.
 pub fn send(server: &str, timeout: Duration, request: &str, headers: &[&str], body: &str) -> Result<TcpStream> {
+    send_bytes(server, timeout, request, headers, body.as_bytes())
+}
+
+/// As [`send`], for any body.
+pub(crate) fn send_bytes(
+    server: &str,
+    timeout: Duration,
+    request: &str,
+    headers: &[&str],
+    body: &[u8],
+) -> Result<TcpStream> {
     let mut connected = Err(std::io::ErrorKind::AddrNotAvailable.into());
     for address in server.to_socket_addrs()? {
         connected = connected.or_else(|_| TcpStream::connect_timeout(&address, timeout));
@@ -82,9 +93,9 @@ pub fn send(server: &str, timeout: Duration, request: &str, headers: &[&str], bo
     stream.set_write_timeout(Some(timeout))?;
     let headers: String = headers.iter().flat_map(|header| [header, "\r\n"]).collect();
     // Servers close the connection after a response to HTTP/1.0, and do not send it in chunks.
-    let text = format!("{request} HTTP/1.0\r\nHost: {server}\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len());
+    let head = format!("{request} HTTP/1.0\r\nHost: {server}\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
     // In one write: a server may refuse a request by its head and close, and a late body then causes a reset.
-    stream.write_all(text.as_bytes())?;
+    stream.write_all(&[head.as_bytes(), body].concat())?;
     Ok(stream)
 }
 

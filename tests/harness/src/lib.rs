@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the tests of all crates share: processes, ports, waits, HTTP, certificates, tokens, brokers of Odradek and of
-//! Apache Kafka, and Kafka's tools.
+//! Apache Kafka, Kafka's tools, and object stores.
 //!
 //! * `ODRADEK_CHECK_AGAINST=kafka` tests Apache Kafka instead of Odradek;
 //! * `ODRADEK_CHECK_LOG_LEVEL=info` sets the brokers' log level (default `warn`, in `e2e` `info`);
@@ -37,13 +37,15 @@ mod registry;
 mod requests;
 mod rest_proxy;
 mod service;
+mod store_proxy;
+mod store_server;
 mod test_folder;
 pub mod tokens;
 pub mod tools;
 mod wait;
 
 pub use apache_kafka::KafkaJvm;
-pub use binary::{checkout, program};
+pub use binary::{checkout, program, tool};
 pub use broker::{Broker, Flavor, StartOptions, TLS_AND_SCRAM};
 pub use broker_builder::BrokerBuilder;
 pub use broker_processes::{BrokerHost, BrokerProcesses, ClusterOptions};
@@ -60,5 +62,7 @@ pub use registry::{RegistryApi, RegistryProcess};
 pub use requests::{Election, elect_leaders, init_producers, start_fetch};
 pub use rest_proxy::{ProxyApi, ProxyProcess};
 pub use service::{ServiceApi, ServiceProcess};
+pub use store_proxy::{StoreProxy, StoreProxyFaults, StoreRequests};
+pub use store_server::{StoreProgram, StoreServer, mount_secret};
 pub use test_folder::TestFolder;
 pub use wait::{TIMEOUT, eventually, eventually_async, wait_until, wait_until_async};
