@@ -198,6 +198,11 @@ check-upgrade: setup-clients ## Upgrades three brokers of an earlier version und
 check-volumes: setup-base ## Damages or restores each kind of file of one broker and of three, and reads everything back; flips bits under load; ARGS=name.
 	tools/checks/run volumes $(ARGS)
 
+.PHONY: check-stores
+check-stores: setup-base ## The contract of object stores with MinIO, SeaweedFS and Azurite; ARGS=name.
+	@tools/setup/install stores
+	$(BUILD) cargo_test --test stores -- --include-ignored $(ARGS)
+
 .PHONY: check-isolation
 check-isolation: setup-base ## Attacks a broker with every request, with and without an account, while other clients are measured; ARGS=--help for more.
 	$(DIST_BUILD) odradek-isolation
@@ -323,7 +328,7 @@ help: ## Lists these targets.
 setup-base:
 	@tools/setup/install base
 setup-test-all:
-	@tools/setup/install base clients registry rest-proxy egress-proxy control-plane monitoring browser
+	@tools/setup/install base clients registry rest-proxy egress-proxy minio control-plane monitoring browser
 setup-clients:
 	@tools/setup/install base clients
 setup-ecosystem:

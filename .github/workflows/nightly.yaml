@@ -40,6 +40,7 @@ jobs:
           - check-monitoring
           - check-outages
           - check-queues
+          - check-stores
           - check-speed
           - check-tools
           - check-upgrade

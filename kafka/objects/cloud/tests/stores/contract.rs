@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The behaviour that every adapter must have.
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use odradek_objects::StoreErrorKind::{InvalidConfig, InvalidRequest, NotFound, TooLarge, TooShort};
+use odradek_objects::{
+    DirectoryStore, MAX_DELETE_KEYS, MAX_PAGE_ITEMS, MemoryStore, ObjectStore, StoreError, StoreErrorKind, StoreFaults,
+};
+
+/// Checks an empty store, and leaves it empty.
+pub(crate) async fn check(store: &dyn ObjectStore) {
+    assert!(keys(store, "", None, MAX_PAGE_ITEMS).await.is_empty());
+    reads_return_exactly_what_was_written(store).await;
+    listings_are_sorted_and_complete(store).await;
+    copies_are_independent_and_deletions_repeatable(store).await;
+    invalid_requests_are_rejected(store).await;
+    store.delete(&keys(store, "", None, MAX_PAGE_ITEMS).await).await.unwrap();
+    assert!(keys(store, "", None, MAX_PAGE_ITEMS).await.is_empty());
+}
+
+/// Checks that reads, listings and deletions all fail with this kind of error.
+pub(crate) async fn check_failure(store: &dyn ObjectStore, expected: StoreErrorKind) -> Vec<StoreError> {
+    let mut errors = vec![store.get("a/b", 10).await.unwrap_err(), store.get_range("a/b", 0..1).await.unwrap_err()];
+    errors.extend([store.list("a/", None, 1).await.unwrap_err(), store.list_prefixes("", None, 1).await.unwrap_err()]);
+    errors.push(store.delete(&["a/b".to_owned()]).await.unwrap_err());
+    assert!(errors.iter().all(|error| error.kind == expected), "not all {expected:?}: {errors:#?}");
+    errors
+}
+
+#[track_caller]
+pub(crate) fn assert_fails<T: Debug>(result: Result<T, StoreError>, kind: StoreErrorKind, part: &str) {
+    let error = result.unwrap_err();
+    assert!(error.kind == kind && error.to_string().contains(part), "not {kind:?} with {part:?}: {error:?}");
+}
+
+pub(crate) fn chunks(text: &str) -> Vec<Bytes> {
+    vec![Bytes::copy_from_slice(text.as_bytes())]
+}
+
+async fn keys(store: &dyn ObjectStore, prefix: &str, start_after: Option<&str>, page_size: usize) -> Vec<String> {
+    let mut keys = Vec::new();
+    loop {
+        let page = store.list(prefix, keys.last().map(String::as_str).or(start_after), page_size).await.unwrap();
+        assert!((usize::from(page.has_more)..=page_size).contains(&page.items.len()), "{page:?}");
+        keys.extend(page.items.into_iter().map(|object| object.key));
+        if !page.has_more {
+            return keys;
+        }
+    }
+}
+
+async fn prefixes(store: &dyn ObjectStore, prefix: &str, page_size: usize) -> Vec<String> {
+    let mut prefixes = Vec::new();
+    loop {
+        let page = store.list_prefixes(prefix, prefixes.last().map(String::as_str), page_size).await.unwrap();
+        assert!((usize::from(page.has_more)..=page_size).contains(&page.items.len()), "{page:?}");
+        prefixes.extend(page.items);
+        if !page.has_more {
+            return prefixes;
+        }
+    }
+}
+
+async fn reads_return_exactly_what_was_written(store: &dyn ObjectStore) {
+    const SIZE: u64 = 1_000_000;
+    let content: Bytes = (0..SIZE).map(|position| (position % 251) as u8).collect();
+    store.put("read/a", vec![content.slice(..7), Bytes::new(), content.slice(7..)]).await.unwrap();
+    assert_eq!(store.get("read/a", content.len()).await.unwrap(), content);
+    assert_fails(store.get("read/a", content.len() - 1).await, TooLarge, "read/a");
+    assert_eq!(store.list("read/", None, 1).await.unwrap().items[0].size, SIZE);
+    for range in [0..1, 5..300_000, SIZE - 1..SIZE, 0..SIZE] {
+        let expected = content.slice(range.start as usize..range.end as usize);
+        assert_eq!(store.get_range("read/a", range).await.unwrap(), expected);
+    }
+    for start in [SIZE - 1, SIZE, SIZE * 2] {
+        assert_fails(store.get_range("read/a", start..start + 2).await, TooShort, "read/a");
+    }
+    store.put("read/a", Vec::new()).await.unwrap();
+    assert_eq!(store.get("read/a", 0).await.unwrap(), "");
+    assert_fails(store.get_range("read/a", 0..1).await, TooShort, "read/a");
+    for missing in ["read/b", "other/a"] {
+        assert_fails(store.get(missing, 1).await, NotFound, missing);
+        assert_fails(store.get_range(missing, 0..1).await, NotFound, missing);
+    }
+}
+
+async fn listings_are_sorted_and_complete(store: &dyn ObjectStore) {
+    let all = ["list/1/a", "list/1/b/c", "list/10/a", "list/2", "list/3/a", "list/A_=.-/a"];
+    for key in all.into_iter().rev().chain(["listed/a"]) {
+        store.put(key, chunks(key)).await.unwrap();
+    }
+    for page_size in [1, 2, MAX_PAGE_ITEMS] {
+        assert_eq!(keys(store, "list/", None, page_size).await, all);
+        assert_eq!(keys(store, "list/1/", None, page_size).await, all[..2]);
+        for (after, skipped) in [("a", 0), ("list/1/a", 1), ("list/11", 3), ("z", 6)] {
+            assert_eq!(keys(store, "list/", Some(after), page_size).await, all[skipped..], "after {after}");
+        }
+        assert_eq!(prefixes(store, "list/", page_size).await, ["list/1/", "list/10/", "list/3/", "list/A_=.-/"]);
+        assert_eq!(prefixes(store, "", page_size).await, ["list/", "listed/", "read/"]);
+    }
+    assert!(keys(store, "missing/", None, 1).await.is_empty());
+    assert!(prefixes(store, "missing/", 1).await.is_empty());
+}
+
+async fn copies_are_independent_and_deletions_repeatable(store: &dyn ObjectStore) {
+    store.put("copy/a", chunks("new")).await.unwrap();
+    store.put("copy/b", chunks("old")).await.unwrap();
+    for target in ["copy/b", "copy/c/d"] {
+        store.copy("copy/a", target).await.unwrap();
+    }
+    for _ in 0..2 {
+        store.delete(&["copy/missing".to_owned(), "copy/a".to_owned()]).await.unwrap();
+    }
+    store.delete(&[]).await.unwrap();
+    assert_fails(store.copy("copy/a", "copy/b").await, NotFound, "copy/a");
+    assert_eq!(keys(store, "copy/", None, 10).await, ["copy/b", "copy/c/d"]);
+    for target in ["copy/b", "copy/c/d"] {
+        assert_eq!(store.get(target, 3).await.unwrap(), "new");
+    }
+}
+
+async fn invalid_requests_are_rejected(store: &dyn ObjectStore) {
+    for key in
+        ["", "/a", "a/", "a//b", "../a", "a/../b", ".uploads/a", "a?b", "a%2Fb", "a\nb", "a".repeat(256).as_str()]
+    {
+        assert_fails(store.put(key, chunks("a")).await, InvalidRequest, "key");
+        assert_fails(store.get(key, 1).await, InvalidRequest, "key");
+        assert_fails(store.copy("read/a", key).await, InvalidRequest, "key");
+        assert_fails(store.delete(&[key.to_owned()]).await, InvalidRequest, "key");
+        assert_fails(store.list(&format!("{key}/"), None, 1).await, InvalidRequest, "key");
+    }
+    assert_fails(store.list_prefixes("list", None, 1).await, InvalidRequest, "prefix");
+    for (start, end) in [(1, 1), (2, 1), (0, u64::MAX)] {
+        assert_fails(store.get_range("read/a", start..end).await, InvalidRequest, "range");
+    }
+    assert_fails(store.delete(&vec!["a".to_owned(); MAX_DELETE_KEYS + 1]).await, InvalidRequest, "at most");
+}
+
+#[tokio::test]
+async fn the_memory_store_keeps_the_contract() {
+    let store = MemoryStore::new(1);
+    check(&store).await;
+    store.set_faults(StoreFaults { has_short_pages: true, ..StoreFaults::default() });
+    check(&store).await;
+}
+
+#[tokio::test]
+async fn a_directory_keeps_the_contract() {
+    let parent = tempfile::tempdir().unwrap();
+    let root = parent.path().join("objects");
+    let store = DirectoryStore::new(&root);
+    assert_fails(store.put("a", chunks("a")).await, InvalidConfig, "does not exist");
+    check_failure(&store, InvalidConfig).await;
+    std::fs::create_dir(root).unwrap();
+    check(&store).await;
+}
