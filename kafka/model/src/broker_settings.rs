@@ -7,6 +7,7 @@ mod general;
 mod groups;
 mod setting;
 mod share_groups;
+mod tiering;
 mod unused;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ pub use self::general::CORDONED_LOG_DIRS;
 pub use self::groups::{GROUP_SETTINGS, check_group_settings};
 pub use self::setting::{BrokerSetting, DynamicScope, GroupSetting};
 pub use self::share_groups::{DEAD_LETTER_TOPIC, ShareGroupConfig};
+pub use self::tiering::{ADOPT_STALL_ID, TIERED_STORAGE_ENABLE};
 pub use self::unused::{Treatment, UnusedSetting};
 use crate::{SettingKind, SettingSupport, TopicSettings};
 
@@ -63,6 +65,7 @@ pub fn check_broker_settings(settings: &BTreeMap<String, String>) -> Result<(), 
 pub static BROKER_SETTINGS: LazyLock<Vec<BrokerSetting>> = LazyLock::new(|| {
     let mut settings: Vec<_> = general::SETTINGS.iter().copied().chain(groups::broker_settings()).collect();
     settings.extend_from_slice(client_metrics::SETTINGS);
+    settings.extend_from_slice(tiering::SETTINGS);
     settings.sort_unstable_by_key(|setting| setting.name);
     settings
 });
@@ -138,7 +141,7 @@ mod tests {
 
     #[test]
     fn only_settings_that_are_not_used_as_written_have_a_notice() {
-        for name in ["broker.session.timeout.ms", "num.io.threads", "log.local.retention.ms"] {
+        for name in ["broker.session.timeout.ms", "num.io.threads", "log.preallocate", "rsm.config.dir"] {
             assert!(matches!(SettingNotice::of(name, "1"), Some(SettingNotice::NoEffect(_))), "{name}");
         }
         for name in ["num.replica.fetchers", "log.retention.ms", "log.segment.delete.delay.ms", "no.such"] {

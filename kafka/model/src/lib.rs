@@ -19,15 +19,16 @@ mod quorum;
 mod setting_kind;
 mod shares;
 mod throttled_replicas;
+mod tiered;
 mod time;
 mod topic_name;
 mod topic_settings;
 
 pub use account::Account;
 pub use broker_settings::{
-    BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting,
-    SettingNotice, ShareGroupConfig, Treatment, UnusedSetting, check_broker_settings, check_group_settings,
-    dynamic_broker_setting,
+    ADOPT_STALL_ID, BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS,
+    GroupSetting, SettingNotice, ShareGroupConfig, TIERED_STORAGE_ENABLE, Treatment, UnusedSetting,
+    check_broker_settings, check_group_settings, dynamic_broker_setting,
 };
 pub use coordinator_kind::{
     CoordinatorKind, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
@@ -46,11 +47,14 @@ pub use quorum::{BrokerIncarnation, LogPosition, ProbeOutcome, Promise, QuorumId
 pub use setting_kind::{SettingKind, SettingSupport};
 pub use shares::{ShareExceeded, ShareHolder, Shares};
 pub use throttled_replicas::ThrottledReplicas;
+pub use tiered::{
+    LocalStart, LogStart, ObjectEntry, ObjectName, SnapshotName, TieredObjects, TieredPhase, TieredState,
+};
 pub use time::MonotonicTime;
 pub use topic_name::{MAX_TOPIC_NAME_LENGTH, METADATA_TOPIC, TopicName, TopicNameError};
 pub use topic_settings::{
-    BrokerSynonym, CleanupPolicy, SettingDescription, SettingError, StoredCompression, TimestampType, TopicDefaults,
-    TopicOverrides, TopicSettings,
+    BrokerSynonym, CleanupPolicy, SettingDescription, SettingError, StoredCompression, TieringSettings, TimestampType,
+    TopicDefaults, TopicOverrides, TopicSettings,
 };
 
 /// Offset of a record in a partition, starting at 0.

@@ -9,9 +9,11 @@ use thiserror::Error;
 use crate::ThrottledReplicas;
 
 mod descriptions;
+mod tiering;
 
 use descriptions::DESCRIPTIONS;
 pub use descriptions::{BrokerSynonym, SettingDescription};
+pub use tiering::TieringSettings;
 
 /// Settings of one topic, by Kafka's name.
 pub type TopicOverrides = BTreeMap<String, String>;
@@ -110,6 +112,8 @@ pub struct TopicSettings {
     pub validates_key_schema: bool,
     /// `confluent.value.schema.validation`: whether values need the id of a registered schema.
     pub validates_value_schema: bool,
+    /// `remote.*` and `local.retention.*`: tiered storage.
+    pub tiering: TieringSettings,
 }
 
 /// Defaults of topic settings that the configuration of the brokers determines (`log.*` and others).
@@ -220,6 +224,7 @@ impl Default for TopicSettings {
             accepts_dead_letters: false,
             validates_key_schema: false,
             validates_value_schema: false,
+            tiering: TieringSettings::default(),
         }
     }
 }
@@ -256,12 +261,28 @@ impl TopicSettings {
     }
 
     /// The settings of a topic. Overrides of the topic have precedence over the brokers' defaults, and those over
-    /// Kafka's.
+    /// Kafka's. A tiered topic is never compacted, even if the default policy has changed to `compact`.
     ///
     /// # Errors
     /// Fails at the first setting that is unknown, or whose value is invalid or unsupported. Checks the defaults before
     /// the overrides, each ordered by name.
     pub fn resolve(overrides: &TopicOverrides, defaults: &TopicDefaults) -> Result<Self, SettingError> {
+        let mut settings = Self::as_written(overrides, defaults)?;
+        settings.cleanup.compact &= !settings.tiering.is_enabled;
+        Ok(settings)
+    }
+
+    /// The settings of a topic that is being created or changed.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Self::resolve`] and [`Self::check_consistency`].
+    pub fn validate(overrides: &TopicOverrides, defaults: &TopicDefaults) -> Result<Self, SettingError> {
+        let settings = Self::as_written(overrides, defaults)?;
+        settings.check_consistency()?;
+        Ok(settings)
+    }
+
+    fn as_written(overrides: &TopicOverrides, defaults: &TopicDefaults) -> Result<Self, SettingError> {
         let mut settings = Self::default();
         for (name, value) in defaults.overrides.iter().chain(overrides) {
             settings.set(name, value)?;
@@ -287,14 +308,15 @@ impl TopicSettings {
     /// brokers does not make a topic's stored settings invalid.
     ///
     /// # Errors
-    /// Returns [`SettingError::Conflict`] if `min.compaction.lag.ms` is above `max.compaction.lag.ms`.
+    /// Returns [`SettingError::Conflict`] if `min.compaction.lag.ms` is above `max.compaction.lag.ms`, or if the
+    /// cleanup policy, the local retention or the copy lag does not suit a tiered topic.
     pub fn check_consistency(&self) -> Result<(), SettingError> {
         let (min, max) = (self.min_compaction_lag_ms, self.max_compaction_lag_ms);
         if min > max {
             let reason = format!("min.compaction.lag.ms ({min}) must not be above max.compaction.lag.ms ({max})");
             return Err(SettingError::Conflict(reason));
         }
-        Ok(())
+        self.check_tiering()
     }
 
     /// Sets one setting. The level of a codec has an effect only while `compression.type` names this codec.
@@ -341,6 +363,8 @@ impl TopicSettings {
             "index.interval.bytes" => self.index_interval_bytes = size(),
             "internal.segment.bytes" if size() > 0 => self.segment_bytes = size(),
             "leader.replication.throttled.replicas" => self.leader_throttled = replicas(&value),
+            "local.retention.bytes" => self.tiering.local_retention_bytes = long(),
+            "local.retention.ms" => self.tiering.local_retention_ms = long(),
             "max.compaction.lag.ms" => self.max_compaction_lag_ms = long(),
             "max.decompressed.message.bytes" => self.max_decompressed_message_bytes = size(),
             "max.message.bytes" => self.max_message_bytes = size(),
@@ -356,6 +380,11 @@ impl TopicSettings {
             }
             "min.compaction.lag.ms" => self.min_compaction_lag_ms = long(),
             "min.insync.replicas" => self.min_insync_replicas = long() as i32,
+            "remote.copy.lag.bytes" => self.tiering.copy_lag_bytes = long(),
+            "remote.copy.lag.ms" => self.tiering.copy_lag_ms = long(),
+            "remote.log.copy.disable" => self.tiering.is_copy_disabled = is_true(),
+            "remote.log.delete.on.disable" => self.tiering.deletes_on_disable = is_true(),
+            "remote.storage.enable" => self.tiering.is_enabled = is_true(),
             "retention.bytes" => self.retention_bytes = u64::try_from(long()).ok(),
             "retention.ms" => self.retention_ms = Some(long()).filter(|ms| *ms >= 0),
             "segment.bytes" => self.segment_bytes = size(),
@@ -425,7 +454,7 @@ mod tests {
             ("message.timestamp.type", "createtime"),
             ("min.insync.replicas", "0"),
             ("retention.ms", "-2"),
-            ("remote.storage.enable", "true"),
+            ("confluent.key.subject.name.strategy", "RecordNameStrategy"),
             ("segment.bytes", "1048575"),
             ("segment.ms", "0"),
             ("unclean.leader.election.enable", "yes"),

@@ -2,9 +2,10 @@
 //! The broker settings for the metrics that clients push (KIP-714). Kafka has only `telemetry.max.bytes`, and leaves the
 //! rest to a plugin.
 
-use super::setting::{BrokerSetting, DynamicScope, obeyed};
+use super::setting::{BrokerSetting, for_all_brokers, obeyed};
 use crate::SettingKind;
 
+/// A client pushes to any broker, so the dynamic settings change for all brokers together.
 pub(super) const SETTINGS: &[BrokerSetting] = &[
     for_all_brokers(obeyed(
         "client.metrics.enable",
@@ -33,8 +34,3 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "Maximum size of the metrics that a client pushes at once, both before and after decompression.",
     ),
 ];
-
-/// A client pushes to any broker, so the setting changes for all of them together, without a restart.
-const fn for_all_brokers(setting: BrokerSetting) -> BrokerSetting {
-    BrokerSetting { dynamic: Some(DynamicScope::AllBrokers), ..setting }
-}

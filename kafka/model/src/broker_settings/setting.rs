@@ -89,6 +89,11 @@ pub(super) const fn default_only(
     }
 }
 
+/// The same setting, but it can be changed without a restart, and only for all brokers together.
+pub(super) const fn for_all_brokers(setting: BrokerSetting) -> BrokerSetting {
+    BrokerSetting { dynamic: Some(DynamicScope::AllBrokers), ..setting }
+}
+
 impl BrokerSetting {
     /// The value in a broker's configuration, or the default.
     pub fn value_in<'a>(&self, broker: &'a BTreeMap<String, String>) -> &'a str {

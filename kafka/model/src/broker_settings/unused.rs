@@ -13,7 +13,7 @@ const LISTENER_SETTINGS: &str = "listener.name.*";
 /// A broker setting of Kafka that brokers never read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UnusedSetting {
-    /// Kafka's name.
+    /// Kafka's name. A name that ends in `*` stands for all settings with that prefix.
     pub name: &'static str,
     pub treatment: Treatment,
     /// Why the setting has no effect, or why it is rejected.
@@ -43,8 +43,10 @@ impl UnusedSetting {
     }
 
     pub fn find(name: &str) -> Option<Self> {
-        let name = if name.starts_with("listener.name.") { LISTENER_SETTINGS } else { name };
-        Self::all().find(|setting| setting.name == name)
+        Self::all().find(|setting| match setting.name.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => setting.name == name,
+        })
     }
 
     /// The type and the valid values; `None` if the setting is rejected.
@@ -206,11 +208,6 @@ const REJECTED_SETTINGS: &[Section] = &[
         is_for_node: false,
         settings: &[("delegation.token.secret.key", REJECTED)],
     },
-    Section {
-        reason: "tiered storage is not supported, so the volumes have to hold all records",
-        is_for_node: false,
-        settings: &[("remote.log.storage.system.enable", RejectedExcept(&["false"]))],
-    },
 ];
 
 const IGNORED_SETTINGS: &[Section] = &[
@@ -220,38 +217,43 @@ const IGNORED_SETTINGS: &[Section] = &[
         settings: &[("replica.selector.class", Ignored(Text))],
     },
     Section {
-        reason: "tiered storage is not supported",
+        reason: "a new replica of a tiered partition skips the records that are in the bucket anyway",
+        is_for_node: false,
+        settings: &[("follower.fetch.last.tiered.offset.enable", IgnoredDynamic(Boolean))],
+    },
+    Section {
+        reason: "the threads, caches, quota windows and jitter of tiered storage are not configurable",
         is_for_node: false,
         settings: &[
-            ("follower.fetch.last.tiered.offset.enable", IgnoredDynamic(Boolean)),
-            ("remote.fetch.max.wait.ms", IgnoredDynamic(int(1))),
-            ("remote.list.offsets.request.timeout.ms", IgnoredDynamic(long(1))),
             ("remote.log.index.file.cache.total.size.bytes", IgnoredDynamic(long(1))),
             ("remote.log.index.file.cache.ttl.ms", Ignored(long(-1))),
             ("remote.log.manager.copier.thread.pool.size", IgnoredDynamic(int(1))),
-            ("remote.log.manager.copy.max.bytes.per.second", IgnoredDynamic(long(1))),
             ("remote.log.manager.copy.quota.window.num", Ignored(int(1))),
             ("remote.log.manager.copy.quota.window.size.seconds", Ignored(int(1))),
             ("remote.log.manager.expiration.thread.pool.size", IgnoredDynamic(int(1))),
-            ("remote.log.manager.fetch.max.bytes.per.second", IgnoredDynamic(long(1))),
             ("remote.log.manager.fetch.quota.window.num", Ignored(int(1))),
             ("remote.log.manager.fetch.quota.window.size.seconds", Ignored(int(1))),
             ("remote.log.manager.follower.thread.pool.size", IgnoredDynamic(int(1))),
-            ("remote.log.manager.task.interval.ms", Ignored(long(1))),
-            ("remote.log.manager.task.retry.backoff.max.ms", Ignored(long(1))),
-            ("remote.log.manager.task.retry.backoff.ms", Ignored(long(1))),
             ("remote.log.manager.task.retry.jitter", Ignored(Text)),
             ("remote.log.manager.thread.pool.size", Ignored(int(1))),
+            ("remote.log.reader.max.pending.tasks", Ignored(int(1))),
+            ("remote.log.reader.threads", IgnoredDynamic(int(1))),
+        ],
+    },
+    Section {
+        reason: "tiered storage needs no plugins, and the field tieredStorage configures its object store",
+        is_for_node: false,
+        settings: &[
             ("remote.log.metadata.custom.metadata.max.bytes", Ignored(int(0))),
             ("remote.log.metadata.manager.class.name", Ignored(Text)),
             ("remote.log.metadata.manager.class.path", Ignored(Text)),
             ("remote.log.metadata.manager.impl.prefix", Ignored(Text)),
             ("remote.log.metadata.manager.listener.name", Ignored(Text)),
-            ("remote.log.reader.max.pending.tasks", Ignored(int(1))),
-            ("remote.log.reader.threads", IgnoredDynamic(int(1))),
             ("remote.log.storage.manager.class.name", Ignored(Text)),
             ("remote.log.storage.manager.class.path", Ignored(Text)),
             ("remote.log.storage.manager.impl.prefix", Ignored(Text)),
+            ("rlmm.config.*", Ignored(Text)),
+            ("rsm.config.*", Ignored(Text)),
         ],
     },
     Section {

@@ -264,16 +264,18 @@ pub(super) const DESCRIPTIONS: [SettingDescription; 42] = [
         broker_settings: &[same("log.local.retention.bytes", "-2")],
         kind: SettingKind::Long { min: -2 },
         default: "-2",
-        support: SettingSupport::NoEffect("tiered storage is not supported"),
-        meaning: "Size of the local part of a tiered partition, in bytes.",
+        support: SettingSupport::Obeyed,
+        meaning: "Local size of a tiered partition above which uploaded segments leave the volume, in bytes; -1 is \
+         unlimited, and -2 stands for retention.bytes.",
     },
     SettingDescription {
         name: "local.retention.ms",
         broker_settings: &[same("log.local.retention.ms", "-2")],
         kind: SettingKind::Long { min: -2 },
         default: "-2",
-        support: SettingSupport::NoEffect("tiered storage is not supported"),
-        meaning: "Age of the local part of a tiered partition, in milliseconds.",
+        support: SettingSupport::Obeyed,
+        meaning: "Age at which uploaded segments of a tiered partition leave the volume, in milliseconds; -1 is \
+         unlimited, and -2 stands for retention.ms.",
     },
     SettingDescription {
         name: "max.compaction.lag.ms",
@@ -361,40 +363,44 @@ pub(super) const DESCRIPTIONS: [SettingDescription; 42] = [
         broker_settings: &[same("log.remote.copy.lag.bytes", "-1")],
         kind: SettingKind::Long { min: -1 },
         default: "-1",
-        support: SettingSupport::NoEffect("tiered storage is not supported"),
-        meaning: "Size at which segments are copied to tiered storage.",
+        support: SettingSupport::Obeyed,
+        meaning: "Delays uploads until this number of bytes is waiting, or remote.copy.lag.ms is reached; 0 is no \
+         delay, and -1 stands for local.retention.bytes.",
     },
     SettingDescription {
         name: "remote.copy.lag.ms",
         broker_settings: &[same("log.remote.copy.lag.ms", "0")],
         kind: SettingKind::Long { min: -1 },
         default: "0",
-        support: SettingSupport::NoEffect("tiered storage is not supported"),
-        meaning: "Age at which segments are copied to tiered storage, in milliseconds.",
+        support: SettingSupport::Obeyed,
+        meaning: "Delays uploads until records have this age in milliseconds, or remote.copy.lag.bytes is reached; 0 \
+         is no delay, and -1 stands for local.retention.ms.",
     },
     SettingDescription {
         name: "remote.log.copy.disable",
         broker_settings: &[],
         kind: SettingKind::Boolean,
         default: "false",
-        support: SettingSupport::NoEffect("tiered storage is not supported"),
-        meaning: "Whether segments are no longer copied to tiered storage.",
+        support: SettingSupport::Obeyed,
+        meaning: "Whether a tiered topic stops its uploads. The records in the bucket stay readable.",
     },
     SettingDescription {
         name: "remote.log.delete.on.disable",
         broker_settings: &[],
         kind: SettingKind::Boolean,
         default: "false",
-        support: SettingSupport::NoEffect("tiered storage is not supported"),
-        meaning: "Whether tiered segments are deleted when tiered storage is disabled.",
+        support: SettingSupport::Obeyed,
+        meaning: "Whether remote.storage.enable may be switched off, which deletes the topic's records from the \
+         bucket.",
     },
     SettingDescription {
         name: "remote.storage.enable",
         broker_settings: &[],
         kind: SettingKind::Boolean,
         default: "false",
-        support: SettingSupport::DefaultOnly("tiered storage is not supported"),
-        meaning: "Whether the topic has tiered storage.",
+        support: SettingSupport::Obeyed,
+        meaning: "Whether the topic's records are uploaded to the cluster's bucket (tiered storage). The topic must \
+         not be compacted.",
     },
     SettingDescription {
         name: "retention.bytes",

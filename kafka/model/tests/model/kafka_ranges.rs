@@ -120,11 +120,13 @@ fn every_setting_of_kafka_is_known_and_accepts_kafkas_default() {
 #[test]
 fn a_setting_that_kafka_lacks_says_so() {
     let mut expected: BTreeSet<&str> = definitions().map(|definition| definition.name).collect();
-    // Kafka reads the first three without a definition, and KIP-966 has announced the last one.
+    // Kafka reads the first five without a definition, and KIP-966 has announced the last one.
     expected.extend([
         "allow.everyone.if.no.acl.found",
         "super.users",
         "listener.name.*",
+        "rlmm.config.*",
+        "rsm.config.*",
         "unclean.recovery.timeout.ms",
     ]);
     let own = BROKER_SETTINGS.iter().filter(|setting| setting.meaning.contains("Not in Kafka."));

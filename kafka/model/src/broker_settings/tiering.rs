@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The broker settings of tiered storage (KIP-405).
+
+use super::setting::{BrokerSetting, for_all_brokers, obeyed};
+use crate::SettingKind;
+
+/// The setting that says whether a broker has an object store.
+pub const TIERED_STORAGE_ENABLE: &str = "remote.log.storage.system.enable";
+
+/// The setting with which a person lets a stalled cluster adopt the content of its bucket.
+pub const ADOPT_STALL_ID: &str = "remote.log.adopt.stall.id";
+
+const POSITIVE: SettingKind = SettingKind::Long { min: 1 };
+
+pub(super) const SETTINGS: &[BrokerSetting] = &[
+    obeyed(
+        "remote.fetch.max.wait.ms",
+        SettingKind::int_from(1),
+        "500",
+        "Maximum time that a Fetch waits for records from the bucket. A slower read continues, and serves the \
+         next Fetch.",
+    )
+    .dynamic(),
+    obeyed(
+        "remote.list.offsets.request.timeout.ms",
+        POSITIVE,
+        "30000",
+        "Timeout of a search by time in the bucket, unless the request specifies one.",
+    )
+    .dynamic(),
+    for_all_brokers(obeyed(
+        ADOPT_STALL_ID,
+        SettingKind::Long { min: 0 },
+        "0",
+        "Ends the stall of tiered storage with this id: the cluster adopts the newest records in the bucket, and \
+         gives up any other records that it has written at their offsets. Not in Kafka.",
+    )),
+    obeyed(
+        "remote.log.block.bytes",
+        SettingKind::Int { min: 1, max: 4 << 20 },
+        "262144",
+        "Size of the blocks of new objects. A block is the smallest unit that brokers read from the bucket. Not \
+         in Kafka.",
+    ),
+    obeyed(
+        "remote.log.delete.delay.ms",
+        POSITIVE,
+        "3600000",
+        "Minimum time for which an object stays in the bucket after it is no longer needed. Not in Kafka.",
+    ),
+    obeyed(
+        "remote.log.early.deletion.percent",
+        SettingKind::Int { min: 1, max: 100 },
+        "80",
+        "Usage of the volume above which uploaded segments are deleted before their local retention ends; 100 is \
+         never. Not in Kafka.",
+    )
+    .dynamic(),
+    obeyed(
+        "remote.log.full.listing.interval.ms",
+        POSITIVE,
+        "86400000",
+        "Interval at which the controller lists all objects, to find missing ones and the remains of interrupted \
+         uploads. Not in Kafka.",
+    ),
+    obeyed(
+        "remote.log.gap.delay.ms",
+        POSITIVE,
+        "86400000",
+        "How long a leader that lacks records waits for an unreachable replica, before its uploads skip these \
+         records. Not in Kafka.",
+    )
+    .dynamic(),
+    obeyed(
+        "remote.log.list.group.size",
+        SettingKind::Int { min: 2, max: 256 },
+        "256",
+        "Number of entries on each level of the list with which an object refers to earlier objects. Smaller \
+         values are meant for tests. Not in Kafka.",
+    ),
+    obeyed(
+        "remote.log.manager.copy.max.bytes.per.second",
+        POSITIVE,
+        "9223372036854775807",
+        "Maximum bytes per second that a broker uploads to the bucket.",
+    )
+    .dynamic(),
+    obeyed(
+        "remote.log.manager.fetch.max.bytes.per.second",
+        POSITIVE,
+        "9223372036854775807",
+        "Maximum bytes per second that a broker reads from the bucket for consumers.",
+    )
+    .dynamic(),
+    // Kafka: 30000. Here only partitions with work are checked, so a short pause is cheap.
+    obeyed(
+        "remote.log.manager.task.interval.ms",
+        POSITIVE,
+        "1000",
+        "Pause between checks for records to upload and for expired records of tiered topics.",
+    ),
+    obeyed(
+        "remote.log.manager.task.retry.backoff.max.ms",
+        POSITIVE,
+        "30000",
+        "Maximum back-off after failed requests to the object store.",
+    ),
+    obeyed(
+        "remote.log.manager.task.retry.backoff.ms",
+        POSITIVE,
+        "500",
+        "Back-off after the first failed request to the object store.",
+    ),
+    obeyed(
+        "remote.log.object.bytes",
+        SettingKind::Int { min: 1, max: 256 << 20 },
+        "16777216",
+        "Size of the records that a leader collects for one object. Not in Kafka.",
+    ),
+    obeyed(
+        "remote.log.probe.interval.ms",
+        POSITIVE,
+        "30000",
+        "Interval at which a broker checks that it can write, read and list objects. Not in Kafka.",
+    ),
+    obeyed(
+        "remote.log.read.ahead.bytes",
+        SettingKind::Long { min: 0 },
+        "33554432",
+        "Maximum bytes that a broker reads ahead from the bucket for one sequential reader; 0 is none. Not in \
+         Kafka.",
+    ),
+    obeyed(
+        "remote.log.read.expiry.ms",
+        POSITIVE,
+        "10000",
+        "How long records from the bucket stay in memory if no request claims them. Not in Kafka.",
+    ),
+    obeyed(
+        "remote.log.request.timeout.ms",
+        POSITIVE,
+        "60000",
+        "Timeout of each request to the object store. Not in Kafka.",
+    ),
+    obeyed(
+        "remote.log.snapshot.interval.ms",
+        POSITIVE,
+        "300000",
+        "Interval at which the controller uploads a snapshot of the cluster metadata. Not in Kafka.",
+    ),
+    obeyed(
+        TIERED_STORAGE_ENABLE,
+        SettingKind::Boolean,
+        "false",
+        "Whether topics can use tiered storage. A broker sets it to true if an object store is configured, and \
+         does not start with a value that contradicts its configuration.",
+    ),
+    obeyed(
+        "remote.log.upload.interval.ms",
+        POSITIVE,
+        "900000",
+        "Maximum time that a committed record waits for an object to fill before it is uploaded. Not in Kafka.",
+    )
+    .dynamic(),
+];
