@@ -40,7 +40,7 @@ use crate::settings::LogSettings;
 use crate::start_space::remove_closing_indexes;
 use crate::volume_reserve::{BLOCK_BYTES, Space, SpaceUse, VolumeReserve};
 use odradek_disk::{Disk, DiskFile, DiskOperation, OpenMode};
-use odradek_model::{Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSettings};
+use odradek_model::{LocalStart, Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSettings};
 use odradek_records::ValidatedBatch;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -62,7 +62,7 @@ pub struct LogOptions {
     pub had_clean_shutdown: bool,
     /// From the recovery point checkpoint, or 0. Batches below it are not checked again.
     pub recovery_point: Offset,
-    /// From the log start offset checkpoint, or 0.
+    /// The local start from the log start offset checkpoint, or 0.
     pub log_start_offset: Offset,
     /// What the log must contain; `None` for a new log. Recovery reports anything missing as damage.
     pub expected: Option<ExpectedLog>,
@@ -73,8 +73,8 @@ pub struct LogOptions {
 /// The state of a log at one moment, for callers while another thread writes to it.
 #[derive(Debug, Clone, Default)]
 pub struct LogState {
-    /// Log start offset.
-    pub start: Offset,
+    /// See [`Log::local_start`].
+    pub start: LocalStart,
     /// Log end offset.
     pub end: Offset,
     /// Records below it survive a power loss.
@@ -353,9 +353,9 @@ impl Log {
         &self.dir
     }
 
-    /// Log start offset.
-    pub fn log_start_offset(&self) -> Offset {
-        self.shared.start.load(Ordering::Acquire)
+    /// The first offset on this volume. A tiered partition may have earlier records in the bucket.
+    pub fn local_start(&self) -> LocalStart {
+        LocalStart(self.shared.start.load(Ordering::Acquire))
     }
 
     /// Log end offset: the offset after the last record.
@@ -386,7 +386,7 @@ impl Log {
     /// The present state.
     pub fn state(&self) -> LogState {
         LogState {
-            start: self.log_start_offset(),
+            start: self.local_start(),
             end: self.end,
             recovery_point: self.recovery_point,
             first_dirty_offset: self.first_dirty_offset,

@@ -16,7 +16,7 @@ use crate::segment::{ActiveParts, Segment};
 use crate::volume_reserve::{Space, VolumeReserve};
 use bytes::Bytes;
 use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile};
-use odradek_model::{LeaderEpoch, Offset, Timestamp, TimestampType};
+use odradek_model::{LeaderEpoch, LocalStart, Offset, Timestamp, TimestampType};
 use odradek_records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 use parking_lot::Mutex;
 use std::cmp::Reverse;
@@ -202,7 +202,7 @@ impl LogReader {
         let list = || SegmentList {
             repairs: self.shared.guard.repairs(),
             segments: self.shared.segments(),
-            start: self.log_start_offset(),
+            start: self.local_start().0,
         };
         let read = |list: &SegmentList| {
             let result = read(list);
@@ -226,22 +226,22 @@ impl LogReader {
         let up_to = up_to.min(self.log_end_offset());
         self.with_segments(|SegmentList { segments, .. }| {
             loop {
-                let start = self.log_start_offset();
+                let start = self.local_start().0;
                 if start >= up_to {
                     return Ok(None);
                 }
                 let first = segments.partition_point(|segment| segment.base_offset <= start).saturating_sub(1);
                 match search(&segments[first..], start) {
-                    Err(ReadError::Disk(error)) if error.is_not_found() && self.log_start_offset() > start => {}
+                    Err(ReadError::Disk(error)) if error.is_not_found() && self.local_start().0 > start => {}
                     found => return found,
                 }
             }
         })
     }
 
-    /// Log start offset.
-    pub fn log_start_offset(&self) -> Offset {
-        self.shared.start.load(Ordering::Acquire)
+    /// The first offset on this volume. A tiered partition may have earlier records in the bucket.
+    pub fn local_start(&self) -> LocalStart {
+        LocalStart(self.shared.start.load(Ordering::Acquire))
     }
 
     /// Log end offset: the offset after the last record.

@@ -166,7 +166,7 @@ impl Log {
             next_offset: base,
             position: 0,
             patched_bytes: 0,
-            log_start: self.log_start_offset(),
+            log_start: self.local_start().0,
             epochs: LeaderEpochs::clone(&self.epochs),
             proof,
             replay,

@@ -79,7 +79,7 @@ pub struct SegmentVerification {
 impl LogReader {
     /// The damaged ranges that end above the log start, in the order of their offsets. Does no I/O.
     pub fn damage(&self) -> Vec<LogDamage> {
-        self.shared.damage.within(&(self.log_start_offset()..Offset::MAX))
+        self.shared.damage.within(&(self.local_start().0..Offset::MAX))
     }
 
     /// Whether [`Self::damage`] has a range. Takes no lock.
@@ -111,7 +111,7 @@ impl LogReader {
         let generation = self.generation();
         shared.guard.check(generation)?;
         let up_to = up_to.min(self.log_end_offset());
-        let (segments, log_start) = (shared.segments(), self.log_start_offset());
+        let (segments, log_start) = (shared.segments(), self.local_start().0);
         let from = from.max(log_start);
         if from >= up_to {
             return Ok(None);

@@ -5,7 +5,7 @@
 //! before it is completely written.
 
 use odradek_log::{LogState, UnstableTransactions};
-use odradek_model::{LeaderEpoch, Offset, Timestamp};
+use odradek_model::{LeaderEpoch, LocalStart, Offset, Timestamp};
 
 use crate::Log;
 
@@ -61,8 +61,8 @@ impl LogSlot {
         self.log.as_ref().is_some_and(|log| log.has_failed())
     }
 
-    pub(crate) fn log_start_offset(&self) -> Offset {
-        self.log.as_ref().map_or(self.taken.start, |log| log.log_start_offset())
+    pub(crate) fn local_start(&self) -> LocalStart {
+        self.log.as_ref().map_or(self.taken.start, |log| log.local_start())
     }
 
     pub(crate) fn log_end_offset(&self) -> Offset {

@@ -21,8 +21,8 @@ mod transactions;
 
 use odradek_log::{CompletedFlush, FlushError, FlushHandle, LogError, ProducerDescription};
 use odradek_model::{
-    BrokerId, LeaderEpoch, MonotonicTime, NamedPartition, Offset, PartitionEpoch, ProducerIdAndEpoch, Timestamp,
-    TopicPartition, TopicSettings,
+    BrokerId, LeaderEpoch, LocalStart, MonotonicTime, NamedPartition, Offset, PartitionEpoch, ProducerIdAndEpoch,
+    Timestamp, TopicPartition, TopicSettings,
 };
 
 use self::appends::QueuedBatch;
@@ -205,7 +205,7 @@ impl Partition {
         checkpointed_high_watermark: Offset,
     ) -> Self {
         let reader = log.reader();
-        let high_watermark = checkpointed_high_watermark.clamp(log.log_start_offset(), log.log_end_offset());
+        let high_watermark = checkpointed_high_watermark.clamp(log.local_start().0, log.log_end_offset());
         let mut waits = Waits::default();
         if log.log_end_offset() > high_watermark {
             // The size of these records is unknown. Too much wakes requests early, but never late.
@@ -227,7 +227,7 @@ impl Partition {
             checkpointed_max: None,
             checkpoint_due: false,
             truncation_checkpoints: 0,
-            stored_start: StoredLogStart::new(log.log_start_offset()),
+            stored_start: StoredLogStart::new(log.local_start().0),
             next_request_number: 0,
             closed: None,
             waits,
@@ -271,7 +271,12 @@ impl Partition {
 
     /// The first readable offset.
     pub fn log_start_offset(&self) -> Offset {
-        self.log.log_start_offset()
+        self.local_start().0
+    }
+
+    /// The first offset on this volume.
+    pub fn local_start(&self) -> LocalStart {
+        self.log.local_start()
     }
 
     /// The offset after the last record.
@@ -485,13 +490,13 @@ impl Partition {
         match &self.role {
             Role::Leader(leader) => Ok(self.view_from(leader.epoch_start_offset)),
             // Only a new leader withholds offsets until its epoch has committed records.
-            Role::Follower(_) => Ok(self.view_from(self.log.log_start_offset())),
+            Role::Follower(_) => Ok(self.view_from(self.log_start_offset())),
             Role::Idle => Err(LeadershipError::NotLeader),
         }
     }
 
     fn view_from(&self, epoch_start_offset: Offset) -> PartitionView {
-        let log_start_offset = self.log.log_start_offset();
+        let log_start_offset = self.log_start_offset();
         PartitionView {
             reader: self.reader.snapshot(self.generation),
             leader_epoch: self.epochs.0,
@@ -590,7 +595,7 @@ impl Partition {
         let committed = if self.planted.has(PlantedBug::UncommittedMarkersStable) { Offset::MAX } else { committed };
         let stable = self.log.unstable_transactions().last_stable_offset(committed);
         // Retention ignores open transactions.
-        stable.min(self.high_watermark).max(self.log.log_start_offset().min(self.high_watermark))
+        stable.min(self.high_watermark).max(self.log_start_offset().min(self.high_watermark))
     }
 
     /// Whether committed records count as acknowledged: the maximal ISR must have its minimum.

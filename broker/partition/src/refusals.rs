@@ -261,7 +261,7 @@ impl Refusals {
     /// OUT_OF_ORDER_SEQUENCE_NUMBER for the next batch would then be fatal for librdkafka.
     fn may_be_appended(&self, refusal: &Refusal, log: &Log, now: MonotonicTime) -> bool {
         let may_have_expired = now.millis_since(refusal.at) >= log.producer_id_expiration_ms();
-        Some(refusal.at) < self.leads_since && (log.log_start_offset() > 0 || may_have_expired)
+        Some(refusal.at) < self.leads_since && (log.local_start().0 > 0 || may_have_expired)
     }
 }
 

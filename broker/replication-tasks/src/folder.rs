@@ -113,7 +113,7 @@ pub struct ReplicaOffsets {
     pub high_watermark: Offset,
     /// Records below it survive a loss of power.
     pub recovery_point: Offset,
-    /// The first offset.
+    /// The first offset on this volume.
     pub log_start: Offset,
     /// Records below it were compacted.
     pub first_dirty: Offset,
@@ -125,7 +125,7 @@ impl ReplicaOffsets {
         Self {
             high_watermark: partition.checkpointed_high_watermark(),
             recovery_point: partition.checkpointed_recovery_point(),
-            log_start: partition.log_start_offset(),
+            log_start: partition.local_start().0,
             first_dirty: partition.first_dirty_offset(),
         }
     }

@@ -46,7 +46,7 @@ fn refusal(response: &ReadReplicaResponse) -> Option<RepairOutcome> {
 pub fn answer_read(log: Option<(LogReader, LeaderEpochs)>, offset: Offset, verify_only: bool) -> ReadReplicaResponse {
     let refused = |code: ErrorCode| ReadReplicaResponse { error_code: code.code(), ..ReadReplicaResponse::default() };
     let Some((log, epochs)) = log else { return refused(ErrorCode::ReplicaNotAvailable) };
-    let (is_damaged, log_start, log_end) = (log.is_damaged(), log.log_start_offset(), log.log_end_offset());
+    let (is_damaged, log_start, log_end) = (log.is_damaged(), log.local_start().0, log.log_end_offset());
     let leader_epoch = epochs.epoch_at(offset).filter(|_| offset < log_end).unwrap_or(-1);
     let empty = ReadReplicaResponse {
         is_damaged,

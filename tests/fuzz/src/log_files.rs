@@ -39,7 +39,7 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
         compare_records(&log, &VALID);
     }
 
-    let (start, end) = (log.log_start_offset(), log.log_end_offset());
+    let (start, end) = (log.local_start().0, log.log_end_offset());
     assert!(start <= end, "the log starts at {start} and ends at {end}");
     let offset = start.saturating_add(input.int_in_range(0..=40)?).min(end);
     let changed = match input.int_in_range(0..=4)? {
@@ -54,7 +54,7 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     if changed.is_err() || log.append(batch(BatchOptions::default(), 0), epoch, NOW_MS).is_err() {
         return Ok(());
     }
-    let (start, end, recovery_point) = (log.log_start_offset(), log.log_end_offset(), log.recovery_point());
+    let (start, end, recovery_point) = (log.local_start().0, log.log_end_offset(), log.recovery_point());
     let is_closed = log.close_clean().is_ok();
     drop(log);
     disk.restart(Outage::ProcessDeath);
@@ -133,7 +133,7 @@ fn repair(name: &str, bytes: &mut [u8]) {
 
 fn read_all(log: &Log) {
     let reader = log.reader();
-    let (mut from, end) = (reader.log_start_offset(), reader.log_end_offset());
+    let (mut from, end) = (reader.local_start().0, reader.log_end_offset());
     drop((reader.aborted_transactions(from, end), reader.offset_for_time(NOW_MS + 3, end), reader.max_timestamp(end)));
     for _ in 0..MAX_READS {
         match reader.read(from, 200, end, true) {
@@ -148,7 +148,7 @@ fn read_all(log: &Log) {
 fn compare_records(log: &Log, valid: &Files) {
     let segments = valid.0.iter().filter(|(name, _)| name.rsplit('.').next() == Some("log"));
     let batches: Vec<_> = segments.flat_map(|(_, bytes)| Batches::new(bytes).map_while(Result::ok)).collect();
-    for offset in log.log_start_offset()..log.log_end_offset() {
+    for offset in log.local_start().0..log.log_end_offset() {
         let Ok(slice) = log.reader().read(offset, 1, Offset::MAX, true) else { continue };
         let expected = batches.iter().find(|batch| batch.header.last_offset() >= offset).map(|batch| batch.bytes);
         assert_eq!(Some(&slice.bytes[..]), expected, "a read at offset {offset} returns another batch");

@@ -45,7 +45,7 @@ impl Log {
 
     /// Sets the checkpointed first dirty offset after the log was opened. An offset outside of the log is ignored.
     pub fn set_first_dirty_offset(&mut self, offset: Offset) {
-        let is_valid = (self.log_start_offset()..=self.end).contains(&offset);
+        let is_valid = (self.local_start().0..=self.end).contains(&offset);
         self.first_dirty_offset = if is_valid { offset } else { 0 };
         self.assume_removals_in_clean_part();
     }
@@ -82,7 +82,7 @@ impl Log {
     }
 
     pub(crate) fn dirty_range(&self, now_ms: Timestamp, committed: Offset) -> Result<DirtyRange, LogError> {
-        let start = self.first_dirty_offset.max(self.log_start_offset());
+        let start = self.first_dirty_offset.max(self.local_start().0);
         let min_lag_ms = self.settings.compaction.map_or(0, |compaction| compaction.min_lag_ms);
         let mut end = start;
         for pair in self.segments.windows(2) {

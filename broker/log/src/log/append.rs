@@ -161,7 +161,7 @@ impl Log {
                 last_offset: duplicate.last_offset,
                 log_append_time_ms: log_append_time.then_some(duplicate.timestamp),
                 duplicate: true,
-                log_start_offset: self.log_start_offset(),
+                log_start_offset: self.local_start().0,
             });
         }
         let log_append_time_ms = log_append_time.then_some(now_ms);
@@ -187,7 +187,7 @@ impl Log {
             last_offset: header.last_offset(),
             log_append_time_ms,
             duplicate: false,
-            log_start_offset: self.log_start_offset(),
+            log_start_offset: self.local_start().0,
         })
     }
 
@@ -258,7 +258,7 @@ impl Log {
             if is_new_epoch {
                 // The oldest epoch starts with the log, also if compaction has deleted its first batches.
                 let is_oldest = self.epochs.latest().is_none();
-                let start = if is_oldest { self.log_start_offset() } else { header.base_offset };
+                let start = if is_oldest { self.local_start().0 } else { header.base_offset };
                 self.epochs.assign_before_append(epoch, start);
             }
             if rolls {

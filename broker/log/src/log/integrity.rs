@@ -41,7 +41,7 @@ impl Log {
         }
         if let Some(found) = &verified.epochs {
             self.epochs.correct(found, *next_offset);
-            self.epochs.truncate_from_start(self.log_start_offset());
+            self.epochs.truncate_from_start(self.local_start().0);
             self.dir_version += 1;
             self.epochs.store(&*self.disk)?;
         }
@@ -61,7 +61,7 @@ impl Log {
         self.shared.damage.hold_file();
         self.shared.record_damage(&(0..0), damage, || Ok(()))?;
         let mut verified_end = 0;
-        for offset in suspected.range(self.log_start_offset()..).copied() {
+        for offset in suspected.range(self.local_start().0..).copied() {
             let segment = self.segments.iter().rfind(|segment| segment.base_offset <= offset);
             let Some(base) = segment.map(|segment| segment.base_offset).filter(|_| offset >= verified_end) else {
                 continue;
@@ -90,7 +90,7 @@ impl Log {
         // A seal of the active segment would suggest to the next start that a later segment is lost.
         let is_stale = stored.latest.range(self.active().base_offset..).next().is_some();
         // A power loss must not bring back a higher log start, which would hide the records that are appended from now on.
-        let has_other_start = stored.log_start.is_none_or(|start| start > self.log_start_offset());
+        let has_other_start = stored.log_start.is_none_or(|start| start > self.local_start().0);
         if is_stale || has_other_start {
             self.discard_seals_outside_truncation()?;
             self.store_all_seals();
@@ -99,7 +99,7 @@ impl Log {
         let mut changed = self.present_seals();
         changed.retain(|seal| stored.latest.get(&seal.base_offset) != Some(seal));
         report_failure(self.seals.append((&*self.disk, &self.dir), &changed));
-        if stored.log_start == Some(self.log_start_offset()) { Ok(()) } else { self.store_log_start(false) }
+        if stored.log_start == Some(self.local_start().0) { Ok(()) } else { self.store_log_start(false) }
     }
 
     /// Stores the seal of a segment that has just entered the list.
@@ -122,7 +122,7 @@ impl Log {
         if self.seals.entries().is_none() {
             self.store_all_seals();
         }
-        match self.seals.write_log_start((&*self.disk, &self.dir), self.log_start_offset(), precedes_deletion) {
+        match self.seals.write_log_start((&*self.disk, &self.dir), self.local_start().0, precedes_deletion) {
             Ok(()) => Ok(()),
             failed @ Err(_) => {
                 report_failure(failed);
@@ -146,7 +146,7 @@ impl Log {
 
     /// A log with one segment and no deleted records needs no file, and most logs of an idle broker are like that.
     pub(super) fn store_all_seals(&mut self) {
-        let log_start = self.log_start_offset();
+        let log_start = self.local_start().0;
         if self.segments.len() > 1 || log_start > self.segments[0].base_offset {
             let seals = self.present_seals();
             report_failure(self.seals.write_all((&*self.disk, &self.dir), log_start, &seals));

@@ -76,7 +76,7 @@ impl Log {
             if segment_end > high_watermark || (next.is_none() && size == 0) {
                 break;
             }
-            let below_start = segment_end <= self.log_start_offset();
+            let below_start = segment_end <= self.local_start().0;
             let too_much = self.settings.retention_bytes.is_some() && excess >= size && size > 0;
             if !(below_start || too_much || self.is_expired(self.timed_segment(at), now_ms)) {
                 break;
@@ -170,7 +170,7 @@ impl Log {
     /// read-only, or on an I/O error.
     pub fn advance_log_start(&mut self, offset: Offset) -> Result<DeletedSegments, LogError> {
         self.check_writable()?;
-        let start = self.log_start_offset();
+        let start = self.local_start().0;
         if offset > self.end {
             return Err(LogError::OffsetOutOfRange { offset, start, end: self.end });
         }
@@ -211,7 +211,7 @@ impl Log {
         }
         assert!(count < self.segments.len(), "cannot delete the active segment");
         self.shared.start.fetch_max(self.segments[count].base_offset, Ordering::AcqRel);
-        self.epochs.truncate_from_start(self.log_start_offset());
+        self.epochs.truncate_from_start(self.local_start().0);
         self.store_log_start(true)?;
         self.shared.forget_damage(0..self.segments[count].base_offset);
         let mut deleted = DeletedSegments::default();
@@ -301,7 +301,7 @@ impl Log {
         self.truncations += 1;
         self.shared.guard.begin_truncation();
         // The batch that contains the offset is removed completely, and may contain the log start.
-        let changes_seals = offset <= self.active().base_offset || self.log_start_offset() > self.active().base_offset;
+        let changes_seals = offset <= self.active().base_offset || self.local_start().0 > self.active().base_offset;
         if changes_seals {
             self.discard_seals()?;
         }

@@ -86,7 +86,7 @@ fn retention_ms_uses_the_largest_timestamp_of_a_segment() {
     assert_eq!(held.count, 0);
     let deleted = log.apply_retention(NOW_MS + 20_000, end).expect("retained");
     assert_eq!((deleted.count, log.segment_count()), (3, 1), "the active segment is rolled and deleted");
-    assert_eq!((log.log_start_offset(), log.log_end_offset(), log.size_bytes()), (end, end, 0));
+    assert_eq!((log.local_start().0, log.log_end_offset(), log.size_bytes()), (end, end, 0));
     let names: Vec<_> = disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| entry.name).collect();
     assert_eq!(names.iter().filter(|name| name.ends_with("log") || name.ends_with("index")).count(), 1, "{names:?}");
     assert!(matches!(log.reader().read(0, 100, end, true), Err(ReadError::OffsetOutOfRange { .. })));
@@ -117,7 +117,7 @@ fn retention_bytes_keeps_at_least_that_size() {
     let end = log.log_end_offset();
     log.apply_retention(NOW_MS, end).expect("retained");
     assert!((3000..4500).contains(&log.size_bytes()), "{}", log.size_bytes());
-    assert!(log.log_start_offset() > 0);
+    assert!(log.local_start().0 > 0);
     assert_eq!(log.apply_retention(NOW_MS, end).expect("retained").count, 0, "converged");
 }
 
@@ -223,7 +223,7 @@ fn retention_works_on_a_full_disk() {
         let recovery_point = log.recovery_point();
         drop(log);
         let (mut log, report) = open(&disk, options(small_settings(), false, recovery_point, 0));
-        assert_eq!((log.log_start_offset(), log.log_end_offset(), report.truncation), (end, end + 1, None));
+        assert_eq!((log.local_start().0, log.log_end_offset(), report.truncation), (end, end + 1, None));
         assert_eq!(log.epoch_at(end), Some(3));
         let last = log.append(produced(1, 0, 12, 1, b"x"), 3, NOW_MS).expect("duplicate");
         assert!(last.duplicate);
@@ -240,11 +240,11 @@ fn retention_retries_a_failed_deletion() {
     disk.inject(Fault { operation: DiskOperation::Remove, path_suffix: ".log".to_owned(), after: 1, times: 1 });
     log.apply_retention(NOW_MS, end).expect_err("the second segment stays");
     assert_eq!(log.segment_count(), segments - 1);
-    let start = log.log_start_offset();
+    let start = log.local_start().0;
     assert!(matches!(log.reader().read(start - 1, 100, end, true), Err(ReadError::OffsetOutOfRange { .. })));
     assert_eq!(read_all(&log.reader()).len(), (end - start) as usize);
     log.apply_retention(NOW_MS, end).expect("retained");
-    assert_eq!(log.log_start_offset(), start);
+    assert_eq!(log.local_start().0, start);
     let names: Vec<_> = disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| entry.name).collect();
     let logs = names.iter().filter(|name| name.split('.').nth(1) == Some("log")).count();
     assert_eq!(logs, log.segment_count(), "no file is left behind");
@@ -288,7 +288,7 @@ fn corruption_below_the_log_start_does_not_truncate_the_log() {
     // Records below 4 were deleted, but a power loss brought back the file, partly corrupt.
     disk.corrupt(&Path::new(DIR).join("00000000000000000000.log"), 200, 0xff);
     let (log, report) = open(&disk, options(small_settings(), false, 0, 4));
-    assert_eq!((log.log_start_offset(), log.log_end_offset(), report.truncation), (4, 8, None));
+    assert_eq!((log.local_start().0, log.log_end_offset(), report.truncation), (4, 8, None));
     assert_eq!(read_all(&log.reader()).len(), 4);
     assert!(!disk.exists(&Path::new(DIR).join("00000000000000000000.log")).expect("looked"));
 }
@@ -327,7 +327,7 @@ fn truncation_removes_epochs_without_records() {
     assert_eq!(log.truncate_to(3, NOW_MS).expect("cut"), 3);
     assert_eq!(log.latest_epoch(), Some(0));
     log.truncate_fully(100, NOW_MS).expect("truncated");
-    assert_eq!((log.latest_epoch(), log.log_start_offset(), log.log_end_offset()), (None, 100, 100));
+    assert_eq!((log.latest_epoch(), log.local_start().0, log.log_end_offset()), (None, 100, 100));
 }
 
 #[test]
@@ -454,7 +454,7 @@ fn advancing_the_log_start_hides_records_and_deletes_segments() {
     assert_eq!(log.epochs()[0].start_offset, 5);
     drop(log);
     let (log, _) = open(&disk, options(small_settings(), false, 0, 5));
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (5, 12));
+    assert_eq!((log.local_start().0, log.log_end_offset()), (5, 12));
 }
 
 #[test]

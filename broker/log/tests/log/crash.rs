@@ -271,7 +271,7 @@ fn check_after_crash(disk: &SimulatedDisk, known: &Known, outage: Outage, what: 
         let sure = known.appended.len() - usize::from(known.in_flight);
         assert!(end as usize >= sure, "{what}: a process crash loses no written records: {report:?}");
     }
-    let start = log.log_start_offset();
+    let start = log.local_start().0;
     assert!(start >= known.start && start <= known.start_asked.max(known.start), "{what}: starts at {start}");
     let expected: Vec<(Offset, Vec<u8>)> =
         (start..end).map(|offset| (offset, known.appended[offset as usize].clone())).collect();
@@ -314,7 +314,7 @@ fn a_crash_at_any_disk_call_of_retention_leaves_no_gap() {
             disk.restart(outage);
             let what = format!("call {at}, {outage:?}");
             let (mut log, report) = open(&disk, options(small_settings(), false, 16, 0));
-            let start = log.log_start_offset();
+            let start = log.local_start().0;
             starts.insert(start);
             assert_eq!((log.log_end_offset(), &report.truncation), (16, &None), "{what}");
             let offsets: Vec<Offset> = read_all(&log.reader()).into_iter().map(|(offset, _)| offset).collect();

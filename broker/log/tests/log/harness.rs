@@ -100,7 +100,7 @@ pub(crate) fn produced(producer_id: i64, epoch: i16, base_sequence: i32, count: 
 
 /// Offset and value of all records in the log.
 pub(crate) fn read_all(reader: &LogReader) -> Vec<(Offset, Vec<u8>)> {
-    let (start, end) = (reader.log_start_offset(), reader.log_end_offset());
+    let (start, end) = (reader.local_start().0, reader.log_end_offset());
     let mut from = start;
     let mut all = Vec::new();
     while from < end {

@@ -16,7 +16,7 @@ fn time_of(offset: Offset) -> Timestamp {
 }
 
 fn check(log: &Log) {
-    let (start, end) = (log.log_start_offset(), log.log_end_offset());
+    let (start, end) = (log.local_start().0, log.log_end_offset());
     for up_to in (0..=end).step_by(RECORDS as usize) {
         let expected = (start..up_to).max_by_key(|offset| (time_of(*offset), -offset));
         let found = log.reader().max_timestamp(up_to).expect("looked up");
@@ -43,7 +43,7 @@ fn the_newest_record_is_never_a_deleted_one() {
             check(&log);
         }
         log.close_clean().expect("closed");
-        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let (start, end) = (log.local_start().0, log.log_end_offset());
         drop(log);
         let (mut log, _) = open(&disk, options(small_settings(), true, end, start));
         check(&log);

@@ -246,7 +246,7 @@ fn deleting_all_records_frees_the_active_segment_also_on_a_full_disk() {
     assert!(disk.free_bytes(Path::new(DIR)).expect("measured") > 600);
     disk.restart(Outage::ProcessDeath);
     let log = open(&disk, &Arc::default(), options(small_settings(), false, 0, 0));
-    assert_eq!((log.log_start_offset(), log.log_end_offset(), log.producer_count()), (2, 2, 1));
+    assert_eq!((log.local_start().0, log.log_end_offset(), log.producer_count()), (2, 2, 1));
 }
 
 #[test]

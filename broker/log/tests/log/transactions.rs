@@ -168,7 +168,7 @@ fn damage_last_batch(disk: &SimulatedDisk) -> Option<Vec<u8>> {
 /// What a consumer makes of the log: it leaves out the records of a producer between the first offset of an aborted
 /// transaction and its marker (`CompletedFetch` in Kafka).
 fn consume(reader: &LogReader, stable: Offset, at_most: usize) -> Vec<(Offset, Vec<u8>)> {
-    let mut from = reader.log_start_offset();
+    let mut from = reader.local_start().0;
     let mut consumed = Vec::new();
     while from < stable {
         let slice = reader.read(from, at_most, stable, true).expect("readable");

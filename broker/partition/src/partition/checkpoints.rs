@@ -37,7 +37,7 @@ pub struct CheckpointTicket {
 impl Partition {
     /// To be called for [`PartitionEffect::Checkpoint`], before the offsets are read.
     pub fn start_checkpoint(&self) -> CheckpointTicket {
-        CheckpointTicket { truncation_checkpoints: self.truncation_checkpoints, log_start: self.log.log_start_offset() }
+        CheckpointTicket { truncation_checkpoints: self.truncation_checkpoints, log_start: self.log.local_start().0 }
     }
 
     /// Reports that the checkpoints are durable. A truncation after their start has requested its own. If the log
@@ -67,7 +67,7 @@ impl Partition {
     /// Replication does not wait for the log start to be stored. But a follower without new records does (`is_idle`): a
     /// leader that awaits the log start would answer each of its fetches at once.
     pub(super) fn request_checkpoint(&mut self, is_truncation: bool, is_idle: bool) -> Option<PartitionEffect> {
-        let is_unstored = self.reported_log_start() < self.log.log_start_offset();
+        let is_unstored = self.reported_log_start() < self.log.local_start().0;
         self.stored_start.is_awaited = is_unstored && is_idle;
         if is_truncation {
             self.checkpoint_due = true;
@@ -81,7 +81,7 @@ impl Partition {
 
     /// The log start in a follower's fetch.
     pub(super) fn reported_log_start(&self) -> Offset {
-        let log_start = self.log.log_start_offset();
+        let log_start = self.log.local_start().0;
         if self.planted.has(PlantedBug::LogStartNotStored) {
             return log_start;
         }

@@ -62,7 +62,7 @@ impl Partition {
     /// Smallest log start offset of this and all live replicas; -1 if a live one has not fetched in this leader
     /// epoch. A fenced replica counts if it may be elected: while the ISR is below its minimum, any one may be in the ELR.
     pub fn low_watermark(&self) -> Offset {
-        let own = self.log.log_start_offset();
+        let own = self.log_start_offset();
         let Role::Leader(leader) = &self.role else { return own };
         let is_live = |broker| self.local.brokers.status(broker).is_some_and(|status| !status.fenced);
         let has_elr = !leader.has_enough_in_sync(self.settings.min_insync_replicas);

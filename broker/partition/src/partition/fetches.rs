@@ -74,7 +74,7 @@ impl Partition {
             log_end: self.log.log_end_offset(),
             is_leader: self.leader_state().is_some(),
             has_deletions: self.waits.has_deletions(),
-            log_start: self.log.log_start_offset(),
+            log_start: self.log_start_offset(),
             high_watermark: self.high_watermark,
             epochs: self.epochs,
         }
@@ -150,7 +150,7 @@ impl Partition {
             let (found, current) = (fetch.broker_epoch, status.epoch);
             return Err(FollowerFetchError::StaleBrokerEpoch { replica, found, current });
         }
-        let (offset, start, end) = (fetch.fetch_offset, self.log.log_start_offset(), self.log.log_end_offset());
+        let (offset, start, end) = (fetch.fetch_offset, self.log_start_offset(), self.log.log_end_offset());
         let out_of_range = FollowerFetchError::OffsetOutOfRange { offset, start, end };
         if let Some(last_epoch) = fetch.last_fetched_epoch {
             match self.diverging(offset, last_epoch) {
@@ -198,7 +198,7 @@ impl Partition {
         fetch_offset: Offset,
         last_epoch: LeaderEpoch,
     ) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {
-        let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
+        let (start, end) = (self.log_start_offset(), self.log.log_end_offset());
         match self.epoch_end_offset(last_epoch) {
             Some((epoch, epoch_end)) if fetch_offset >= start => {
                 Ok((epoch < last_epoch || epoch_end < fetch_offset).then_some((epoch, epoch_end)))
@@ -220,7 +220,7 @@ impl Partition {
     ) -> Result<Waiting, WaitError> {
         let waits_for = seen_end.max(follower_log.end);
         // The deletion may have begun after the view was taken.
-        let awaits_log_start = self.waits.has_deletions() && follower_log.start < self.log.log_start_offset();
+        let awaits_log_start = self.waits.has_deletions() && follower_log.start < self.log_start_offset();
         if self.leader_state().is_none() || self.log.log_end_offset() > waits_for || awaits_log_start {
             return Ok(Waiting::Ready);
         }

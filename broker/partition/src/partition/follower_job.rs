@@ -66,7 +66,7 @@ impl FollowerJob {
     /// Whether the job truncates, deletes segments, opens a file or stores a leader epoch, as far as that is known before.
     pub fn may_block(&self) -> bool {
         let FollowerWork::Append { records, log_start_offset, .. } = &self.work else { return true };
-        *log_start_offset > self.log.log_start_offset() || (!records.is_empty() && !self.log.is_ready_to_append())
+        *log_start_offset > self.log.local_start().0 || (!records.is_empty() && !self.log.is_ready_to_append())
     }
 
     /// Changes the log. Blocks.
@@ -130,7 +130,7 @@ impl LogChanges {
     }
 
     fn record_truncation(&mut self, log: &Log) {
-        self.truncated = Some((log.log_start_offset(), log.log_end_offset()));
+        self.truncated = Some((log.local_start().0, log.log_end_offset()));
         self.needs_checkpoint = true;
     }
 }
@@ -152,7 +152,7 @@ fn precedes_empty_epoch(log: &Log, records: &Bytes) -> bool {
 fn is_unconfirmed(log: &Log, leader_epoch: LeaderEpoch, leader_start: Offset, high_watermark: Offset) -> bool {
     let log_end = log.log_end_offset();
     let is_confirmed = high_watermark >= log_end || log.epoch_at(log_end) == Some(leader_epoch);
-    leader_start == log_end && log.log_start_offset() < log_end && !is_confirmed
+    leader_start == log_end && log.local_start().0 < log_end && !is_confirmed
 }
 
 /// Where the log has to start again before the leader's records can be appended, whose first batch has these offsets.
@@ -163,7 +163,7 @@ fn restart_offset(log: &Log, is_unconfirmed: bool, first: Option<(Offset, Offset
     if is_unconfirmed {
         return Some(containing.unwrap_or(log_end));
     }
-    containing.filter(|_| log.log_start_offset() == log_end)
+    containing.filter(|_| log.local_start().0 == log_end)
 }
 
 fn append_records(
@@ -191,7 +191,7 @@ fn append_records(
 
 /// Adopts the leader's log start.
 fn advance_log_start(log: &mut Log, start: Offset) -> Result<(), FollowError> {
-    if start > log.log_start_offset() {
+    if start > log.local_start().0 {
         log.advance_log_start(start)?;
         drop(log.take_deleted_files());
     }
@@ -205,7 +205,7 @@ fn advance_log_start(log: &mut Log, start: Offset) -> Result<(), FollowError> {
 fn is_compacted_beyond(log: &Log, offset: Offset, high_watermark: Offset) -> bool {
     let committed = if log.may_have_gaps() { high_watermark } else { 0 };
     let compacted_end = committed.max(log.first_dirty_offset()).max(log.removal_offset()).min(log.log_end_offset());
-    log.log_start_offset() < offset && offset < compacted_end
+    log.local_start().0 < offset && offset < compacted_end
 }
 
 /// Where the log ends after a truncation. A batch is removed as a whole, and the leader's may have other boundaries.

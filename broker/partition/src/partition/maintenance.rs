@@ -121,7 +121,7 @@ impl MaintenanceJob {
     /// # Errors
     /// Fails if the log is read-only, or if an I/O error prevents storing the log start or deleting a segment.
     pub fn advance_log_start(&mut self, offset: Offset) -> Result<(), LogError> {
-        if offset > self.log.log_start_offset() && offset <= self.high_watermark {
+        if offset > self.log.local_start().0 && offset <= self.high_watermark {
             self.log.advance_log_start(offset)?;
         }
         Ok(())

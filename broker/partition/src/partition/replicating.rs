@@ -269,7 +269,7 @@ impl Partition {
     /// The last defence against a leader whose loss of records was not noticed: this log may have the only copy of them.
     fn check_truncation(&mut self, to: Offset) -> Result<(), FollowError> {
         let Some(following) = self.following().filter(|_| self.keeps_records_from(to)) else { return Ok(()) };
-        let offsets = to.max(self.log.log_start_offset())..self.high_watermark;
+        let offsets = to.max(self.log.local_start().0)..self.high_watermark;
         let refused = RefusedTruncation { leader: following.leader, offsets };
         if self.refused.replace(Box::new(refused.clone())).is_none() {
             let TopicPartition { topic, partition } = &self.id.topic_partition;
@@ -302,13 +302,13 @@ impl Partition {
     /// The latest leader epoch in which this replica has led, or in which the leader has answered a fetch without finding a
     /// divergence; -1 if that has not happened since the log was opened. `None` if the log has no records.
     pub fn confirmed_epoch(&self) -> Option<LeaderEpoch> {
-        (self.log.log_start_offset() < self.log.log_end_offset()).then_some(self.confirmed_epoch)
+        (self.log.local_start().0 < self.log.log_end_offset()).then_some(self.confirmed_epoch)
     }
 
     /// The leader epoch of the last committed record. `None` if there is none, or if the topic allows the loss of
     /// committed records.
     pub fn committed_epoch(&self) -> Option<LeaderEpoch> {
-        let is_kept = self.log.log_start_offset() < self.high_watermark && !self.settings.unclean_leader_election;
+        let is_kept = self.log.local_start().0 < self.high_watermark && !self.settings.unclean_leader_election;
         self.log.epoch_at(self.high_watermark - 1).filter(|_| is_kept)
     }
 

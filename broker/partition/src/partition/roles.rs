@@ -261,7 +261,7 @@ impl Partition {
     pub fn handle_broker_changes(&mut self, now: MonotonicTime) -> Vec<PartitionEffect> {
         let mut effects = self.tick(now);
         let (now, planted, lag) = (self.now, self.planted, self.local.replica_lag_time_max_ms);
-        let (committed, log_end) = (self.log.log_start_offset()..self.high_watermark, self.log.log_end_offset());
+        let (committed, log_end) = (self.log_start_offset()..self.high_watermark, self.log.log_end_offset());
         let Role::Leader(leader) = &mut self.role else {
             return effects;
         };

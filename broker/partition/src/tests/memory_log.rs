@@ -19,7 +19,7 @@ use odradek_log::{
     CompletedFlush, DeletedFiles, DeletedSegments, EpochEntry, FileRegion, FlushHandle, LeaderEpochs, LogAppendInfo,
     LogError, LogSlice, LogState, ProducerDescription, ReadError, TimestampAndOffset, UnstableTransactions,
 };
-use odradek_model::{LeaderEpoch, Offset, ProducerIdAndEpoch, Timestamp, TopicSettings};
+use odradek_model::{LeaderEpoch, LocalStart, Offset, ProducerIdAndEpoch, Timestamp, TopicSettings};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
 
 /// What is on the disk.
@@ -184,8 +184,8 @@ impl MemoryLog {
         self.contents().epochs.iter().rev().find(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
     }
 
-    pub fn log_start_offset(&self) -> Offset {
-        0
+    pub fn local_start(&self) -> LocalStart {
+        LocalStart(0)
     }
 
     pub fn log_end_offset(&self) -> Offset {

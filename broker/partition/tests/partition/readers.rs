@@ -88,7 +88,7 @@ impl Reading<'_> {
                 Ok(if aborted.is_none_or(<[_]>::is_empty) { Outcome::Read } else { Outcome::ReadWithAborted })
             }
             Err(ReadError::Log(LogReadError::Outdated)) if self.is_disrupted() => Ok(Outcome::Outdated),
-            Err(ReadError::Log(LogReadError::OffsetOutOfRange { .. })) if from < self.log.log_start_offset() => {
+            Err(ReadError::Log(LogReadError::OffsetOutOfRange { .. })) if from < self.log.local_start().0 => {
                 Ok(Outcome::Deleted)
             }
             Err(error) => Err(format!("a read at {from} failed: {error}")),
@@ -140,7 +140,7 @@ impl Reading<'_> {
             OffsetSpec::AtTime(time) => timestamp >= time && found.is_none_or(|(found, _)| offset < found),
             _ => found.is_none_or(|(_, found)| timestamp > found),
         };
-        self.model.check_search(found, (self.visible(), self.log.log_start_offset()), is_better)?;
+        self.model.check_search(found, (self.visible(), self.log.local_start().0), is_better)?;
         Ok(Outcome::Found)
     }
 }

@@ -49,6 +49,7 @@ pub(super) struct PublishedStatus {
     is_offline: AtomicBool,
     refuses_truncation: AtomicBool,
     min_insync_replicas: AtomicI32,
+    log_start_offset: AtomicI64,
     high_watermark: AtomicI64,
     producer_count: AtomicUsize,
     oldest_transaction_timestamp: AtomicI64,
@@ -59,6 +60,7 @@ impl PublishedStatus {
         let oldest_transaction = partition.oldest_transaction_timestamp().unwrap_or(NO_TIMESTAMP);
         self.oldest_transaction_timestamp.store(oldest_transaction, Ordering::Relaxed);
         self.producer_count.store(partition.producer_count(), Ordering::Relaxed);
+        self.log_start_offset.store(partition.log_start_offset(), Ordering::Relaxed);
         self.high_watermark.store(partition.high_watermark(), Ordering::Relaxed);
         self.min_insync_replicas.store(partition.settings().min_insync_replicas, Ordering::Relaxed);
         self.is_offline.store(partition.is_offline(), Ordering::Relaxed);
@@ -164,7 +166,7 @@ impl Replica {
             is_offline: status.is_offline.load(Ordering::Relaxed),
             refuses_truncation: status.refuses_truncation.load(Ordering::Relaxed),
             min_insync_replicas: status.min_insync_replicas.load(Ordering::Relaxed),
-            log_start_offset: self.reader.log_start_offset(),
+            log_start_offset: status.log_start_offset.load(Ordering::Relaxed),
             high_watermark: status.high_watermark.load(Ordering::Relaxed),
             size_bytes: self.reader.size_bytes(),
             producer_count: status.producer_count.load(Ordering::Relaxed),
@@ -184,7 +186,7 @@ impl Replica {
     /// fetched in this leader epoch lacks all. Takes the partition's lock.
     pub fn bytes_missing_on(&self, follower: BrokerId) -> u64 {
         let copied = self.lock().follower_log_end(follower);
-        let (start, end) = (self.reader.log_start_offset(), self.reader.log_end_offset());
+        let (start, end) = (self.reader.local_start().0, self.reader.log_end_offset());
         let missing = (end - copied.unwrap_or(start).max(start)).max(0);
         (self.reader.size_bytes() as f64 * missing as f64 / (end - start).max(1) as f64) as u64
     }

@@ -96,7 +96,7 @@ fn a_pass_continues_after_retention_has_deleted_segments() {
         assert_eq!(end.expect("cleaned"), CleaningState::Complete, "step {step}");
         assert!(log.first_dirty_offset() > 30);
         let mut keys: Vec<_> = records(&log.reader()).into_iter().map(|(offset, key, _)| (key, offset)).collect();
-        assert!(keys.iter().all(|(_, offset)| *offset >= log.log_start_offset()));
+        assert!(keys.iter().all(|(_, offset)| *offset >= log.local_start().0));
         keys.retain(|(_, offset)| *offset < log.first_dirty_offset());
         keys.sort();
         keys.dedup_by_key(|(key, _)| key.clone());

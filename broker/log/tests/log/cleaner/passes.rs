@@ -70,7 +70,7 @@ pub(crate) fn clean(log: &mut Log, now_ms: Timestamp) -> Option<CleaningStats> {
 /// Headers of all batches.
 pub(crate) fn headers(reader: &LogReader) -> Vec<BatchHeader> {
     let end = reader.log_end_offset();
-    let mut from = reader.log_start_offset();
+    let mut from = reader.local_start().0;
     let mut headers = Vec::new();
     while from < end {
         let slice = reader.read(from, 700, end, true).expect("readable");
@@ -87,7 +87,7 @@ pub(crate) fn headers(reader: &LogReader) -> Vec<BatchHeader> {
 
 /// Offset, key and value of all records.
 pub(crate) fn records(reader: &LogReader) -> Vec<(Offset, Key, Value)> {
-    let start = reader.log_start_offset();
+    let start = reader.local_start().0;
     let mut from = start;
     let mut all = Vec::new();
     let mut empty = 0;

@@ -16,7 +16,7 @@ impl History<'_> {
     pub(crate) fn compare(&mut self) -> Verdict {
         self.needs_comparison = false;
         self.compare_held_reads()?;
-        let offsets = (self.log().log_start_offset(), self.log().log_end_offset());
+        let offsets = (self.log().local_start().0, self.log().log_end_offset());
         let expected = (self.model.start, self.model.end);
         ensure!(offsets == expected, "the log has the offsets {offsets:?}, expected {expected:?}");
         let damage = self.log().reader().damage();

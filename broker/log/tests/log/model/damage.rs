@@ -241,11 +241,7 @@ impl History<'_> {
     /// Reads must fail in each damaged range, and return the records of the model everywhere else.
     fn compare_intact_records(&mut self) -> Verdict {
         let (reader, start) = (self.log().reader(), self.model.start);
-        ensure!(
-            reader.log_start_offset() == start,
-            "the log starts at {}, expected {start}",
-            reader.log_start_offset()
-        );
+        ensure!(reader.local_start().0 == start, "the log starts at {}, expected {start}", reader.local_start().0);
         // A lost tail may contain the markers of earlier transactions.
         let end = reader.log_end_offset();
         let end = if end < self.model.end { self.log().unstable_transactions().last_stable_offset(end) } else { end };

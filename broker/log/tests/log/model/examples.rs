@@ -29,7 +29,7 @@ fn append(log: &mut Log, batch: ValidatedBatch) {
 
 /// Producer, first offset and marker of each aborted transaction.
 fn aborted(log: &Log) -> Vec<(i64, Offset, Offset)> {
-    let found = log.reader().aborted_transactions(log.log_start_offset(), log.log_end_offset()).expect("readable");
+    let found = log.reader().aborted_transactions(log.local_start().0, log.log_end_offset()).expect("readable");
     found.iter().map(|entry| (entry.producer_id, entry.first_offset, entry.last_offset)).collect()
 }
 
@@ -267,9 +267,9 @@ fn a_log_start_that_recovery_has_lowered_does_not_rise_again_with_a_power_loss()
         // Recovery does not trust the stored log start while segments without a seal remain below it.
         let (mut log, _) = reopen(&disk, false, 0, 0);
         log.flush().expect("flushed");
-        let start = log.log_start_offset();
+        let start = log.local_start().0;
         disk.restart(Outage::PowerLossOfAllUnsynced);
-        assert!(reopen(&disk, false, 0, 0).0.log_start_offset() <= start, "killed in call {call}");
+        assert!(reopen(&disk, false, 0, 0).0.local_start().0 <= start, "killed in call {call}");
         if is_complete {
             break;
         }

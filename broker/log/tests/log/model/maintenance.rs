@@ -62,7 +62,7 @@ impl History<'_> {
         let deleted = log.apply_retention(now_ms, high_watermark);
         drop(log.take_deleted_files());
         log.set_settings(settings);
-        let (start, size) = (log.log_start_offset(), log.size_bytes());
+        let (start, size) = (log.local_start().0, log.size_bytes());
         self.note(format_args!("to {start}"));
         self.tolerate(deleted)?;
         ensure!((self.model.start..=high_watermark).contains(&start), "retention has moved the log start to {start}");

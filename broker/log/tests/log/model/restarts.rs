@@ -23,7 +23,7 @@ impl History<'_> {
     fn present_offsets(&mut self) -> Checkpoints {
         let high_watermark = self.model.high_watermark;
         let log = self.log();
-        let (recovery_point, log_start) = (log.recovery_point(), log.log_start_offset());
+        let (recovery_point, log_start) = (log.recovery_point(), log.local_start().0);
         Checkpoints { high_watermark, recovery_point, log_start, first_dirty: log.first_dirty_offset() }
     }
 
@@ -145,7 +145,7 @@ impl History<'_> {
 
     /// Checks that a recovered log starts and ends where it may, and takes that into the model.
     fn adopt_offsets(&mut self, log: &Log, report: &LogRecoveryReport, has_lost_power: bool) -> Verdict {
-        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let (start, end) = (log.local_start().0, log.log_end_offset());
         self.note(format_args!("has {start}..{end}"));
         let interrupted = std::mem::take(&mut self.interrupted);
         let stored_start = self.checkpoints.log_start;

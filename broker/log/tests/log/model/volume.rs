@@ -304,7 +304,7 @@ impl<'a> VolumeHistory<'a> {
         };
         let opened = (self.open)(Arc::new(self.disk.clone()), Arc::default(), options, NOW_MS);
         let (log, report) = opened.map_err(|error| format!("log {index} cannot be opened: {error}"))?;
-        let offsets = (log.log_start_offset(), log.log_end_offset());
+        let offsets = (log.local_start().0, log.log_end_offset());
         ensure!(report.damage.is_none() && offsets == (start, end), "log {index} had {start}..{end}: {report:?}");
         let found = log.reader().aborted_transactions(start, end).map_err(|error| format!("log {index}: {error}"))?;
         let found: Vec<Offset> = found.iter().map(|aborted| aborted.last_offset).collect();
