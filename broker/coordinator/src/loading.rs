@@ -94,7 +94,7 @@ fn replay_all<M: CoordinatorMachine>(view: &PartitionView, machine: &mut M) -> R
     while offset < view.high_watermark() {
         let before = offset;
         let fetched = view
-            .read(offset, READ_BYTES, Isolation::ReadUncommitted, true)
+            .read_local(offset, READ_BYTES, Isolation::ReadUncommitted, true)
             .map_err(|error| LoadError::Read { offset, error })?;
         for batch in Batches::new(&fetched.records) {
             let batch = batch.and_then(|batch| batch.verify().map(|()| batch));

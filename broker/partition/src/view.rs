@@ -28,8 +28,10 @@ pub enum OffsetSpec {
     MaxTimestamp,
     /// -4: the first offset on local disk (KIP-405). Without tiered storage it is the log start offset.
     EarliestLocal,
-    /// -5 or -6: offsets in tiered storage, of which there are none.
-    Tiered,
+    /// -5: the last offset in the bucket (KIP-1005).
+    LatestTiered,
+    /// -6: the first offset that has not been uploaded (KIP-1023).
+    EarliestPendingUpload,
     /// 0 or above: the first record with this timestamp or a later one.
     AtTime(Timestamp),
 }
@@ -189,7 +191,7 @@ impl PartitionView {
     /// # Errors
     /// Fails if `offset` is outside the log, the records are damaged or unreadable, or the log was truncated or closed
     /// after the view was taken.
-    pub fn read(
+    pub fn read_local(
         &self,
         offset: Offset,
         max_bytes: usize,
@@ -318,7 +320,7 @@ impl PartitionView {
                 let offset = self.log_start_offset();
                 Ok(ListedOffset { timestamp: -1, offset, leader_epoch: self.log_start_epoch })
             }
-            OffsetSpec::Tiered => Ok(ListedOffset::NONE),
+            OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => Ok(ListedOffset::NONE),
             OffsetSpec::Latest => {
                 self.check_committed()?;
                 Ok(ListedOffset { timestamp: -1, offset: up_to, leader_epoch: Some(self.leader_epoch) })

@@ -111,14 +111,14 @@ fn a_fetch_waits_while_the_high_watermark_is_within_a_gap() {
     replicas.restart(1, before + 1);
     replicas.become_leader(1, 3, 3, &[1, 2]);
     let view = replicas.on(1).view(None).expect("leads");
-    assert!(view.read(before, 1_000, READ, true).expect("in range").records.is_empty());
+    assert!(view.read_local(before, 1_000, READ, true).expect("in range").records.is_empty());
     let wait = replicas.on(1).wait_fetch(WaitToken(1), before, view.visible_end(READ), 1, READ);
     assert_eq!(wait, Ok(Waiting::Registered));
     replicas.become_follower(2, 1, 3, 3);
     let woken = replicas.round(2).leader_effects;
     assert!(woken.contains(&PartitionEffect::WakeFetch(WaitToken(1))), "{woken:?}");
     let view = replicas.on(1).view(None).expect("leads");
-    let read = view.read(before, 1_000, READ, true).expect("in range").records;
+    let read = view.read_local(before, 1_000, READ, true).expect("in range").records;
     let first = Batches::new(&read).next().expect("a batch").expect("a batch");
     assert_eq!((view.high_watermark(), first.header.next_offset()), (80, after));
 }

@@ -82,12 +82,12 @@ fn consumers_read_from_a_follower_up_to_its_own_high_watermark() {
     assert!(matches!(replicas.on(1).view(Some(1)), Err(LeadershipError::NotLeader)));
     let view = replicas.on(1).replica_view(Some(1)).expect("a replica");
     assert_eq!((view.log_end_offset(), view.visible_end(READ)), (2, 0));
-    assert!(view.read(1, 1_000, READ, true).expect("nothing visible yet").records.is_empty());
+    assert!(view.read_local(1, 1_000, READ, true).expect("nothing visible yet").records.is_empty());
     assert!(matches!(replicas.on(1).replica_view(Some(2)), Err(LeadershipError::Unknown { .. })));
     assert_eq!(replicas.on(1).wait_fetch(WaitToken(1), 0, 0, 150, READ), Ok(Waiting::Registered));
     assert_eq!(replicas.round(1).follower_effects, [PartitionEffect::WakeFetch(WaitToken(1))]);
     let view = replicas.on(1).replica_view(Some(1)).expect("a replica");
-    assert!(!view.read(1, 1_000, READ, true).expect("visible").records.is_empty());
+    assert!(!view.read_local(1, 1_000, READ, true).expect("visible").records.is_empty());
     // The follower becomes leader: waiting fetches look again.
     assert_eq!(replicas.on(1).wait_fetch(WaitToken(2), 2, 2, 1, READ), Ok(Waiting::Registered));
     assert_eq!(replicas.become_leader(1, 2, 2, &[1, 0]), [PartitionEffect::WakeFetch(WaitToken(2))]);

@@ -77,7 +77,7 @@ impl Reading<'_> {
     }
 
     fn fetch(&self, from: Offset, max_bytes: usize) -> Result<Outcome, String> {
-        match self.view.read(from, max_bytes, self.isolation, true) {
+        match self.view.read_local(from, max_bytes, self.isolation, true) {
             // A later compaction may have removed all that the view has left.
             Ok(fetched) if fetched.next_offset <= from => {
                 self.model.check_batches(&[], from..self.visible().end).map(|_| Outcome::Read)

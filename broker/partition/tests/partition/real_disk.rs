@@ -98,12 +98,12 @@ fn produced_records_are_read_and_found_also_after_a_restart() {
 
     let check = |partition: &Partition, epoch| {
         let view = partition.view(Some(epoch)).expect("leads");
-        assert_eq!(offsets(&view.read(0, 1 << 20, READ, true).expect("read").records), [0, 10, 20, 30, 40]);
-        assert_eq!(offsets(&view.read(25, 1, READ, true).expect("read").records), [20]);
-        assert!(view.read(25, 1, READ, false).expect("read").records.is_empty());
-        assert!(view.read(50, 1, READ, true).expect("read").records.is_empty());
+        assert_eq!(offsets(&view.read_local(0, 1 << 20, READ, true).expect("read").records), [0, 10, 20, 30, 40]);
+        assert_eq!(offsets(&view.read_local(25, 1, READ, true).expect("read").records), [20]);
+        assert!(view.read_local(25, 1, READ, false).expect("read").records.is_empty());
+        assert!(view.read_local(50, 1, READ, true).expect("read").records.is_empty());
         assert!(matches!(
-            view.read(51, 1, READ, true),
+            view.read_local(51, 1, READ, true),
             Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { end: 50, .. }))
         ));
         let list = |spec| view.list_offset(spec, READ).expect("listed");
@@ -140,7 +140,7 @@ fn with_flush_messages_1_a_record_is_acknowledged_after_its_flush() {
         partition.append(produced(Compression::None, 0, 3, NOW), Acks::All, None, NOW).expect("appended");
     assert_eq!(effects, [PartitionEffect::Flush]);
     assert_eq!(partition.wait_produce(WaitToken(1), appended.next_offset()), Ok(ProduceWait::Registered));
-    assert!(partition.view(None).expect("leads").read(0, 1 << 20, READ, true).expect("read").records.is_empty());
+    assert!(partition.view(None).expect("leads").read_local(0, 1 << 20, READ, true).expect("read").records.is_empty());
     let job = partition.start_flush().expect("unflushed records");
     let result = job.run();
     let outcome = ProduceOutcome::Committed;
@@ -161,7 +161,7 @@ fn retention_deletes_committed_records_and_reads_of_them_are_out_of_range() {
     assert_eq!((partition.log_start_offset(), partition.log_end_offset()), (3, 3));
     let view = partition.view(None).expect("leads");
     assert!(matches!(
-        view.read(2, 1 << 20, READ, true),
+        view.read_local(2, 1 << 20, READ, true),
         Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { start: 3, .. }))
     ));
 }

@@ -76,7 +76,7 @@ fn a_single_replica_commits_its_appends() {
     assert_eq!((partition.high_watermark(), partition.log_end_offset()), (3, 3));
     let wait = partition.wait_produce(WaitToken(1), appended.next_offset());
     assert_eq!(wait, Ok(ProduceWait::Done(ProduceOutcome::Committed)));
-    let fetched = partition.view(Some(5)).expect("leads").read(1, 10_000, READ, true).expect("read");
+    let fetched = partition.view(Some(5)).expect("leads").read_local(1, 10_000, READ, true).expect("read");
     assert_eq!(Batches::new(&fetched.records).flatten().map(|batch| batch.header.base_offset).collect::<Vec<_>>(), [0]);
     assert_eq!((fetched.high_watermark, fetched.last_stable_offset, fetched.log_start_offset), (3, 3, 0));
 }
@@ -365,13 +365,13 @@ fn reads_stay_within_the_log() {
     let view = partition.view(None).expect("leads");
     let out_of_range = |offset| odradek_log::ReadError::OffsetOutOfRange { offset, start: 4, end: 10 };
     for offset in [-1, 0, 3, 11] {
-        let error = view.read(offset, 1_000, READ, true).expect_err("out of range");
+        let error = view.read_local(offset, 1_000, READ, true).expect_err("out of range");
         assert_eq!(error.to_string(), out_of_range(offset).to_string());
     }
-    assert!(view.read(10, 1_000, READ, true).expect("the end").records.is_empty());
-    let one = view.read(5, 1, READ, true).expect("one batch");
+    assert!(view.read_local(10, 1_000, READ, true).expect("the end").records.is_empty());
+    let one = view.read_local(5, 1, READ, true).expect("one batch");
     assert_eq!(Batches::new(&one.records).flatten().map(|batch| batch.header.base_offset).collect::<Vec<_>>(), [4]);
-    assert!(view.read(5, 1, READ, false).expect("none fits").records.is_empty());
+    assert!(view.read_local(5, 1, READ, false).expect("none fits").records.is_empty());
     assert_eq!(one.log_start_offset, 4);
 }
 
@@ -390,7 +390,8 @@ fn offsets_are_listed_by_time_and_position() {
     assert_eq!(list(OffsetSpec::Latest), (4, -1, Some(5)));
     assert_eq!(list(OffsetSpec::Earliest), (1, -1, Some(5)));
     assert_eq!(list(OffsetSpec::EarliestLocal), (1, -1, Some(5)));
-    assert_eq!(list(OffsetSpec::Tiered), (-1, -1, None));
+    assert_eq!(list(OffsetSpec::LatestTiered), (-1, -1, None));
+    assert_eq!(list(OffsetSpec::EarliestPendingUpload), (-1, -1, None));
     assert_eq!(list(OffsetSpec::MaxTimestamp), (1, NOW + 50, Some(5)));
     assert_eq!(list(OffsetSpec::AtTime(NOW + 1)), (1, NOW + 50, Some(5)));
     assert_eq!(list(OffsetSpec::AtTime(NOW + 51)), (-1, -1, None));
@@ -410,7 +411,7 @@ fn a_new_leader_returns_no_end_offset_until_its_log_is_committed() {
     assert!(matches!(view.list_offset(OffsetSpec::Latest, READ), Err(ListOffsetsError::NotAvailable)));
     assert!(matches!(view.list_offset(OffsetSpec::AtTime(1), READ), Err(ListOffsetsError::NotAvailable)));
     assert_eq!(view.list_offset(OffsetSpec::Earliest, READ).expect("known").offset, 0);
-    assert!(view.read(1, 1_000, READ, true).expect("nothing visible").records.is_empty());
+    assert!(view.read_local(1, 1_000, READ, true).expect("nothing visible").records.is_empty());
 }
 
 #[test]

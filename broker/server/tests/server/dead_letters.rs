@@ -61,7 +61,7 @@ fn records(queue: &Queue, topic: &str) -> Vec<(Compression, Option<usize>, Strin
     let view = queue.broker.replicas.topic(topic).unwrap().partition(0).unwrap().view(None).unwrap();
     let (mut found, mut offset) = (Vec::new(), 0);
     while offset < view.high_watermark() {
-        let fetched = view.read(offset, 1, Isolation::ReadUncommitted, true).unwrap();
+        let fetched = view.read_local(offset, 1, Isolation::ReadUncommitted, true).unwrap();
         let batch = Batch::parse(&fetched.records).unwrap();
         for record in batch.records().unwrap().iter().map(Result::unwrap) {
             let headers: Vec<_> =

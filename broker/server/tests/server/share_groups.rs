@@ -303,6 +303,6 @@ async fn a_queue_of_the_operator_is_stored_with_an_account_that_has_a_share() {
     assert_eq!(answered::<AlterShareGroupOffsetsRequest>(started).await.error_code, 0);
     let journal =
         cluster.broker.replicas.topic("__share_group_state").unwrap().partition(0).unwrap().view(None).unwrap();
-    let stored = journal.read(0, 1 << 20, Isolation::ReadUncommitted, true).unwrap().records;
+    let stored = journal.read_local(0, 1 << 20, Isolation::ReadUncommitted, true).unwrap().records;
     assert!(String::from_utf8_lossy(&stored).contains("(queues of the operator)"));
 }

@@ -281,7 +281,7 @@ fn a_follower_that_has_lost_the_tombstone_with_its_tail_does_not_read_past_a_run
     replicas.on(0).complete_maintenance(job);
     assert!(view.read_for_follower(request.fetch_offset, 10_000, true).expect("in range").records.is_empty());
     assert!(view.locate_for_follower(request.fetch_offset, 10_000, 1).is_none());
-    assert!(!view.read(request.fetch_offset, 10_000, READ, true).expect("in range").records.is_empty());
+    assert!(!view.read_local(request.fetch_offset, 10_000, READ, true).expect("in range").records.is_empty());
     let next = replicas.on(0).follower_view(&request);
     assert!(matches!(next, Ok(FollowerFetchOutcome::Diverging { epoch: 1, end_offset: 0 })), "{next:?}");
     let in_sync = FollowerFetch { replica: id(1), broker_epoch: 11, ..late };

@@ -220,7 +220,7 @@ impl Process {
         let view = self.inspect(key, |partition| partition.replica_view(None))?.ok()?;
         let (mut offset, mut records) = (view.log_start_offset(), Vec::new());
         while offset < view.high_watermark() {
-            let fetched = view.read(offset, READ_BYTES, Isolation::ReadUncommitted, true).ok()?;
+            let fetched = view.read_local(offset, READ_BYTES, Isolation::ReadUncommitted, true).ok()?;
             let last = Batches::new(&fetched.records).map_while(Result::ok).last()?;
             offset = last.header.next_offset();
             records.extend_from_slice(&fetched.records);
@@ -233,7 +233,7 @@ impl Process {
         let view = self.inspect(key, |partition| partition.replica_view(None))?.ok()?;
         let (mut offset, mut records) = (view.log_start_offset(), Vec::new());
         loop {
-            let fetched = view.read(offset, READ_BYTES, Isolation::ReadCommitted, true).ok()?;
+            let fetched = view.read_local(offset, READ_BYTES, Isolation::ReadCommitted, true).ok()?;
             if fetched.records.is_empty() {
                 return Some(records);
             }
