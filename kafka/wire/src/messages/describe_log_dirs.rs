@@ -56,6 +56,28 @@ pub struct DescribeLogDirsResult {
     /// Only from Odradek, and only if it has found something. Does not depend on the partitions in the request.
     #[wire(versions = "2+", tag = 10000, tagged = "2+", ignorable)]
     pub findings: LogDirFindings,
+    /// Only from Odradek, and only if the broker has an object store. Does not depend on the partitions in the request.
+    #[wire(versions = "2+", tag = 10001, tagged = "2+", ignorable)]
+    pub tiered_storage: TieredStorageReport,
+}
+
+/// The health of tiered storage, as one broker sees it.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct TieredStorageReport {
+    /// Whether the broker has an object store.
+    pub is_configured: bool,
+    /// Whether a probe of the store has finished since the broker started.
+    pub is_probed: bool,
+    /// Why the last probe failed; empty if it succeeded.
+    pub store_error: Text,
+    /// The id of the stall that stops uploads and deletions, or 0 if there is none.
+    pub stall_id: i64,
+    /// A sentence that explains the stall.
+    pub stall_reason: Text,
+    /// Number of other problems that a person should look at.
+    pub problem_count: i32,
+    /// Descriptions of at most ten of these problems.
+    pub problems: Vec<Text>,
 }
 
 /// The damage that a broker has found in its log directory, and the data that it keeps for a person to decide about.
@@ -129,4 +151,24 @@ pub struct DescribeLogDirsPartition {
     pub offset_lag: i64,
     /// Whether this is a future replica, which will replace the one in another log directory.
     pub is_future_key: bool,
+    /// Only from Odradek, and only for a tiered partition.
+    #[wire(versions = "2+", tag = 10000, tagged = "2+", ignorable)]
+    pub tiered: TieredReplica,
+}
+
+/// How the records of a replica are divided between its volume and the bucket.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct TieredReplica {
+    /// Whether the partition is tiered. If it is not, the other fields have no meaning.
+    pub is_tiered: bool,
+    /// Size of the partition's records in the bucket.
+    pub remote_bytes: i64,
+    /// Size of this replica's records that are not in the bucket yet.
+    pub pending_bytes: i64,
+    /// Age of the oldest of these records. Followers report 0.
+    pub pending_age_ms: i64,
+    /// The first offset on this replica's volume.
+    pub local_start: i64,
+    /// The offset after the last record in the bucket.
+    pub tiered_end: i64,
 }

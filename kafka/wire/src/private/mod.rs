@@ -15,6 +15,7 @@
 
 mod allocate_producer_ids;
 mod alter_partition;
+mod alter_tiered;
 mod broker_heartbeat;
 mod cluster_status;
 mod confirm_leadership;
@@ -28,11 +29,13 @@ mod peer_auth;
 mod peer_request;
 mod quorum;
 mod read_replica;
+mod read_tiered_state;
 mod register_broker;
 mod share_calls;
 
 pub use allocate_producer_ids::*;
 pub use alter_partition::*;
+pub use alter_tiered::*;
 pub use broker_heartbeat::*;
 pub use cluster_status::*;
 pub use confirm_leadership::*;
@@ -46,6 +49,7 @@ pub use peer_auth::*;
 pub use peer_request::PeerRequest;
 pub use quorum::*;
 pub use read_replica::*;
+pub use read_tiered_state::*;
 pub use register_broker::*;
 pub use share_calls::*;
 
@@ -152,6 +156,8 @@ private_apis! {
     ConsumerLag = 10_012, ConsumerLagRequest, ConsumerLagResponse;
     ShareCalls = 10_013, ShareCallsRequest, ShareCallsResponse;
     ReadReplica = 10_014, ReadReplicaRequest, ReadReplicaResponse;
+    AlterTiered = 10_015, AlterTieredRequest, AlterTieredResponse;
+    ReadTieredState = 10_016, ReadTieredStateRequest, ReadTieredStateResponse;
 }
 
 impl PrivateApiKey {

@@ -31,7 +31,7 @@ pub struct ReadReplicaResponse {
     pub error_code: i16,
     /// Whether the log has known damage at any offset.
     pub is_damaged: bool,
-    /// The log start offset of the replica.
+    /// The first offset on the replica's volume. A tiered partition may have earlier records in the bucket.
     pub log_start: i64,
     /// The log end offset of the replica.
     pub log_end: i64,

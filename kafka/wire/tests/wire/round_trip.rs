@@ -267,6 +267,8 @@ fn private_keys_are_fixed_and_never_advertised() {
         (10_012, "ConsumerLag"),
         (10_013, "ShareCalls"),
         (10_014, "ReadReplica"),
+        (10_015, "AlterTiered"),
+        (10_016, "ReadTieredState"),
     ];
     assert_eq!(keys, expected);
     assert!(api_versions::response(|_| true).api_keys.iter().all(|api| api.api_key < FIRST_PRIVATE_KEY));

@@ -85,6 +85,8 @@ pub(super) fn begin(
         | PrivateApiKey::ConsumerLag
         | PrivateApiKey::ShareCalls
         | PrivateApiKey::ReadReplica
+        | PrivateApiKey::AlterTiered
+        | PrivateApiKey::ReadTieredState
         | PrivateApiKey::ClusterStatus => Err(CloseReason::UnknownRequest),
     }
 }
