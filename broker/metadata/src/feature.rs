@@ -2,7 +2,7 @@
 //! What each feature level adds. At level 1 a cluster has one broker, which registers unfenced and has no session.
 
 /// The highest feature level that this version supports.
-pub const SUPPORTED_FEATURE_LEVEL: u32 = Feature::Administration.level();
+pub const SUPPORTED_FEATURE_LEVEL: u32 = Feature::TieredStorage.level();
 
 /// A capability that a cluster uses only once all its brokers have it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,6 +27,9 @@ pub enum Feature {
     /// to a topic that has one of them, and delete its records after a week. Also `DescribeQuorum`, which an older controller
     /// could not answer.
     Administration = 8,
+    /// Tiered topics (KIP-405). An older broker could not read their metadata records, and would take the first offset on its
+    /// volume for the log start.
+    TieredStorage = 9,
 }
 
 impl Feature {

@@ -6,6 +6,7 @@
 
 mod account_totals;
 mod apply;
+mod bucket;
 mod client_quotas;
 mod deleted_topics;
 mod group_settings;
@@ -15,6 +16,7 @@ mod scram_credentials;
 mod size;
 mod snapshot;
 mod subscriptions;
+mod tiered_topics;
 mod voter_exclusion;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,13 +26,14 @@ use std::sync::Arc;
 pub(crate) use account_totals::AccountTotals;
 use account_totals::TotalsByAccount;
 pub use apply::{ApplyError, apply};
+pub use bucket::{BucketImage, MAX_SNAPSHOT_NAMES, StallReason, TieringStall};
 use bytes::Bytes;
 pub(crate) use client_quotas::client_quota_record;
 use deleted_topics::DeletedTopics;
 use indexes::Indexes;
 use odradek_model::{
     Account, BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LeaderEpoch, LogPosition, Offset,
-    PartitionEpoch, ProducerId, TopicDefaults, TopicId, TopicIdPartition, TopicName, TopicOverrides,
+    PartitionEpoch, ProducerId, TieredState, TopicDefaults, TopicId, TopicIdPartition, TopicName, TopicOverrides,
 };
 use odradek_security::acl::AclIndex;
 use odradek_security::quota::QuotaIndex;
@@ -40,6 +43,7 @@ pub use scram_credentials::ScramUsers;
 use scram_credentials::UserCredentials;
 pub(crate) use scram_credentials::scram_credential_record;
 pub(crate) use snapshot::{acl_record, doubted_record, last_known_record, partition_record};
+pub use tiered_topics::DeletedTieredTopic;
 use uuid::Uuid;
 
 use crate::Feature;
@@ -243,6 +247,8 @@ pub struct TopicImage {
     pub always_flushed: bool,
     /// The account that has created the topic.
     pub(crate) account: Account,
+    /// The tiered states by index. Partitions that were added after tiered storage was switched off have none.
+    tiered: Option<VectorSync<Arc<TieredState>>>,
     /// Encoded fields that this version does not know.
     unknown: Bytes,
 }
@@ -317,6 +323,10 @@ pub struct Image {
     collision_forms: RedBlackTreeMapSync<String, TopicName>,
     deleted_topics: DeletedTopics,
     partition_count: usize,
+    /// Number of partitions with a tiered state.
+    tiered_count: usize,
+    deleted_tiered_topics: RedBlackTreeMapSync<TopicId, DeletedTieredTopic>,
+    bucket: Arc<BucketImage>,
     /// See [`Self::size`].
     size: usize,
     indexes: Indexes,

@@ -50,8 +50,9 @@ pub use controller::{
 pub use dead_letter_topic::{ACCEPTS_DEAD_LETTERS, creates_dead_letter_topic, dead_letter_topic, is_compacted};
 pub use feature::{Feature, SUPPORTED_FEATURE_LEVEL};
 pub use image::{
-    ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Doubt, Endpoint, Image,
-    LastKnownReplica, PartitionImage, ScramUsers, TopicImage, apply,
+    ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, BucketImage, ControllerImage, DeletedTieredTopic,
+    Doubt, Endpoint, Image, LastKnownReplica, MAX_SNAPSHOT_NAMES, PartitionImage, ScramUsers, StallReason,
+    TieringStall, TopicImage, apply,
 };
 pub use log::{
     ExpectedMetadata, MAX_BATCH_BYTES, MAX_VOTERS_BYTES, MetadataBatch, MetadataLog, MetadataLogError,

@@ -14,6 +14,7 @@ mod broker_setting;
 mod client_quota;
 mod cluster;
 mod controller_change;
+mod deleted_tiered_topic;
 mod feature_level;
 mod group_setting;
 mod partition;
@@ -21,6 +22,9 @@ mod producer_ids;
 mod register_broker;
 mod remove_topic;
 mod scram_credential;
+mod tiered_cluster;
+mod tiered_partition;
+mod tiered_topic;
 mod topic;
 mod topic_setting;
 mod unregister_broker;
@@ -32,6 +36,7 @@ use bytes::{Buf, BufMut, Bytes};
 pub use client_quota::{ClientQuotaRecord, QuotaEntityRecord};
 pub use cluster::ClusterRecord;
 pub use controller_change::ControllerChangeRecord;
+pub use deleted_tiered_topic::DeletedTieredTopicRecord;
 pub use feature_level::FeatureLevelRecord;
 pub use group_setting::GroupSettingRecord;
 pub use partition::{DoubtedReplicaRecord, LastKnownReplicaRecord, PartitionRecord};
@@ -42,6 +47,9 @@ pub use register_broker::{EndpointRecord, RegisterBrokerRecord};
 pub use remove_topic::RemoveTopicRecord;
 pub use scram_credential::{RemoveScramCredentialRecord, ScramCredentialRecord};
 use thiserror::Error;
+pub use tiered_cluster::{SnapshotNameRecord, TieredClusterRecord};
+pub use tiered_partition::{ObjectEntryRecord, TieredPartitionRecord};
+pub use tiered_topic::TieredTopicRecord;
 pub use topic::TopicRecord;
 pub use topic_setting::TopicSettingRecord;
 pub use unregister_broker::UnregisterBrokerRecord;
@@ -134,6 +142,10 @@ kinds! {
     RemoveScramCredential(RemoveScramCredentialRecord) = 21, fields [1, 2];
     ClientQuota(ClientQuotaRecord) = 22, fields [1, 2, 3];
     GroupSetting(GroupSettingRecord) = 23, fields [1, 2, 3, 4];
+    TieredPartition(TieredPartitionRecord) = 24, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11];
+    TieredTopic(TieredTopicRecord) = 25, fields [1, 2];
+    DeletedTieredTopic(DeletedTieredTopicRecord) = 26, fields [1, 2, 3, 4];
+    TieredCluster(TieredClusterRecord) = 27, fields [1, 2, 3, 4, 5];
 }
 
 /// One record, with the fields that this version does not know.

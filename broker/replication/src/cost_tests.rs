@@ -45,7 +45,7 @@ struct Cluster {
 impl Cluster {
     fn new(controller_bug: Option<ControllerBug>, bug: Option<PlantedBug>) -> Result<Self, String> {
         let cluster_id = ClusterId::new("c").expect("a valid id");
-        let image = Image::from_records(&bootstrap(&Image::empty(), &cluster_id), 2, 1, 0).expect("valid records");
+        let image = Image::from_records(bootstrap(&Image::empty(), &cluster_id), 2, 1, 0).expect("valid records");
         let mut cluster = Self { image, settings: ControllerSettings::default(), planted: Planted { bug } };
         cluster.settings.planted.bug = controller_bug;
         for broker_id in BROKERS {

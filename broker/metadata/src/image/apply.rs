@@ -88,6 +88,10 @@ impl Image {
             RecordBody::ScramCredential(r) => self.set_scram_credential(r, unknown),
             RecordBody::RemoveScramCredential(r) => self.remove_scram_credential(r),
             RecordBody::ClientQuota(r) => self.change_client_quota(r, unknown),
+            RecordBody::TieredPartition(r) => self.change_tiered_partition(r, unknown),
+            RecordBody::TieredTopic(r) => self.switch_tiering(r),
+            RecordBody::DeletedTieredTopic(r) => self.change_deleted_tiered_topic(r, unknown),
+            RecordBody::TieredCluster(r) => self.change_bucket(r, unknown),
         }
         .map_err(|error| match error {
             ApplyError::InconsistentRecord { reason, .. } => {
@@ -110,6 +114,7 @@ impl Image {
         self.keep_unknown("ControllerChange", "", unknown);
         if !record.excluded_voters.is_empty() {
             self.reset_after_voter_exclusion();
+            self.stall_after_voter_exclusion(record);
         }
     }
 
@@ -261,6 +266,7 @@ impl Image {
             overrides: Arc::default(),
             always_flushed: record.always_flushed,
             account: Account::from_name(record.account.as_deref()),
+            tiered: None,
             unknown: unknown.clone(),
         };
         self.account_totals.update(&topic.account, |totals| totals.add_topic(&topic));
@@ -274,6 +280,7 @@ impl Image {
     fn remove_topic(&mut self, id: &Bytes) -> Result<(), ApplyError> {
         let topic = self.topic_of(id)?;
         self.partition_count -= topic.partitions.len();
+        self.tiered_count -= topic.tiered_count();
         // From the end, so that the sorted lists of the index move no entries.
         for (index, partition) in topic.partitions.iter().enumerate().rev() {
             let key = TopicIdPartition { topic: topic.id, partition: index as i32 };
@@ -403,7 +410,7 @@ impl Image {
         Ok(())
     }
 
-    fn topic_of(&self, id: &Bytes) -> Result<Arc<TopicImage>, ApplyError> {
+    pub(super) fn topic_of(&self, id: &Bytes) -> Result<Arc<TopicImage>, ApplyError> {
         let id = TopicId(uuid(id)?);
         self.topics.get(&id).cloned().ok_or_else(|| inconsistent(format!("no topic has the id {id}")))
     }
@@ -505,6 +512,6 @@ pub(super) fn inconsistent(reason: String) -> ApplyError {
     ApplyError::InconsistentRecord { kind: "", reason }
 }
 
-fn uuid(bytes: &Bytes) -> Result<Uuid, ApplyError> {
+pub(super) fn uuid(bytes: &Bytes) -> Result<Uuid, ApplyError> {
     Uuid::from_slice(bytes).map_err(|_| inconsistent(format!("an id has {} bytes, not 16", bytes.len())))
 }

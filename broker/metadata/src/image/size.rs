@@ -18,6 +18,11 @@ use crate::records::{AclRecord, ClientQuotaRecord, RecordBody};
 const TOPIC_BYTES: usize = 768;
 /// Seven lists of brokers. Their lengths do not count: the replicas of each broker have a limit of their own.
 pub(super) const PARTITION_BYTES: usize = 224;
+/// A tiered state with objects, whether or not it has any yet, so that no commit of an upload exceeds a limit. It takes
+/// about this much memory, and the collector keeps up to two older versions.
+pub(super) const TIERED_PARTITION_BYTES: usize = 256;
+/// The names of a topic and of its account. It is less than [`TOPIC_BYTES`], so a deletion always shrinks the metadata.
+pub(super) const DELETED_TIERED_TOPIC_BYTES: usize = 512;
 /// The first setting of a topic allocates the node of a B-tree, of 540 bytes.
 const SETTING_BYTES: usize = 256;
 /// An entry in a set, which may be the only one of its resource.
@@ -94,7 +99,20 @@ impl Image {
             RecordBody::ClientQuota(record) => {
                 SizeChange::of_item(quota_size(record), self.has_client_quota(record), record.value.is_some())
             }
+            RecordBody::TieredPartition(record) => {
+                let exists = topic(&record.topic_id).is_some_and(|topic| topic.tiered(record.partition).is_some());
+                SizeChange::of_item(TIERED_PARTITION_BYTES, exists, true)
+            }
+            RecordBody::TieredTopic(record) => {
+                let new = topic(&record.topic_id).map_or(0, |topic| topic.partitions.len() - topic.tiered_count());
+                SizeChange { added: new * TIERED_PARTITION_BYTES, removed: 0 }
+            }
+            RecordBody::DeletedTieredTopic(record) => {
+                let is_added = record.deleted_ms.is_some();
+                SizeChange::of_item(DELETED_TIERED_TOPIC_BYTES, !is_added, is_added)
+            }
             RecordBody::ControllerChange(_)
+            | RecordBody::TieredCluster(_)
             | RecordBody::Cluster(_)
             | RecordBody::FeatureLevel(_)
             | RecordBody::RegisterBroker(_)
@@ -130,7 +148,8 @@ fn name_size(name: &str) -> usize {
 
 pub(super) fn topic_size(topic: &TopicImage) -> usize {
     let settings: usize = topic.overrides.iter().map(|(name, value)| setting_size(name, value)).sum();
-    name_size(&topic.name) + settings + topic.partitions.len() * PARTITION_BYTES
+    let partitions = topic.partitions.len() * PARTITION_BYTES + topic.tiered_count() * TIERED_PARTITION_BYTES;
+    name_size(&topic.name) + settings + partitions
 }
 
 fn setting_size(name: &str, value: &str) -> usize {

@@ -2,6 +2,8 @@
 //! Converts an image to the shortest list of records that reproduces it, including fields that this version does not
 //! know.
 
+use std::borrow::Borrow;
+
 use bytes::Bytes;
 use odradek_model::{BrokerId, ControllerEpoch, Offset};
 use odradek_security::acl::Acl;
@@ -48,6 +50,8 @@ impl Image {
         for topic in self.topics() {
             self.topic_records(topic, &mut records);
         }
+        self.tiered_topic_records(&mut records);
+        self.bucket_records(&mut records);
         if self.next_producer_id > 0 {
             let record = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id: self.next_producer_id };
             records.push(singleton("ProducerIds", record.into()));
@@ -60,15 +64,15 @@ impl Image {
     /// # Errors
     /// Returns [`ApplyError::InconsistentRecord`] if a record contradicts the earlier ones, and
     /// [`ApplyError::NewerFeatureLevel`] if it sets a feature level that this version does not support.
-    pub fn from_records<'a>(
-        records: impl IntoIterator<Item = &'a Record>,
+    pub fn from_records(
+        records: impl IntoIterator<Item: Borrow<Record>>,
         end_offset: Offset,
         epoch: ControllerEpoch,
         highest_broker_epoch: i64,
     ) -> Result<Self, ApplyError> {
         let mut image = Self::empty();
         for record in records {
-            image.apply_mut(epoch, record)?;
+            image.apply_mut(epoch, record.borrow())?;
         }
         image.end_offset = end_offset;
         // The offsets in the log are not those of these records.

@@ -403,7 +403,7 @@ proptest! {
             // Inconsistent records are refused and change nothing.
             let _ = image.apply_mut(4, record);
         }
-        let again = Image::from_records(&image.to_records(), image.end_offset(), image.epoch(), image.highest_broker_epoch()).expect("record is valid");
+        let again = Image::from_records(image.to_records(), image.end_offset(), image.epoch(), image.highest_broker_epoch()).expect("record is valid");
         prop_assert_eq!(again.to_records(), image.to_records());
         prop_assert_eq!(again.end_offset(), image.end_offset());
         prop_assert_eq!(again.highest_broker_epoch(), image.highest_broker_epoch());
@@ -432,7 +432,7 @@ proptest! {
             let mut image = images[images.len() - 1].clone();
             if image.apply_mut(4, record).is_ok() {
                 if reload == Some(images.len()) {
-                    image = Image::from_records(&image.to_records(), image.end_offset(), 4, 0).expect("valid records");
+                    image = Image::from_records(image.to_records(), image.end_offset(), 4, 0).expect("valid records");
                 }
                 images.push(image);
             }

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The encoding of the records.
 
+use odradek_model::{TopicId, TopicIdPartition};
+use uuid::Uuid;
+
 use super::*;
 
 fn id(byte: u8) -> Bytes {
@@ -110,7 +113,59 @@ fn one_of_each() -> Vec<Record> {
             account: Some("a".into()),
         }
         .into(),
+        tiered_partition().into(),
+        TieredTopicRecord { topic_id: id(3), is_enabled: true }.into(),
+        DeletedTieredTopicRecord { topic_id: id(3), name: "t".into(), deleted_ms: Some(0), account: Some("a".into()) }
+            .into(),
+        TieredClusterRecord {
+            snapshots: vec![SnapshotNameRecord { number: 2, id: 3 }],
+            known_through: 1,
+            stall_id: 4,
+            stall_reason: 1,
+            newest_unknown: Some(SnapshotNameRecord { number: 5, id: 6 }),
+        }
+        .into(),
     ]
+}
+
+fn tiered_partition() -> TieredPartitionRecord {
+    let oldest = ObjectEntryRecord {
+        generation: 1,
+        base: 2,
+        end: 3,
+        leader_epoch: 4,
+        id: 5,
+        previous: 6,
+        size: 7,
+        record_bytes: 8,
+        bytes_before: 9,
+        max_timestamp: 10,
+        created_ms: 11,
+    };
+    TieredPartitionRecord {
+        topic_id: id(3),
+        partition: 1,
+        phase: 2,
+        generation: 3,
+        version: 4,
+        log_start: 5,
+        head: Some(ObjectEntryRecord { id: u64::MAX, ..oldest }),
+        oldest: Some(oldest),
+        end_epoch: -1,
+        max_timestamp: 6,
+        is_adopted: true,
+    }
+}
+
+#[test]
+fn a_tiered_state_keeps_every_field_of_its_record() {
+    let key = TopicIdPartition { topic: TopicId(Uuid::from_bytes([3; 16])), partition: 1 };
+    for phase in 1..=4 {
+        let record = TieredPartitionRecord { phase, ..tiered_partition() };
+        assert_eq!(TieredPartitionRecord::new(key, &record.state().expect("a known phase")), record);
+    }
+    assert!(TieredPartitionRecord { phase: 0, ..tiered_partition() }.state().is_err());
+    assert!(TieredPartitionRecord { oldest: None, ..tiered_partition() }.state().is_err());
 }
 
 #[test]
@@ -151,7 +206,7 @@ fn the_encoding_does_not_change() {
     let half = [0x12, 1, b'k', 0x19, 0, 0, 0, 0, 0, 0, 0xe0, 0x3f];
     assert_eq!(bytes[15], [&[22, 23][..], &user, &half].concat());
     let kinds: Vec<u8> = bytes.iter().map(|b| b[0]).collect();
-    assert_eq!(kinds, [1, 2, 3, 4, 6, 9, 8, 7, 10, 5, 11, 12, 13, 20, 21, 22, 23]);
+    assert_eq!(kinds, [1, 2, 3, 4, 6, 9, 8, 7, 10, 5, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27]);
 }
 
 #[test]

@@ -140,7 +140,7 @@ fn no_topic_keeps_an_internal_topic_from_being_created() {
 
 fn load_from_snapshot(cluster: &mut Cluster) {
     let image = &cluster.image;
-    cluster.image = Image::from_records(&image.to_records(), image.end_offset(), image.epoch(), 0).unwrap();
+    cluster.image = Image::from_records(image.to_records(), image.end_offset(), image.epoch(), 0).unwrap();
 }
 
 #[test]

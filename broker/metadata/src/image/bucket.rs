@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Notices that the metadata is older than the bucket, for example after volumes were restored from snapshots.
+//!
+//! Such a cluster would delete objects that are still needed, perhaps by the original cluster beside it. So the name of
+//! each snapshot is committed before its upload. A snapshot with an unknown name then shows that the metadata went back,
+//! and *stalls* tiered storage: uploads of records and deletions stop until a person lets the cluster adopt the bucket.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odradek_model::SnapshotName;
+
+use super::apply::inconsistent;
+use super::{ApplyError, Image};
+use crate::records::{ControllerChangeRecord, Record, SnapshotNameRecord, TieredClusterRecord};
+
+/// Maximum number of snapshot names in the metadata. With the default interval they cover more than two hours, in which
+/// the controller lists the snapshots at least 32 times.
+pub const MAX_SNAPSHOT_NAMES: usize = 32;
+
+/// Stops the uploads of records and the deletion of objects in the whole cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TieringStall {
+    /// A positive number. A person approves the adoption with it, so that the approval does not cover a later stall.
+    pub id: i64,
+    /// What has caused the stall.
+    pub reason: StallReason,
+}
+
+impl TieringStall {
+    /// Turns a random number into an id below 2^53, which tools for JSON and YAML do not round.
+    pub fn id_from(random: u64) -> i64 {
+        ((random % (1 << 53)) as i64).max(1)
+    }
+}
+
+/// Why the metadata may be older than the bucket. It is displayed as a sentence for people.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StallReason {
+    /// The bucket contains a snapshot whose name is not in the metadata.
+    UnknownSnapshot,
+    /// Committed metadata may have been lost with excluded voters.
+    VotersExcluded,
+    /// A leader has found objects above the tiered end whose records no replica stores any more.
+    BucketAhead,
+}
+
+impl fmt::Display for StallReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::UnknownSnapshot => {
+                "The bucket contains a metadata snapshot that this cluster does not know, so either its volumes were \
+                 restored from older copies, or a copy of the cluster uses the same bucket."
+            }
+            Self::VotersExcluded => "Lost voters were excluded, so the metadata may lack the latest uploads.",
+            Self::BucketAhead => "The bucket contains records that are missing from the metadata and from all volumes.",
+        })
+    }
+}
+
+/// What the cluster knows about its bucket as a whole.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct BucketImage {
+    /// The latest names, oldest first. Their uploads may have failed.
+    snapshots: Vec<SnapshotName>,
+    /// All snapshots up to this number count as known: they were adopted, or are too old for the list of names.
+    known_through: u64,
+    pub(crate) stall: Option<TieringStall>,
+    /// The newest unknown snapshot that was found during the stall. It is stored because a long stall makes it too old
+    /// to be told from this cluster's own snapshots.
+    pub newest_unknown: Option<SnapshotName>,
+}
+
+impl BucketImage {
+    /// The number that the next snapshot has to exceed.
+    pub fn highest_number(&self) -> u64 {
+        self.snapshots.last().map_or(0, |name| name.number).max(self.known_through)
+    }
+
+    pub(crate) fn is_known(&self, name: SnapshotName) -> bool {
+        name.number <= self.known_through || self.snapshots.contains(&name)
+    }
+
+    pub(crate) fn add_snapshot(&mut self, name: SnapshotName) {
+        self.snapshots.push(name);
+        if self.snapshots.len() > MAX_SNAPSHOT_NAMES {
+            self.known_through = self.known_through.max(self.snapshots.remove(0).number);
+        }
+    }
+
+    pub(crate) fn end_stall(&mut self, adopted_through: u64) {
+        self.known_through = self.known_through.max(adopted_through);
+        self.stall = None;
+        self.newest_unknown = None;
+    }
+
+    pub(crate) fn record(&self) -> Record {
+        let name = |SnapshotName { number, id }: SnapshotName| SnapshotNameRecord { number, id };
+        Record::from(TieredClusterRecord {
+            snapshots: self.snapshots.iter().copied().map(name).collect(),
+            known_through: self.known_through,
+            stall_id: self.stall.map_or(0, |stall| stall.id),
+            stall_reason: self.stall.map_or(0, |stall| match stall.reason {
+                StallReason::UnknownSnapshot => 1,
+                StallReason::VotersExcluded => 2,
+                StallReason::BucketAhead => 3,
+            }),
+            newest_unknown: self.newest_unknown.map(name),
+        })
+    }
+}
+
+impl Image {
+    /// What the cluster knows about the snapshots in its bucket.
+    pub fn bucket(&self) -> &BucketImage {
+        &self.bucket
+    }
+
+    /// The stall of tiered storage, if there is one.
+    pub fn tiering_stall(&self) -> Option<TieringStall> {
+        self.bucket.stall
+    }
+
+    pub(super) fn change_bucket(&mut self, record: &TieredClusterRecord, unknown: &Bytes) -> Result<(), ApplyError> {
+        let reason = match (record.stall_id, record.stall_reason) {
+            (0, 0) => None,
+            (1.., 1) => Some(StallReason::UnknownSnapshot),
+            (1.., 2) => Some(StallReason::VotersExcluded),
+            (1.., 3) => Some(StallReason::BucketAhead),
+            (id, reason) => return Err(inconsistent(format!("stall {id} with reason {reason}"))),
+        };
+        let name = |name: &SnapshotNameRecord| SnapshotName { number: name.number, id: name.id };
+        self.bucket = Arc::new(BucketImage {
+            snapshots: record.snapshots.iter().map(name).collect(),
+            known_through: record.known_through,
+            stall: reason.map(|reason| TieringStall { id: record.stall_id, reason }),
+            newest_unknown: record.newest_unknown.as_ref().map(name),
+        });
+        self.keep_unknown("TieredCluster", "", unknown);
+        Ok(())
+    }
+
+    /// Replaces an earlier stall too, since an approval of that stall did not cover this loss.
+    pub(super) fn stall_after_voter_exclusion(&mut self, record: &ControllerChangeRecord) {
+        if self.uses_tiering() {
+            // All brokers must compute the same id. The incarnation is random, so the id differs even if an epoch repeats.
+            let random = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, record.incarnation.as_bytes());
+            let id = TieringStall::id_from(((record.controller_epoch as u64) << 32) | random);
+            Arc::make_mut(&mut self.bucket).stall = Some(TieringStall { id, reason: StallReason::VotersExcluded });
+        }
+    }
+
+    pub(super) fn bucket_records(&self, records: &mut Vec<Record>) {
+        if *self.bucket != BucketImage::default() {
+            records.push(self.with_unknown("TieredCluster", String::new(), self.bucket.record()));
+        }
+    }
+}

@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The states of tiered partitions, and the deleted topics that may still have objects in the bucket.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odradek_model::{Account, LogStart, TieredPhase, TieredState, Timestamp, TopicId, TopicIdPartition, TopicName};
+
+use super::apply::{inconsistent, topic_key_prefix, uuid};
+use super::size::{DELETED_TIERED_TOPIC_BYTES, TIERED_PARTITION_BYTES};
+use super::{ApplyError, Image, TopicImage};
+use crate::records::{DeletedTieredTopicRecord, Record, TieredPartitionRecord, TieredTopicRecord};
+
+/// A deleted topic that may still have objects in the bucket.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DeletedTieredTopic {
+    /// The name, which a new topic may have taken since.
+    pub name: TopicName,
+    /// When the controller deleted the topic.
+    pub deleted_ms: Timestamp,
+    /// The entry stays in this account's share, or a tenant could fill the metadata by creating and deleting topics.
+    account: Account,
+}
+
+/// The state with which a partition becomes tiered for the first time.
+pub(crate) fn first_tiered_state(phase: TieredPhase) -> TieredState {
+    TieredState { phase, generation: 1, version: 0, log_start: LogStart(0), objects: None }
+}
+
+impl TopicImage {
+    /// The tiered state of a partition; `None` if the partition was never tiered.
+    pub fn tiered(&self, partition: i32) -> Option<&Arc<TieredState>> {
+        self.tiered.as_ref()?.get(usize::try_from(partition).ok()?)
+    }
+
+    /// The partitions that have a tiered state, in the order of their indexes.
+    pub fn tiered_partitions(&self) -> impl Iterator<Item = (TopicIdPartition, &Arc<TieredState>)> {
+        let (topic, states) = (self.id, self.tiered.iter().flatten());
+        states.zip(0..).map(move |(state, partition)| (TopicIdPartition { topic, partition }, state))
+    }
+
+    /// Whether `remote.storage.enable` is true. All partitions are switched together with the setting.
+    pub(crate) fn is_tiering_enabled(&self) -> bool {
+        self.tiered(0).is_some_and(|state| matches!(state.phase, TieredPhase::Starting | TieredPhase::Active))
+    }
+
+    pub(crate) fn tiered_count(&self) -> usize {
+        self.tiered.as_ref().map_or(0, rpds::VectorSync::len)
+    }
+}
+
+impl Image {
+    /// The tiered state of a partition; `None` if the partition does not exist or was never tiered.
+    pub fn tiered(&self, key: TopicIdPartition) -> Option<&Arc<TieredState>> {
+        self.topic_by_id(key.topic)?.tiered(key.partition)
+    }
+
+    /// Whether some partition has a tiered state, or a deleted topic may still have objects. Takes constant time.
+    pub fn uses_tiering(&self) -> bool {
+        self.tiered_count > 0 || !self.deleted_tiered_topics.is_empty()
+    }
+
+    /// The deleted topics that may still have objects in the bucket, in the order of their ids.
+    pub fn deleted_tiered_topics(&self) -> impl Iterator<Item = (TopicId, &DeletedTieredTopic)> {
+        self.deleted_tiered_topics.iter().map(|(id, topic)| (*id, topic))
+    }
+
+    /// Whether the topic is among [`Self::deleted_tiered_topics`].
+    pub fn is_deleted_tiered_topic(&self, id: TopicId) -> bool {
+        self.deleted_tiered_topics.contains_key(&id)
+    }
+
+    pub(super) fn change_tiered_partition(
+        &mut self,
+        record: &TieredPartitionRecord,
+        unknown: &Bytes,
+    ) -> Result<(), ApplyError> {
+        let topic = self.topic_of(&record.topic_id)?;
+        let key = TopicIdPartition { topic: topic.id, partition: record.partition };
+        let invalid = |reason: &str| inconsistent(format!("partition {}-{}: {reason}", topic.name, key.partition));
+        let state = record.state().map_err(invalid)?;
+        state.check().map_err(invalid)?;
+        if self.partition(key).is_none() || key.partition as usize > topic.tiered_count() {
+            return Err(invalid("the partition, or the tiered state of the partition before it, does not exist"));
+        }
+        // A second reference would force a copy of the topic.
+        drop(topic);
+        self.set_tiered_states(key.topic, key.partition as usize, [state]);
+        self.keep_unknown("TieredPartition", &partition_key(key), unknown);
+        Ok(())
+    }
+
+    pub(super) fn switch_tiering(&mut self, record: &TieredTopicRecord) -> Result<(), ApplyError> {
+        let topic = self.topic_of(&record.topic_id)?;
+        let phase = if record.is_enabled { TieredPhase::Starting } else { TieredPhase::Stopping };
+        let switched = (0..topic.partitions.len() as i32).map(|partition| match topic.tiered(partition) {
+            Some(old) => TieredState {
+                phase,
+                generation: old.generation.saturating_add(1),
+                version: old.version.saturating_add(1),
+                log_start: old.log_start,
+                objects: None,
+            },
+            None => first_tiered_state(phase),
+        });
+        self.set_tiered_states(topic.id, 0, switched);
+        Ok(())
+    }
+
+    /// Replaces or appends the states of consecutive partitions, beginning with the index `first`.
+    fn set_tiered_states(&mut self, id: TopicId, first: usize, new: impl IntoIterator<Item = TieredState>) {
+        let topic = Arc::make_mut(self.topics.get_mut(&id).expect("the caller has found the topic"));
+        let before = topic.tiered_count();
+        for (index, state) in (first..).zip(new) {
+            let states = topic.tiered.get_or_insert_default();
+            if index < before {
+                states[index] = Arc::new(state);
+            } else {
+                states.push_back_mut(Arc::new(state));
+            }
+        }
+        let added = topic.tiered_count() - before;
+        if added > 0 {
+            self.tiered_count += added;
+            self.account_totals.update(&topic.account, |totals| totals.size += added * TIERED_PARTITION_BYTES);
+        }
+        self.recent_changes.add(self.end_offset, id);
+    }
+
+    pub(super) fn change_deleted_tiered_topic(
+        &mut self,
+        record: &DeletedTieredTopicRecord,
+        unknown: &Bytes,
+    ) -> Result<(), ApplyError> {
+        let id = TopicId(uuid(&record.topic_id)?);
+        match (self.deleted_tiered_topics.get(&id), record.deleted_ms) {
+            (None, Some(deleted_ms)) => {
+                let (name, account) = if let Some(topic) = self.topics.get(&id) {
+                    (topic.name.clone(), topic.account.clone())
+                } else {
+                    let name = TopicName::new(&record.name).map_err(|error| inconsistent(error.to_string()))?;
+                    (name, Account::from_name(record.account.as_deref()))
+                };
+                self.account_totals.update(&account, |totals| totals.size += DELETED_TIERED_TOPIC_BYTES);
+                self.deleted_tiered_topics.insert_mut(id, DeletedTieredTopic { name, deleted_ms, account });
+                self.keep_unknown("DeletedTieredTopic", &id.to_string(), unknown);
+            }
+            (Some(topic), None) => {
+                self.account_totals.update(&topic.account, |totals| totals.size -= DELETED_TIERED_TOPIC_BYTES);
+                self.deleted_tiered_topics.remove_mut(&id);
+                self.keep_unknown("DeletedTieredTopic", &id.to_string(), &Bytes::new());
+            }
+            _ => return Err(inconsistent(format!("topic {id} is deleted or forgotten twice"))),
+        }
+        Ok(())
+    }
+
+    /// Adds the records for a snapshot. They have to follow the records of the topics.
+    pub(super) fn tiered_topic_records(&self, records: &mut Vec<Record>) {
+        for (key, state) in self.topics.values().flat_map(|topic| topic.tiered_partitions()) {
+            let record = TieredPartitionRecord::new(key, state);
+            records.push(self.with_unknown("TieredPartition", partition_key(key), record.into()));
+        }
+        for (id, topic) in self.deleted_tiered_topics() {
+            let record = DeletedTieredTopicRecord {
+                topic_id: Bytes::copy_from_slice(id.0.as_bytes()),
+                name: topic.name.to_string(),
+                deleted_ms: Some(topic.deleted_ms),
+                account: topic.account.name().map(str::to_owned),
+            };
+            records.push(self.with_unknown("DeletedTieredTopic", id.to_string(), record.into()));
+        }
+    }
+}
+
+/// The key of a tiered state in [`Image::unknown`].
+fn partition_key(key: TopicIdPartition) -> String {
+    format!("{}{}", topic_key_prefix(key.topic), key.partition)
+}

@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What the cluster knows about its bucket as a whole: the names of its snapshots, and whether tiered storage is stalled.
+
+/// Kind 27, level 9. Replaces the previous [`BucketImage`](crate::BucketImage).
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct TieredClusterRecord {
+    /// The latest names, oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub snapshots: Vec<SnapshotNameRecord>,
+    /// All snapshots up to this number count as known.
+    #[prost(uint64, tag = "2")]
+    pub known_through: u64,
+    /// 0 if there is no stall.
+    #[prost(int64, tag = "3")]
+    pub stall_id: i64,
+    /// 0 no stall, 1 unknown snapshot, 2 voters excluded, 3 bucket ahead.
+    #[prost(int32, tag = "4")]
+    pub stall_reason: i32,
+    /// The newest unknown snapshot that was found during the stall.
+    #[prost(message, optional, tag = "5")]
+    pub newest_unknown: Option<SnapshotNameRecord>,
+}
+
+/// The name of a snapshot in the bucket.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SnapshotNameRecord {
+    /// The rising part.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The random part.
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
+}
