@@ -15,10 +15,12 @@ mod account_usage;
 mod acls;
 mod active;
 mod allocate_producer_ids;
+mod alter_bucket;
 mod alter_client_quotas;
 mod alter_partition;
 mod alter_scram_credentials;
 mod alter_settings;
+mod alter_tiered;
 mod broker_state;
 mod capacity;
 mod command_size;
@@ -45,6 +47,7 @@ mod previous_process;
 mod reassignment;
 mod register_broker;
 mod sessions;
+mod tiering_switch;
 mod topic_settings;
 mod transition;
 mod typed_command;
@@ -59,6 +62,7 @@ pub use active::{ActiveController, ControllerEffect, ControllerEvent, Correlatio
 pub use allocate_producer_ids::{
     AllocateProducerIds, AllocateProducerIdsError, PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock,
 };
+pub use alter_bucket::{AdoptedPartition, AlterBucket, MAX_FORGOTTEN_TOPICS};
 pub use alter_client_quotas::{AlterClientQuotas, AlterClientQuotasError};
 pub use alter_partition::{
     AlterPartition, AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition,
@@ -66,6 +70,7 @@ pub use alter_partition::{
 };
 pub use alter_scram_credentials::{AlterScramCredentials, AlterScramCredentialsError, ScramCredentialChange};
 pub use alter_settings::{AlterSettings, AlterSettingsError, ResourceChanges, SettingOperation, SettingsResource};
+pub use alter_tiered::{AlterTiered, MAX_TIERED_PROPOSALS, TieredChange, TieredProposal};
 pub use broker_state::{BrokerState, BrokerStateError, ChangeBrokerState, UnregisterBroker};
 pub use capacity::{CapacityError, MAX_METADATA_BYTES};
 pub use create_partitions::{CreatePartitions, CreatePartitionsError, NewPartitions};
@@ -151,6 +156,10 @@ pub enum ControllerCommand {
     UnregisterBroker(UnregisterBroker),
     /// Changes ISRs, as proposed by a partition leader.
     AlterPartition(AlterPartition),
+    /// Changes the states of tiered partitions, as proposed by their leader.
+    AlterTiered(AlterTiered),
+    /// Records what the collector has found in the bucket, or is about to upload.
+    AlterBucket(AlterBucket),
     /// Runs preferred or unclean leader elections.
     ElectLeaders(ElectLeaders),
     /// Adds partitions to topics.
@@ -220,6 +229,7 @@ impl ControllerCommand {
             Self::AlterScramCredentials(_) | Self::AlterClientQuotas(_) | Self::CreateAcls(_) | Self::DeleteAcls(_) => {
                 Feature::Security.level()
             }
+            Self::AlterTiered(_) | Self::AlterBucket(_) => Feature::TieredStorage.level(),
         }
     }
 }
@@ -248,6 +258,10 @@ pub enum ControllerReply {
     BrokerState(Result<CommandProgress, BrokerStateError>),
     /// Per partition in the order of the request.
     AlterPartition(AlterPartitionReply),
+    /// Empty, since the leader learns the outcomes from the metadata.
+    AlterTiered(()),
+    /// The reason if the command was rejected.
+    AlterBucket(Result<(), &'static str>),
     /// Per partition, by topic name and index.
     ElectLeaders(Vec<((String, i32), Result<(), ElectLeadersError>)>),
     /// Per topic name, duplicates once.
@@ -300,9 +314,9 @@ pub fn decide(
     image: &Image,
     settings: &ControllerSettings,
     command: &ControllerCommand,
-    _now_ms: Timestamp,
+    now_ms: Timestamp,
 ) -> Decision<ControllerReply> {
-    decide_for(image, settings, &Account::COMMON, command)
+    decide_for(image, settings, &Account::COMMON, command, now_ms)
 }
 
 fn decide_for(
@@ -310,6 +324,7 @@ fn decide_for(
     settings: &ControllerSettings,
     account: &Account,
     command: &ControllerCommand,
+    now_ms: Timestamp,
 ) -> Decision<ControllerReply> {
     let (needed, present) = (command.needed_feature_level(), image.feature_level());
     if present < needed {
@@ -319,7 +334,7 @@ fn decide_for(
     let topic_defaults = image.topic_defaults(&configured.topic_defaults, None);
     let settings = &ControllerSettings { topic_defaults, ..configured.clone() };
     match command {
-        ControllerCommand::ForAccount(account, command) => decide_for(image, configured, account, command),
+        ControllerCommand::ForAccount(account, command) => decide_for(image, configured, account, command, now_ms),
         ControllerCommand::RegisterBroker(command) => {
             register_broker::decide(image, settings, command).map(ControllerReply::RegisterBroker)
         }
@@ -327,7 +342,7 @@ fn decide_for(
             create_topics::decide(image, settings, account, command).map(ControllerReply::CreateTopics)
         }
         ControllerCommand::DeleteTopics(command) => {
-            delete_topics::decide(image, command).map(ControllerReply::DeleteTopics)
+            delete_topics::decide(image, command, now_ms).map(ControllerReply::DeleteTopics)
         }
         ControllerCommand::AllocateProducerIds(command) => {
             allocate_producer_ids::decide(image, command).map(ControllerReply::AllocateProducerIds)
@@ -340,6 +355,12 @@ fn decide_for(
         }
         ControllerCommand::AlterPartition(command) => {
             alter_partition::decide(image, settings, command).map(ControllerReply::AlterPartition)
+        }
+        ControllerCommand::AlterTiered(command) => {
+            alter_tiered::decide(image, settings, command).map(ControllerReply::AlterTiered)
+        }
+        ControllerCommand::AlterBucket(command) => {
+            alter_bucket::decide(image, command).map(ControllerReply::AlterBucket)
         }
         ControllerCommand::ElectLeaders(command) => {
             elect_leaders::decide(image, settings, command).map(ControllerReply::ElectLeaders)

@@ -44,7 +44,9 @@ use scram_credentials::UserCredentials;
 pub(crate) use scram_credentials::scram_credential_record;
 pub(crate) use snapshot::{acl_record, doubted_record, last_known_record, partition_record};
 pub use tiered_topics::DeletedTieredTopic;
+pub(crate) use tiered_topics::first_tiered_state;
 use uuid::Uuid;
+pub(crate) use voter_exclusion::PARTITION_EPOCH_JUMP;
 
 use crate::Feature;
 use crate::records::BrokerSettingRecord;

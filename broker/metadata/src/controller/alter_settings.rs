@@ -27,7 +27,7 @@ use super::capacity::{CapacityError, Headroom};
 use super::internal_topics::{CLEANUP_POLICY, check_cleanup_policy};
 use super::partition_change::leave_elr;
 use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value, validate_topic_settings};
-use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning};
+use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning, tiering_switch};
 use crate::dead_letter_topic::{creates_dead_letter_topic, dead_letter_topic, is_compacted};
 use crate::image::partition_record;
 use crate::records::{GroupSettingRecord, TopicSettingRecord};
@@ -197,7 +197,7 @@ fn alter(
     match &changes.resource {
         SettingsResource::Topic(name) => {
             let topic = image.topic(name).ok_or(AlterSettingsError::UnknownTopic)?;
-            alter_topic(image, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
+            alter_topic(image, settings, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
         }
         SettingsResource::Broker(of) => alter_broker(image, settings, *of, &with_deletions(image.broker_settings(*of))),
         SettingsResource::ClientMetrics(name) => {
@@ -213,6 +213,7 @@ fn alter(
 
 fn alter_topic(
     image: &Image,
+    settings: &ControllerSettings,
     defaults: &TopicDefaults,
     topic: &TopicImage,
     changes: &[(String, SettingOperation)],
@@ -244,7 +245,8 @@ fn alter_topic(
             records.extend(clear_elrs(topic, &topic_id));
         }
     }
-    validate_topic_settings(image, defaults, &overrides)?;
+    let tiering = validate_topic_settings(image, defaults, &overrides)?.tiering;
+    records.extend(tiering_switch::switch(settings, topic, &tiering)?);
     Ok(records)
 }
 

@@ -48,6 +48,8 @@ impl ControllerCommand {
             | Self::ChangeBrokerState(_)
             | Self::UnregisterBroker(_)
             | Self::AlterPartition(_)
+            | Self::AlterTiered(_)
+            | Self::AlterBucket(_)
             | Self::UpdateFeatureLevel(_)
             | Self::MayStop(_)
             | Self::ElectLeaderless

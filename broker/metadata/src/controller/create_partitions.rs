@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::capacity::{CapacityError, Headroom};
 use super::placement::{self, PlacementError, Placer};
-use super::{ControllerSettings, Decision, MAX_PARTITIONS_PER_REQUEST, manual_assignment};
+use super::{ControllerSettings, Decision, MAX_PARTITIONS_PER_REQUEST, manual_assignment, tiering_switch};
 use crate::records::PartitionRecord;
 use crate::{Image, Record};
 
@@ -83,8 +83,13 @@ pub(super) fn decide(
         let outcome = if counts[topic.topic.as_str()] > 1 {
             Err(CreatePartitionsError::Duplicate)
         } else {
-            add_partitions(image, &mut placer, topic, placed).and_then(|new| {
-                placed += new.len();
+            add_partitions(image, &mut placer, topic, placed).and_then(|mut new| {
+                let count = new.len();
+                placed += count;
+                if let Some(tiered) = image.topic(&topic.topic).filter(|topic| topic.is_tiering_enabled()) {
+                    let present = tiered.partitions.len();
+                    new.extend(tiering_switch::first_states(tiered.id, present..present + count));
+                }
                 headroom.take_for_topics(&new)?;
                 records.extend(new);
                 Ok(())

@@ -18,6 +18,7 @@ use super::placement::{self, Placer};
 use super::topic_settings::{stored_value, validate_topic_settings};
 use super::{
     ControllerSettings, Decision, MAX_PARTITIONS_PER_REQUEST, MAX_RECORDS_BYTES, PlantedBug, manual_assignment,
+    tiering_switch,
 };
 use crate::image::{FLUSH_EACH, FLUSH_MESSAGES};
 use crate::records::{TopicRecord, TopicSettingRecord};
@@ -221,6 +222,10 @@ impl Request<'_> {
                 CreateTopicError::InvalidAssignment(reason)
             })?;
             records.push(record);
+        }
+        if settings.tiering.is_enabled {
+            tiering_switch::check_allowed(self.settings, &name)?;
+            records.extend(tiering_switch::first_states(topic.id, 0..replicas.len()));
         }
         let bytes = records.iter().map(Record::encoded_len).sum();
         let bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(|| {

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use odradek_model::{TopicId, TopicName};
+use odradek_model::{Timestamp, TopicId, TopicName};
 use thiserror::Error;
 
 use super::Decision;
 use crate::Image;
-use crate::records::RemoveTopicRecord;
+use crate::records::{DeletedTieredTopicRecord, RemoveTopicRecord};
 
 /// How the request refers to a topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -53,6 +53,7 @@ pub enum DeleteTopicError {
 pub(super) fn decide(
     image: &Image,
     command: &DeleteTopics,
+    now_ms: Timestamp,
 ) -> Decision<Vec<(TopicReference, Result<DeletedTopic, DeleteTopicError>)>> {
     let resolve = |reference: &TopicReference| match reference {
         TopicReference::Name(name) => image.topic(name).ok_or(DeleteTopicError::UnknownName),
@@ -79,7 +80,12 @@ pub(super) fn decide(
                 if duplicate_references.contains(reference) || duplicate_ids.contains(&topic.id) {
                     return Err(DeleteTopicError::Duplicate);
                 }
-                records.push(RemoveTopicRecord { id: Bytes::copy_from_slice(topic.id.0.as_bytes()) }.into());
+                let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
+                if topic.tiered_count() > 0 {
+                    let (topic_id, deleted_ms) = (id.clone(), Some(now_ms));
+                    records.push(DeletedTieredTopicRecord { topic_id, deleted_ms, ..Default::default() }.into());
+                }
+                records.push(RemoveTopicRecord { id }.into());
                 Ok(DeletedTopic { name: topic.name.clone(), id: topic.id })
             });
             let is_duplicate = duplicate_references.contains(reference);

@@ -18,11 +18,13 @@
 //! This module must not depend on why the partition changes.
 
 use bytes::Bytes;
-use odradek_model::{BrokerId, LogPosition, TopicIdPartition};
+use odradek_model::{BrokerId, LeaderEpoch, LogPosition, TopicIdPartition};
 
 use super::min_isr::TopicElectionSettings;
 use super::{ControllerSettings, PlantedBug};
-use crate::image::{Doubt, LastKnownReplica, doubted_record, last_known_record};
+use crate::image::{
+    Doubt, LastKnownReplica, PARTITION_EPOCH_JUMP, doubted_record, last_known_record, partition_record,
+};
 use crate::records::PartitionRecord;
 use crate::{PartitionImage, Record, TopicImage};
 
@@ -300,6 +302,20 @@ impl<'a> PartitionChange<'a> {
             active().find(|broker| (is_sole || is_most_advanced(broker)) && is_intact(broker))
         }
     }
+}
+
+/// The record that moves a partition to a leader epoch far above its own and above `seen`, which lost metadata has used.
+/// Followers may then truncate records that were committed earlier. Returns `None` if too few epochs would remain.
+pub(super) fn skip_lost_epochs(key: TopicIdPartition, partition: &PartitionImage, seen: LeaderEpoch) -> Option<Record> {
+    let highest = partition.leader_epoch.max(seen);
+    if highest > LeaderEpoch::MAX - 2 * PARTITION_EPOCH_JUMP {
+        return None;
+    }
+    let mut next = partition.clone();
+    next.leader_epoch = highest + PARTITION_EPOCH_JUMP;
+    next.unclean_epoch = next.leader_epoch;
+    next.partition_epoch += 1;
+    Some(partition_record(&Bytes::copy_from_slice(key.topic.0.as_bytes()), key.partition, &next))
 }
 
 /// Whether one of these replicas left the ISR as its leader by a record that a broker has not applied, which has

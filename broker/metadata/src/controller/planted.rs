@@ -34,6 +34,10 @@ pub enum PlantedBug {
     MetadataUnlimited,
     /// A topic whose name collides with that of an internal topic prevents its creation.
     InternalNamesNotReserved,
+    /// A former leader can change the tiered state of a partition.
+    TieredEpochUnchecked,
+    /// A late proposal replaces a newer tiered state.
+    TieredVersionUnchecked,
 }
 
 impl PlantedBug {
@@ -42,6 +46,9 @@ impl PlantedBug {
 
     /// The planted bugs that only a restored volume shows. The simulation of clusters finds them.
     pub const OF_RESTORES: [Self; 2] = [Self::OlderCopyTrusted, Self::KilledReplicaTrusted];
+
+    /// The planted bugs that only tiered topics show.
+    pub const OF_TIERING: [Self; 2] = [Self::TieredEpochUnchecked, Self::TieredVersionUnchecked];
 
     /// All other planted bugs. Histories with failures of brokers find them.
     pub const ALL: [Self; 10] = [

@@ -17,6 +17,7 @@ mod reassignment;
 mod recovery;
 mod registration;
 mod settings;
+mod tiering;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -83,12 +83,16 @@ fn check_feature_level(image: &Image, name: &str, value: &str) -> Result<(), Set
     };
     let level = image.feature_level();
     let needs_share_groups = name == "errors.deadletterqueue.group.enable" && value.trim().eq_ignore_ascii_case("true");
+    let needs_tiering = name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true");
     let is_supported = is_topic_setting_supported(image, name)
         && (!is_new_value || level >= Feature::Compaction.level())
-        && (!needs_share_groups || level >= Feature::ShareGroups.level());
+        && (!needs_share_groups || level >= Feature::ShareGroups.level())
+        && (!needs_tiering || level >= Feature::TieredStorage.level());
     match TopicSettings::description(name) {
         Some(description) if !is_supported => {
-            let reason = if needs_level_8(description) {
+            let reason = if needs_tiering {
+                "it needs feature level 9"
+            } else if needs_level_8(description) {
                 "it needs feature level 8"
             } else if needs_share_groups || description.is_for_schemas() {
                 "it needs feature level 7"
@@ -114,9 +118,7 @@ pub(super) fn validate_topic_settings(
     for (name, value) in overrides {
         check_feature_level(image, name, value)?;
     }
-    let settings = TopicSettings::resolve(overrides, defaults)?;
-    settings.check_consistency()?;
-    Ok(settings)
+    TopicSettings::validate(overrides, defaults)
 }
 
 #[cfg(test)]
@@ -148,6 +150,8 @@ mod tests {
             ("confluent.value.schema.validation", "false", Feature::ShareGroups.level()),
             ("max.decompressed.message.bytes", "512", Feature::Administration.level()),
             ("internal.segment.bytes", "200", Feature::Administration.level()),
+            ("remote.storage.enable", "false", Feature::Compaction.level()),
+            ("remote.storage.enable", " TRUE", Feature::TieredStorage.level()),
             ("cleanup.policy", "", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "false", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "TRUE", Feature::ShareGroups.level()),

@@ -5,13 +5,13 @@ use odradek_model::BrokerEpoch;
 use odradek_security::acl::Acl;
 
 use super::{
-    AclError, AllocateProducerIds, AllocateProducerIdsError, AlterClientQuotas, AlterClientQuotasError, AlterPartition,
-    AlterPartitionReply, AlterReassignments, AlterScramCredentials, AlterScramCredentialsError, AlterSettings,
-    AlterSettingsError, BrokerStateError, CommandProgress, ControllerCommand, ControllerReply, CreateAcls,
-    CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics, CreatedTopic, DeleteAcls,
-    DeleteTopicError, DeleteTopics, DeletedTopic, ElectLeaders, ElectLeadersError, MayStop, ProducerIdBlock,
-    ReassignmentError, RegisterBroker, RegisterBrokerError, SettingsResource, StopVerdict, TopicReference,
-    UnregisterBroker, UpdateFeatureLevel, UpdateFeatureLevelError,
+    AclError, AllocateProducerIds, AllocateProducerIdsError, AlterBucket, AlterClientQuotas, AlterClientQuotasError,
+    AlterPartition, AlterPartitionReply, AlterReassignments, AlterScramCredentials, AlterScramCredentialsError,
+    AlterSettings, AlterSettingsError, AlterTiered, BrokerStateError, CommandProgress, ControllerCommand,
+    ControllerReply, CreateAcls, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics, CreatedTopic,
+    DeleteAcls, DeleteTopicError, DeleteTopics, DeletedTopic, ElectLeaders, ElectLeadersError, MayStop,
+    ProducerIdBlock, ReassignmentError, RegisterBroker, RegisterBrokerError, SettingsResource, StopVerdict,
+    TopicReference, UnregisterBroker, UpdateFeatureLevel, UpdateFeatureLevelError,
 };
 
 /// A command of brokers and administrators.
@@ -70,6 +70,8 @@ typed_commands! {
     AllocateProducerIds -> AllocateProducerIds(Result<ProducerIdBlock, AllocateProducerIdsError>),
     UnregisterBroker -> BrokerState(Result<CommandProgress, BrokerStateError>),
     AlterPartition -> AlterPartition(AlterPartitionReply),
+    AlterTiered -> AlterTiered(()),
+    AlterBucket -> AlterBucket(Result<(), &'static str>),
     ElectLeaders -> ElectLeaders(Vec<((String, i32), Result<(), ElectLeadersError>)>),
     CreatePartitions -> CreatePartitions(Vec<(String, Result<(), CreatePartitionsError>)>),
     AlterSettings -> AlterSettings(Vec<(SettingsResource, Result<(), AlterSettingsError>)>),

@@ -16,7 +16,7 @@ use crate::records::{ProducerIdsRecord, Record};
 
 /// Added to the epochs of partitions. A million lost elections of one partition would take weeks at one election
 /// every two seconds. An `i32` has room for 2,000 exclusions.
-const PARTITION_EPOCH_JUMP: i32 = 1 << 20;
+pub(crate) const PARTITION_EPOCH_JUMP: i32 = 1 << 20;
 /// Added to the highest broker epoch. Lost epochs are below it, since they are close to the offsets of their records.
 const BROKER_EPOCH_JUMP: i64 = 1 << 32;
 /// Added to the next producer id: about a thousand million lost blocks.

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Handles the commands of the collector, the task beside the active controller that uploads snapshots of the metadata
+//! and deletes objects. Repeating a command does no harm.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use odradek_model::{LeaderEpoch, LogStart, SnapshotName, TieredObjects, TieredPhase, TopicId, TopicIdPartition};
+
+use super::Decision;
+use super::partition_change::skip_lost_epochs;
+use crate::records::{DeletedTieredTopicRecord, TieredPartitionRecord};
+use crate::{Image, Record, StallReason, TieringStall};
+
+/// Maximum number of topics that one command forgets; further ones are ignored. Their records take 200 KB.
+pub const MAX_FORGOTTEN_TOPICS: usize = 10_000;
+
+/// A command of the collector.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum AlterBucket {
+    /// Stalls tiered storage if one of the listed snapshots is unknown. The controller makes this comparison because
+    /// its metadata is newer than the listing: a deposed controller lacks its successor's names, but cannot commit.
+    CheckSnapshots {
+        /// The newest snapshots in the bucket.
+        listed: Vec<SnapshotName>,
+        /// A random number for the id of a new stall.
+        random: u64,
+    },
+    /// Commits the name of the next snapshot, before its upload.
+    NameSnapshot(SnapshotName),
+    /// Forgets deleted topics whose objects are gone.
+    ForgetTopics(BTreeSet<TopicId>),
+    /// Moves one partition forward to what the bucket contains.
+    Adopt {
+        /// The stall whose adoption a person has approved.
+        stall_id: i64,
+        /// What the collector has found.
+        partition: Box<AdoptedPartition>,
+    },
+    /// Ends the stall after all partitions were adopted.
+    EndStall {
+        /// The stall whose adoption a person has approved.
+        stall_id: i64,
+        /// The highest number of a snapshot in the bucket when the adoption began.
+        adopted_through: u64,
+    },
+}
+
+/// What the bucket contains for one partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AdoptedPartition {
+    /// The partition.
+    pub key: TopicIdPartition,
+    /// The generation in this cluster's metadata when the collector began its search.
+    pub generation: u32,
+    /// The highest log start that the collector has found.
+    pub log_start: LogStart,
+    /// A chain that is complete down to that start. It counts only if it ends above the tiered end.
+    pub objects: Option<TieredObjects>,
+    /// The highest leader epoch that the collector has found.
+    pub highest_epoch: LeaderEpoch,
+}
+
+pub(super) fn decide(image: &Image, command: &AlterBucket) -> Decision<Result<(), &'static str>> {
+    match alter(image, command) {
+        Ok(records) => Decision { records, reply: Ok(()) },
+        Err(reason) => Decision { records: Vec::new(), reply: Err(reason) },
+    }
+}
+
+fn alter(image: &Image, command: &AlterBucket) -> Result<Vec<Record>, &'static str> {
+    if !image.uses_tiering() {
+        return Err("the cluster has no tiered topics");
+    }
+    let current_stall = image.tiering_stall().map(|stall| stall.id);
+    let mut bucket = image.bucket().clone();
+    match command {
+        AlterBucket::CheckSnapshots { listed, random } => {
+            let unknown = listed.iter().copied().filter(|name| !bucket.is_known(*name)).max();
+            if unknown <= bucket.newest_unknown {
+                return Ok(Vec::new());
+            }
+            bucket.newest_unknown = unknown;
+            let stall = TieringStall { id: TieringStall::id_from(*random), reason: StallReason::UnknownSnapshot };
+            bucket.stall = bucket.stall.or(Some(stall));
+            Ok(vec![bucket.record()])
+        }
+        AlterBucket::NameSnapshot(name) if name.number <= bucket.highest_number() => {
+            Err("the number of the snapshot does not rise")
+        }
+        AlterBucket::NameSnapshot(name) => {
+            bucket.add_snapshot(*name);
+            Ok(vec![bucket.record()])
+        }
+        // The collector stops with the last tiered topic, and could not end the stall afterwards.
+        AlterBucket::ForgetTopics(_) if current_stall.is_some() => Err("tiered storage is stalled"),
+        AlterBucket::ForgetTopics(topics) => {
+            let recorded = topics.iter().take(MAX_FORGOTTEN_TOPICS).filter(|id| image.is_deleted_tiered_topic(**id));
+            let ids = recorded.map(|id| Bytes::copy_from_slice(id.0.as_bytes()));
+            Ok(ids.map(|topic_id| Record::from(DeletedTieredTopicRecord { topic_id, ..Default::default() })).collect())
+        }
+        AlterBucket::Adopt { stall_id, .. } | AlterBucket::EndStall { stall_id, .. }
+            if current_stall != Some(*stall_id) =>
+        {
+            Err("the approved stall is no longer the current one")
+        }
+        AlterBucket::Adopt { partition, .. } => adopt(image, partition),
+        AlterBucket::EndStall { adopted_through, .. } => {
+            bucket.end_stall(*adopted_through);
+            Ok(vec![image.skip_lost_producer_ids(), bucket.record()])
+        }
+    }
+}
+
+fn adopt(image: &Image, adopted: &AdoptedPartition) -> Result<Vec<Record>, &'static str> {
+    let key = adopted.key;
+    let (partition, old) = image.partition(key).zip(image.tiered(key)).ok_or("the topic was deleted")?;
+    if (old.phase, old.generation) != (TieredPhase::Active, adopted.generation) {
+        return Err("tiered storage was switched off for the topic");
+    }
+    let mut new = old.starting_at(adopted.log_start);
+    if let Some(objects) = adopted.objects
+        && objects.head.name.end > new.tiered_end()
+        && objects.head.name.generation >= new.generation
+    {
+        new.generation = objects.head.name.generation;
+        new.objects = Some(TieredObjects { is_adopted: true, ..objects });
+    }
+    if new == **old {
+        return Ok(Vec::new());
+    }
+    new.check()?;
+    new.version += 1;
+    // In the new epoch the leader compares its log with the head, and restarts the log if they differ.
+    let new_epoch =
+        skip_lost_epochs(key, partition, adopted.highest_epoch).ok_or("a leader epoch in the bucket is too high")?;
+    Ok(vec![TieredPartitionRecord::new(key, &new).into(), new_epoch])
+}

@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Handles the changes that leaders propose for their tiered partitions.
+//!
+//! Any former leader can still write to the bucket, so this decision is the fence: an object counts only once it is
+//! committed here, by the current leader and on top of the current state. All other proposals are ignored, which makes
+//! late and repeated requests harmless. Leaders learn the outcomes from the metadata.
+
+use std::collections::BTreeSet;
+
+use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, TieredPhase, TieredState, TopicIdPartition};
+use tracing::warn;
+
+use super::partition_change::{Election, PartitionChange};
+use super::partition_updates::is_active;
+use super::{ControllerSettings, Decision, PlantedBug};
+use crate::records::{RecordBody, TieredPartitionRecord};
+use crate::{Image, Record, StallReason, TieringStall};
+
+/// Maximum number of proposals in one command; further ones are ignored. Each results in at most one record of a few
+/// hundred bytes, so the batch stays well below a mebibyte.
+pub const MAX_TIERED_PROPOSALS: usize = 1_000;
+
+/// The proposals of one broker. At most one proposal takes effect for each partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AlterTiered {
+    /// The leader.
+    pub broker_id: BrokerId,
+    /// The epoch of its registration.
+    pub broker_epoch: BrokerEpoch,
+    /// At most [`MAX_TIERED_PROPOSALS`] proposals.
+    pub proposals: Vec<TieredProposal>,
+}
+
+/// A proposed change of one tiered partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TieredProposal {
+    /// The partition.
+    pub key: TopicIdPartition,
+    /// The epoch in which the sender leads the partition.
+    pub leader_epoch: LeaderEpoch,
+    /// The version of the state on which the proposal is based.
+    pub version: i64,
+    /// What the leader asks for.
+    pub change: TieredChange,
+}
+
+/// What a leader can ask for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TieredChange {
+    /// Commits this state, which has the next version. If it has a new head during a stall, only its log start counts.
+    Commit(TieredState),
+    /// Moves the leadership to this in-sync replica, which stores records that the leader lacks.
+    HandOver(BrokerId),
+    /// Stalls tiered storage with [`StallReason::BucketAhead`], unless it is stalled already.
+    Stall {
+        /// A random id, as from [`TieringStall::id_from`].
+        id: i64,
+    },
+}
+
+pub(super) fn decide(image: &Image, settings: &ControllerSettings, command: &AlterTiered) -> Decision<()> {
+    let mut records = Vec::new();
+    let mut changed = BTreeSet::new();
+    let mut is_stalled = image.tiering_stall().is_some();
+    for proposal in command.proposals.iter().take(MAX_TIERED_PROPOSALS) {
+        let key = proposal.key;
+        let Some(old) = state_if_current(image, settings, command, proposal).filter(|_| !changed.contains(&key)) else {
+            continue;
+        };
+        let record = match &proposal.change {
+            TieredChange::Commit(new) => match check_commit(settings, proposal, old, new) {
+                Ok(()) => commit(key, old, new, is_stalled),
+                Err(reason) => {
+                    let (topic_id, partition, leader) = (key.topic, key.partition, command.broker_id);
+                    warn!(%topic_id, partition, %leader, reason, "leader proposed an invalid tiered state; ignoring it");
+                    None
+                }
+            },
+            TieredChange::HandOver(to) => hand_over(image, settings, key, *to),
+            TieredChange::Stall { id } if *id > 0 && !is_stalled => {
+                is_stalled = true;
+                let mut bucket = image.bucket().clone();
+                bucket.stall = Some(TieringStall { id: *id, reason: StallReason::BucketAhead });
+                Some(bucket.record())
+            }
+            TieredChange::Stall { .. } => None,
+        };
+        if let Some(record) = record {
+            changed.insert(key);
+            records.push(record);
+        }
+    }
+    Decision { records, reply: () }
+}
+
+/// The partition's state, if the proposal is based on it and comes from the current leader.
+fn state_if_current<'a>(
+    image: &'a Image,
+    settings: &ControllerSettings,
+    command: &AlterTiered,
+    proposal: &TieredProposal,
+) -> Option<&'a TieredState> {
+    let (partition, state) = (image.partition(proposal.key)?, image.tiered(proposal.key)?);
+    let is_leader = image.broker(command.broker_id).is_some_and(|broker| broker.epoch == command.broker_epoch)
+        && partition.leader == Some(command.broker_id)
+        && partition.leader_epoch == proposal.leader_epoch;
+    let is_leader = is_leader || settings.planted.has(PlantedBug::TieredEpochUnchecked);
+    let is_current = state.version == proposal.version || settings.planted.has(PlantedBug::TieredVersionUnchecked);
+    (is_leader && is_current).then_some(&**state)
+}
+
+/// A correct leader passes these checks. They keep a leader's bug from making the collector delete live objects.
+fn check_commit(
+    settings: &ControllerSettings,
+    proposal: &TieredProposal,
+    old: &TieredState,
+    new: &TieredState,
+) -> Result<(), &'static str> {
+    use TieredPhase::{Active, Disabled, Starting, Stopping};
+    let require = |holds: bool, broken: &'static str| if holds { Ok(()) } else { Err(broken) };
+    new.check()?;
+    if settings.planted.has(PlantedBug::TieredVersionUnchecked) {
+        return Ok(());
+    }
+    require(new.version == old.version + 1, "the version does not rise by one")?;
+    require(
+        matches!((old.phase, new.phase), (Starting | Active, Active) | (Stopping, Disabled)),
+        "the phase is wrong",
+    )?;
+    require(new.log_start >= old.log_start, "the log start falls")?;
+    require(new.tiered_end() >= old.tiered_end(), "the tiered end falls")?;
+    let Some(objects) = new.objects.filter(|_| has_new_head(old, new)) else {
+        let keeps_head = old
+            .objects
+            .zip(new.objects)
+            .is_none_or(|(old, new)| (old.end_epoch, old.is_adopted) == (new.end_epoch, new.is_adopted));
+        require(keeps_head, "the description of the head changes")?;
+        return require(new.generation == old.generation, "the generation changes without a new head");
+    };
+    let head = objects.head.name;
+    require(old.phase == Active, "the head comes before the log start is committed")?;
+    require(head.leader_epoch == proposal.leader_epoch && !objects.is_adopted, "the leader has not uploaded the head")?;
+    if new.generation != old.generation {
+        return require(old.generation.checked_add(1) == Some(new.generation), "the generation does not rise by one");
+    }
+    // One proposal may add several objects, and the controller sees only the last one.
+    let continues = old.starting_at(new.log_start).objects.is_none_or(|old| {
+        head.base > old.head.name.end || (head.base, head.previous) == (old.head.name.end, old.head.name.id)
+    });
+    require(continues, "the head does not continue the chain")
+}
+
+fn has_new_head(old: &TieredState, new: &TieredState) -> bool {
+    new.objects.is_some_and(|new| old.objects.is_none_or(|old| old.head != new.head))
+}
+
+fn commit(key: TopicIdPartition, old: &TieredState, new: &TieredState, is_stalled: bool) -> Option<Record> {
+    let next = if is_stalled && has_new_head(old, new) { old.starting_at(new.log_start) } else { *new };
+    (next != *old).then(|| TieredPartitionRecord::new(key, &TieredState { version: old.version + 1, ..next }).into())
+}
+
+fn hand_over(image: &Image, settings: &ControllerSettings, key: TopicIdPartition, to: BrokerId) -> Option<Record> {
+    let mut change = PartitionChange::new(settings, image.topic_by_id(key.topic)?, key, image.partition(key)?);
+    // The election is clean, even if the topic allows unclean ones.
+    change.election = Election::Online;
+    let record = change.build(|broker| broker == to && is_active(image, broker))?;
+    matches!(&record.body, RecordBody::Partition(next) if next.leader >= 0).then_some(record)
+}
