@@ -25,7 +25,7 @@ const MAX_FILE_BYTES: usize = 4 << 20;
 const MAX_IN_PLACE_BYTES: usize = 4 << 10;
 
 /// A leader epoch and its start offset.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct EpochEntry {
     /// Leader epoch.
     pub epoch: LeaderEpoch,
@@ -39,14 +39,24 @@ pub(crate) fn may_be_bit_flip(stored: LeaderEpoch, found: LeaderEpoch) -> bool {
     (stored ^ found).count_ones() == 1
 }
 
+fn are_in_order(entries: &[EpochEntry]) -> bool {
+    entries.iter().all(|entry| entry.epoch >= 0 && entry.start_offset >= 0)
+        && entries.windows(2).all(|pair| pair[0].epoch < pair[1].epoch && pair[0].start_offset <= pair[1].start_offset)
+}
+
 /// The leader epochs of a log, in order. Clones share the entries.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct LeaderEpochs(Arc<[EpochEntry]>);
 
 impl LeaderEpochs {
     /// Epochs and start offsets, both in order.
     pub fn new(entries: Vec<EpochEntry>) -> Self {
         Self(entries.into())
+    }
+
+    /// The epochs among untrusted `entries` that start below `end`. `None` if the entries are negative or out of order.
+    pub fn checked_below(entries: &[EpochEntry], end: Offset) -> Option<Self> {
+        are_in_order(entries).then(|| Self(entries.iter().copied().filter(|entry| entry.start_offset < end).collect()))
     }
 
     /// The entries.
@@ -130,11 +140,7 @@ impl LeaderEpochCache {
                 Some(EpochEntry { epoch: epoch.parse().ok()?, start_offset: start.parse().ok()? })
             })
             .collect::<Option<Vec<_>>>()?;
-        let sane = entries.iter().all(|entry| entry.epoch >= 0 && entry.start_offset >= 0)
-            && entries
-                .windows(2)
-                .all(|pair| pair[0].epoch < pair[1].epoch && pair[0].start_offset <= pair[1].start_offset);
-        sane.then_some(entries)
+        are_in_order(&entries).then_some(entries)
     }
 
     /// Writes the file. A first file and appended lines become durable with [`sync`](Self::sync), other changes at once.
@@ -242,6 +248,19 @@ impl LeaderEpochCache {
             self.epochs = LeaderEpochs::new(self.entries()[..kept].to_vec());
         }
         is_changed
+    }
+
+    /// Replaces all epochs. The next [`store`](Self::store) is durable at once.
+    pub(crate) fn replace(&mut self, epochs: LeaderEpochs) {
+        self.epochs = epochs;
+        self.mark_file_stale();
+    }
+
+    /// Removes the epochs that have records neither on the volume nor, from `remote_start` on, in the bucket. The oldest
+    /// epoch is never extended over remote records, since these may belong to epochs that this log has not seen.
+    pub(crate) fn trim(&mut self, remote_start: Offset, local_start: Offset) {
+        let known_from = self.entries().first().map_or(local_start, |oldest| oldest.start_offset);
+        self.truncate_from_start(known_from.max(remote_start).min(local_start));
     }
 
     /// Removes epochs without records in the log. The oldest one then starts with the log, also if compaction has

@@ -34,7 +34,7 @@ impl FileToSync {
     }
 
     /// Returns false if the file was deleted meanwhile, which an fsync of the directory makes durable.
-    fn sync(&self, disk: &dyn Disk) -> Result<bool, DiskError> {
+    pub(crate) fn sync(&self, disk: &dyn Disk) -> Result<bool, DiskError> {
         match self {
             Self::Segment(file) => file.sync(),
             Self::Open { file, .. } => file.sync().map(|()| true),

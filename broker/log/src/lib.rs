@@ -28,6 +28,11 @@
 //! To support many logs on one broker, an idle log keeps no file open (see [`SegmentCache`]), and [`LogVolume`] creates
 //! and flushes many logs together.
 //!
+//! # Tiered storage
+//! This crate knows only the records on the volume, so its "log start" is the *local start*. If earlier records are in a
+//! bucket ([`LogReader::set_remote_offsets`]), the log keeps their leader epochs, and notices when it has lost their
+//! producer state. See `log/tiered_state.rs` and `log/local_deletion.rs`.
+//!
 //! # Damage
 //! The file `segment-seals` lets recovery notice segments that were lost or changed, and [`SegmentVerification`] finds
 //! other kinds of damage. A read in a damaged range ([`LogDamage`]) fails instead of skipping the range.
@@ -73,6 +78,7 @@ mod segment_check;
 mod segment_replacement;
 mod settings;
 mod start_space;
+mod tiered_reads;
 mod truncation_marker;
 mod unread;
 mod verification;
@@ -92,16 +98,19 @@ pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch, read_leader
 pub use error::{AppendError, FlushError, LogError, ReadError};
 pub use flush::{CompletedFlush, FlushHandle};
 pub use last_batch::read_last_batch;
-pub use log::{AppendResults, DeletedFiles, DeletedSegments, Log, LogAppendInfo, LogOptions, LogState};
+pub use log::{
+    AppendResults, DeletedFiles, DeletedSegments, DeletionStep, LocalDeletion, Log, LogAppendInfo, LogOptions, LogState,
+};
 pub use odradek_disk::FileRegion;
 pub use partition_metadata::read_topic_id;
 pub use planted::PlantedBug;
-pub use producers::{ProducerDescription, UnstableTransactions};
+pub use producers::{ProducerDescription, ProducerSnapshot, UnstableTransactions};
 pub use reader::{HOT_BYTES, LogReader, LogSlice, TimestampAndOffset};
 pub use recovery_report::{LogRecoveryReport, RecoveryProgress};
 pub use repair::{RewriteProgress, SegmentRepair};
 pub use settings::{CompactionSettings, LogSettings};
 pub use start_space::{DELETED_SUFFIX, prepare_space_for_start};
+pub use tiered_reads::SegmentSpan;
 pub use verification::{SegmentVerification, VerificationStep, VerifiedSegment};
 pub use volume::LogVolume;
 pub use volume_reserve::VolumeReserve;

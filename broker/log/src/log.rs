@@ -5,13 +5,16 @@
 mod append;
 mod integrity;
 mod leader_epochs;
+mod local_deletion;
 mod maintenance;
 #[cfg(test)]
 mod properties;
 mod removals;
 mod shorten;
+mod tiered_state;
 
 pub use self::append::{AppendResults, LogAppendInfo};
+pub use self::local_deletion::{DeletionStep, LocalDeletion};
 pub use self::maintenance::{DeletedFiles, DeletedSegments};
 
 use self::removals::Removals;
@@ -89,6 +92,8 @@ pub struct LogState {
     pub unstable: UnstableTransactions,
     /// See [`Log::producer_count`].
     pub producer_count: usize,
+    /// See [`Log::producers_known_from`].
+    pub producers_known_from: Offset,
     /// See [`Log::oldest_transaction_timestamp`].
     pub oldest_transaction_timestamp: Option<Timestamp>,
 }
@@ -119,6 +124,8 @@ pub struct Log {
     pub(crate) end: Offset,
     pub(crate) epochs: LeaderEpochCache,
     pub(crate) producers: ProducerStateManager,
+    /// See [`Log::producers_known_from`].
+    pub(crate) producers_known_from: Offset,
     pub(crate) snapshots: BTreeSet<Offset>,
     pub(crate) recovery_point: Offset,
     /// See [`Log::first_dirty_offset`].
@@ -166,6 +173,15 @@ fn last_unflushed_segment(
         }
         _ => Ok(Vec::new()),
     }
+}
+
+fn create_directory(disk: &dyn Disk, dir: &Path, reserve: Option<&VolumeReserve>) -> Result<(), LogError> {
+    if let Some(reserve) = reserve {
+        // For the first segment and the topic id together, so that a failed attempt leaves no file.
+        reserve.check_use(disk, dir, SpaceUse::Maintenance, Space { bytes: BLOCK_BYTES, inodes: 2 })?;
+    }
+    disk.create_dir_all(dir)?;
+    Ok(disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))?)
 }
 
 // === impl Log: open ===
@@ -242,12 +258,7 @@ impl Log {
         let disk = ReservedDisk::wrap(disk, reserve.as_ref(), &dir, planted);
         let has_topic_id = is_identified || partition_metadata::has_topic_id(&*disk, &dir, topic_id)?;
         if !has_topic_id {
-            if let Some(reserve) = &reserve {
-                // For the first segment and the topic id together, so that a failed attempt leaves no file.
-                reserve.check_use(&*disk, &dir, SpaceUse::Maintenance, Space { bytes: BLOCK_BYTES, inodes: 2 })?;
-            }
-            disk.create_dir_all(&dir)?;
-            disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))?;
+            create_directory(&*disk, &dir, reserve.as_deref())?;
         }
         let directory = Arc::new(LogDirectory::new(Arc::clone(&disk), dir.clone(), planted));
         let recovered = LogLoader {
@@ -260,6 +271,7 @@ impl Log {
             recovery_point: recovery_point.max(0),
             log_start: log_start_offset.max(0),
             index_interval: settings.index_interval_bytes,
+            is_tiered: settings.is_tiered,
             now_ms,
             planted,
         }
@@ -291,6 +303,7 @@ impl Log {
             removal_offset: AtomicI64::new(removals.stored.unwrap_or(0).min(end)),
             guard: ReadGuard::default(),
             damage: DamagedRanges::new(),
+            remote_offsets: Mutex::new(settings.is_tiered.then_some(0..Offset::MAX)),
         });
         let mut log = Self {
             disk,
@@ -304,6 +317,7 @@ impl Log {
             end,
             epochs: recovered.epochs,
             producers,
+            producers_known_from: recovered.producers_known_from,
             snapshots: recovered.snapshots,
             recovery_point,
             first_dirty_offset: 0,
@@ -394,6 +408,7 @@ impl Log {
             epochs: LeaderEpochs::clone(&self.epochs),
             unstable: self.producers.unstable().clone(),
             producer_count: self.producer_count(),
+            producers_known_from: self.producers_known_from,
             oldest_transaction_timestamp: self.oldest_transaction_timestamp(),
         }
     }

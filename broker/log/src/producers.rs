@@ -5,11 +5,13 @@
 //! the leader checks batches against it; followers and recovery accept whatever the log contains. This module must not
 //! do I/O.
 
+mod detached;
 mod entry;
 mod replay;
 mod snapshot;
 mod unstable;
 
+pub use self::detached::ProducerSnapshot;
 pub(crate) use self::entry::{BatchMetadata, ProducerStateEntry};
 pub(crate) use self::replay::ProducerReplay;
 pub use self::unstable::UnstableTransactions;

@@ -45,9 +45,17 @@ pub(crate) struct SharedState {
     pub(crate) removal_offset: AtomicI64,
     pub(crate) guard: ReadGuard,
     pub(crate) damage: DamagedRanges,
+    /// See [`LogReader::set_remote_offsets`].
+    pub(crate) remote_offsets: Mutex<Option<Range<Offset>>>,
 }
 
 impl SharedState {
+    /// Whether the record before `offset` may be in the bucket, so that the producer state at `offset` must not be taken
+    /// for empty.
+    pub(crate) fn follows_remote_record(&self, offset: Offset) -> bool {
+        self.remote_offsets.lock().as_ref().is_some_and(|remote| remote.contains(&(offset - 1)))
+    }
+
     /// Whether a damaged range ends above the log start.
     pub(crate) fn is_damaged(&self) -> bool {
         self.damage.has_any_from(self.start.load(Ordering::Acquire))
@@ -216,17 +224,17 @@ impl LogReader {
         result.inspect_err(|error| self.shared.suspect(error))
     }
 
-    /// Runs a search of the segments between the log start and `up_to`. Retries it if retention has deleted a segment
+    /// Runs a search of the local records with these offsets. Retries it if retention has deleted a segment
     /// meanwhile: the log start is higher each time.
     pub(crate) fn search<T>(
         &self,
-        up_to: Offset,
+        Range { start: from, end: up_to }: Range<Offset>,
         search: impl Fn(&[Arc<Segment>], Offset) -> Result<Option<T>, ReadError>,
     ) -> Result<Option<T>, ReadError> {
         let up_to = up_to.min(self.log_end_offset());
         self.with_segments(|SegmentList { segments, .. }| {
             loop {
-                let start = self.local_start().0;
+                let start = self.local_start().0.max(from);
                 if start >= up_to {
                     return Ok(None);
                 }
@@ -488,7 +496,20 @@ impl LogReader {
         timestamp: Timestamp,
         up_to: Offset,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
-        self.search(up_to, |segments, start| {
+        self.offset_for_time_in(timestamp, 0..up_to)
+    }
+
+    /// Like [`Self::offset_for_time`], among the local records with these offsets.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Self::offset_for_time`].
+    pub fn offset_for_time_in(
+        &self,
+        timestamp: Timestamp,
+        offsets: Range<Offset>,
+    ) -> Result<Option<TimestampAndOffset>, ReadError> {
+        let up_to = offsets.end;
+        self.search(offsets, |segments, start| {
             let found = self.offset_for_time_from(segments, start, timestamp, up_to)?;
             let offset = found.map_or(up_to.min(self.log_end_offset()), |found| found.offset);
             self.shared.damage.limit_read((offset - 1).max(start), up_to)?;
@@ -533,7 +554,16 @@ impl LogReader {
     /// # Errors
     /// Fails if a segment cannot be read or is corrupt, or if the log is truncated or closed during the search.
     pub fn max_timestamp(&self, up_to: Offset) -> Result<Option<TimestampAndOffset>, ReadError> {
-        self.search(up_to, |segments, start| self.max_timestamp_from(segments, start, up_to))
+        self.max_timestamp_in(0..up_to)
+    }
+
+    /// Like [`Self::max_timestamp`], among the local records with these offsets.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Self::max_timestamp`].
+    pub fn max_timestamp_in(&self, offsets: Range<Offset>) -> Result<Option<TimestampAndOffset>, ReadError> {
+        let up_to = offsets.end;
+        self.search(offsets, |segments, start| self.max_timestamp_from(segments, start, up_to))
     }
 
     fn max_timestamp_from(

@@ -61,6 +61,8 @@ pub(crate) struct LogLoader<'a> {
     pub(crate) recovery_point: Offset,
     pub(crate) log_start: Offset,
     pub(crate) index_interval: u32,
+    /// Whether the records before the first segment may be in the bucket.
+    pub(crate) is_tiered: bool,
     pub(crate) now_ms: Timestamp,
     pub(crate) planted: Planted,
 }
@@ -74,6 +76,8 @@ pub(crate) struct RecoveredLog {
     pub(crate) log_end: Offset,
     pub(crate) epochs: LeaderEpochCache,
     pub(crate) producers: ProducerStateManager,
+    /// The producer state lacks the batches below this offset.
+    pub(crate) producers_known_from: Offset,
     pub(crate) snapshots: BTreeSet<Offset>,
     /// Whether all files are as a clean shutdown has left them.
     pub(crate) is_as_closed: bool,
@@ -506,6 +510,7 @@ impl LogLoader<'_> {
         if had_failed_sync {
             clear_failed_sync(self.disk, self.dir)?;
         }
+        let producers_known_from = state.producers.known_from;
         let producers = confirm_transactions(state.producers, &segments, (self.disk, self.cache), self.planted)?;
         report.log_start_offset = log_start;
         report.log_end_offset = log_end;
@@ -520,6 +525,7 @@ impl LogLoader<'_> {
             log_end,
             epochs: state.epochs,
             producers,
+            producers_known_from,
             snapshots,
             integrity: Integrity::of(files),
             report,
@@ -572,7 +578,8 @@ impl LogLoader<'_> {
         let mut epochs = self.load_epochs(&files)?.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
         let is_truncated = epochs.truncate_from_end(base);
         epochs.truncate_from_start(base);
-        if is_truncated {
+        // The file may lack the epochs of the lost records, and the next start of a tiered log would trust its older entries.
+        if is_truncated || (self.is_tiered && files.has_epoch_checkpoint) {
             epochs.store_unless_disk_full(self.disk)?;
         }
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Create)?;
@@ -592,6 +599,7 @@ impl LogLoader<'_> {
             log_end: base,
             epochs,
             producers: ProducerStateManager::default(),
+            producers_known_from: base,
             snapshots: left,
             integrity: Integrity::of(files),
             report,

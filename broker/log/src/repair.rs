@@ -210,7 +210,7 @@ impl Log {
         base: Offset,
         replay: Option<&ProducerReplay>,
     ) -> Result<(), LogError> {
-        if let Some(replay) = replay.filter(|_| !self.snapshots.contains(&base)) {
+        if let Some(replay) = replay.filter(|_| !self.snapshots.contains(&base) && !self.lacks_remote_producers()) {
             write_producer_snapshot(&*self.disk, &self.dir, base, &replay.producers)?.sync()?;
             self.snapshots.insert(base);
         }

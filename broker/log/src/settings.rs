@@ -29,6 +29,9 @@ pub struct LogSettings {
     pub compaction: Option<CompactionSettings>,
     /// `producer.id.expiration.ms`: idle time after which producer state is removed. Kafka's default, 1 day.
     pub producer_id_expiration_ms: i64,
+    /// `remote.storage.enable`: recovery assumes that the records before the first segment still exist in the bucket. An
+    /// open log learns the details from [`crate::LogReader::set_remote_offsets`].
+    pub is_tiered: bool,
 }
 
 /// Settings of a compacted log.
@@ -73,6 +76,7 @@ impl LogSettings {
             segment_index_bytes: settings.segment_index_bytes,
             compaction,
             producer_id_expiration_ms: 24 * 3_600_000,
+            is_tiered: settings.tiering.is_enabled,
         }
     }
 }

@@ -46,7 +46,7 @@ impl LogReader {
 
     fn add_batches(&self, counter: &UnreadCounter) -> Result<UnreadCounter, ReadError> {
         let Some(from) = counter.next_offset() else { return Ok(counter.clone()) };
-        let counted = self.search(self.log_end_offset(), |segments, _| {
+        let counted = self.search(0..self.log_end_offset(), |segments, _| {
             let mut counter = counter.clone();
             let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
             for segment in &segments[first..] {

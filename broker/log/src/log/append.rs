@@ -480,13 +480,15 @@ impl Log {
         Ok(())
     }
 
-    /// Writes a producer state snapshot at the log end offset. Returns `None` if it already exists.
+    /// Writes a producer state snapshot at the log end offset. Returns `None` if it already exists, or if it would hide
+    /// from the next start that the state is incomplete.
     pub(crate) fn write_snapshot(&mut self) -> Result<Option<Arc<dyn DiskFile>>, LogError> {
-        if self.snapshots.contains(&self.end) {
+        if self.snapshots.contains(&self.end) || self.lacks_remote_producers() {
             return Ok(None);
         }
         let file = write_producer_snapshot(&*self.disk, &self.dir, self.end, &self.producers)?;
         self.snapshots.insert(self.end);
+        self.producers_known_from = 0;
         self.dir_version += 1;
         Ok(Some(file))
     }

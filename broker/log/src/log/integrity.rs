@@ -41,7 +41,7 @@ impl Log {
         }
         if let Some(found) = &verified.epochs {
             self.epochs.correct(found, *next_offset);
-            self.epochs.truncate_from_start(self.local_start().0);
+            self.trim_epochs();
             self.dir_version += 1;
             self.epochs.store(&*self.disk)?;
         }

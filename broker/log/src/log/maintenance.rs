@@ -4,6 +4,7 @@
 
 use crate::active_file::BatchEnd;
 use crate::batch_order::{BatchOrder, offsets_error};
+use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::index::{IndexBuilder, SegmentIndexes};
@@ -11,7 +12,7 @@ use crate::log::Log;
 use crate::open_transactions::confirm_transactions;
 use crate::partition_files::{read_producer_snapshot, remove_segment_files};
 use crate::planted::PlantedBug;
-use crate::producers::{ProducerReplay, ProducerStateManager};
+use crate::producers::ProducerReplay;
 use crate::salvage::visit_batches;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
@@ -23,7 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Maximum number of segments that one call deletes: their files stay open ([`Log::take_deleted_files`]).
-const MAX_DELETED_SEGMENTS: usize = 256;
+pub(super) const MAX_DELETED_SEGMENTS: usize = 256;
 /// Files that a truncation opens at a time, with a margin: segment, copy, directory, snapshot and index.
 const TRUNCATION_FILES: usize = 8;
 
@@ -105,8 +106,12 @@ impl Log {
             let newest = self.timed_segment(0).newest_timestamp(&*self.disk, &self.cache);
             newest.map_or(Timestamp::MIN, |newest| newest.saturating_add(retention_ms))
         });
-        let expiration_ms = self.settings.producer_id_expiration_ms;
-        records.into_iter().chain(self.producers.oldest_append_ms().map(|at| at.saturating_add(expiration_ms))).min()
+        records.into_iter().chain(self.producer_expiration_due_ms()).min()
+    }
+
+    /// When the next producer expires, if there is any.
+    pub fn producer_expiration_due_ms(&self) -> Option<Timestamp> {
+        self.producers.oldest_append_ms().map(|at| at.saturating_add(self.settings.producer_id_expiration_ms))
     }
 
     /// Rolls and deletes the active segment, which is the only one. Works on a full disk.
@@ -128,7 +133,7 @@ impl Log {
     /// start. After a crash, recovery rebuilds it, since the segment was not flushed after the roll.
     fn roll_without_aborted_index(&mut self, now_ms: Timestamp) -> Result<(), LogError> {
         self.shared.start.fetch_max(self.end, Ordering::AcqRel);
-        self.epochs.truncate_from_start(self.end);
+        self.trim_epochs();
         let active = Arc::clone(self.active());
         let aborted = active.with_active(|parts| std::mem::take(&mut parts.builder.indexes.aborted));
         self.roll(self.end, now_ms).inspect_err(|_| {
@@ -178,7 +183,7 @@ impl Log {
             return Ok(DeletedSegments::default());
         }
         self.shared.start.store(offset, Ordering::Release);
-        self.epochs.truncate_from_start(offset);
+        self.trim_epochs();
         let count = self.segments[1..].iter().take_while(|segment| segment.base_offset <= offset).count();
         if count == 0 {
             self.store_log_start(false)?;
@@ -211,8 +216,13 @@ impl Log {
         }
         assert!(count < self.segments.len(), "cannot delete the active segment");
         self.shared.start.fetch_max(self.segments[count].base_offset, Ordering::AcqRel);
-        self.epochs.truncate_from_start(self.local_start().0);
+        self.trim_epochs();
         self.store_log_start(true)?;
+        self.remove_oldest_segments(count)
+    }
+
+    /// Removes the oldest segments, which lie below a log start that is durable already.
+    pub(super) fn remove_oldest_segments(&mut self, count: usize) -> Result<DeletedSegments, LogError> {
         self.shared.forget_damage(0..self.segments[count].base_offset);
         let mut deleted = DeletedSegments::default();
         let mut outcome = Ok(());
@@ -270,7 +280,10 @@ impl Log {
         self.run_truncation(|log| log.truncate_segments(offset, now_ms))
     }
 
-    fn run_truncation<T>(&mut self, truncate: impl FnOnce(&mut Self) -> Result<T, LogError>) -> Result<T, LogError> {
+    pub(super) fn run_truncation<T>(
+        &mut self,
+        truncate: impl FnOnce(&mut Self) -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
         self.check_free_files(TRUNCATION_FILES)?;
         let outcome = self.with_truncation_marker(truncate)?;
         self.fail_on_error(outcome)
@@ -360,10 +373,22 @@ impl Log {
     /// read-only, since memory and disk may differ.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.check_writable()?;
+        if self.settings.is_tiered {
+            // After a crash, recovery would take the old epochs for the epochs of the remote records.
+            return self.restart_at(offset, None, &LeaderEpochs::default(), now_ms);
+        }
         self.run_truncation(|log| log.truncate_all(offset, now_ms))
     }
 
     fn truncate_all(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
+        self.begin_restart()?;
+        self.start_empty_at(offset, now_ms)?;
+        self.truncate_epochs_from(0)?;
+        self.reload_producers(now_ms)
+    }
+
+    /// Makes reads fail, and deletes the files that would be wrong for an empty log.
+    pub(super) fn begin_restart(&mut self) -> Result<(), LogError> {
         self.truncations += 1;
         self.shared.guard.begin_truncation();
         self.discard_seals()?;
@@ -371,14 +396,17 @@ impl Log {
         for snapshot in std::mem::take(&mut self.snapshots) {
             remove_if_exists(&*self.disk, &FileKind::ProducerSnapshot.path(&self.dir, snapshot))?;
         }
+        Ok(())
+    }
+
+    /// Replaces all segments with an empty one at `offset`, after [`Self::begin_restart`].
+    pub(super) fn start_empty_at(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.replace_all_segments(offset, now_ms)?;
         self.recovery_point = offset;
         self.first_dirty_offset = offset;
         self.shared.written_end.store(offset, Ordering::Release);
         self.shared.end.store(offset, Ordering::Release);
         self.shared.start.store(offset, Ordering::Release);
-        self.truncate_epochs_from(0)?;
-        self.reload_producers(now_ms)?;
         self.dir_version += 1;
         Ok(())
     }
@@ -476,12 +504,12 @@ impl Log {
     /// Rebuilds producer state from the newest valid snapshot and the batches after it. Snapshots below the first
     /// segment are ignored: they lack deleted batches, so valid sequence numbers would be rejected
     /// (`ProducerStateManager.truncateAndReload`). A producer without state may continue with any sequence number.
-    fn reload_producers(&mut self, now_ms: Timestamp) -> Result<(), LogError> {
+    pub(super) fn reload_producers(&mut self, now_ms: Timestamp) -> Result<(), LogError> {
         for stale in self.snapshots.range(self.end + 1..).copied().collect::<Vec<_>>() {
             remove_if_exists(&*self.disk, &FileKind::ProducerSnapshot.path(&self.dir, stale))?;
             self.snapshots.remove(&stale);
         }
-        let mut replay = ProducerReplay::new(ProducerStateManager::default(), self.segments[0].base_offset);
+        let mut replay = ProducerReplay::without_snapshot(self.segments[0].base_offset);
         for offset in self.snapshots.range(self.segments[0].base_offset..).rev() {
             if let Some(producers) = read_producer_snapshot(&*self.disk, &self.dir, *offset)? {
                 replay = ProducerReplay::new(producers, *offset);
@@ -489,7 +517,7 @@ impl Log {
             }
         }
         replay.set_times(now_ms, now_ms);
-        let from = replay.from;
+        let (from, known_from) = (replay.from, replay.known_from);
         let first = self.segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
         for (at, segment) in self.segments.iter().enumerate().skip(first) {
             let (file, position) =
@@ -513,6 +541,7 @@ impl Log {
         }
         let producers = confirm_transactions(replay, &self.segments, (&*self.disk, &self.cache), self.planted)?;
         let before = std::mem::replace(&mut self.producers, producers);
+        self.producers_known_from = known_from;
         self.producers.keep_ended(&before, self.end);
         self.producers.expire(now_ms, self.settings.producer_id_expiration_ms);
         Ok(())

@@ -18,6 +18,8 @@ pub(crate) struct ProducerReplay {
     /// Offset of the snapshot; without one, the base offset of the first segment. Batches below the log start count too,
     /// as they did when they were appended.
     pub(crate) from: Offset,
+    /// The state lacks the batches below this offset. It is 0 if the replay began with a snapshot.
+    pub(crate) known_from: Offset,
     /// The offset after the last replayed batch.
     next_offset: Offset,
     /// Whether a marker may be missing among the replayed batches.
@@ -30,7 +32,20 @@ pub(crate) struct ProducerReplay {
 impl ProducerReplay {
     /// Starts with the state before the offset `from`.
     pub(crate) fn new(producers: ProducerStateManager, from: Offset) -> Self {
-        Self { producers, from, next_offset: from, may_lack_marker: false, modified_ms: -1, now_ms: Timestamp::MAX }
+        Self {
+            producers,
+            from,
+            known_from: 0,
+            next_offset: from,
+            may_lack_marker: false,
+            modified_ms: -1,
+            now_ms: Timestamp::MAX,
+        }
+    }
+
+    /// Starts at `from` without knowing the state there.
+    pub(crate) fn without_snapshot(from: Offset) -> Self {
+        Self { known_from: from, ..Self::new(ProducerStateManager::default(), from) }
     }
 
     /// Sets when a segment was last written, and the current time. The log does not say when a batch was appended, but it

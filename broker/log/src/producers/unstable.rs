@@ -24,6 +24,11 @@ impl UnstableTransactions {
         undecided.chain(self.first_open).fold(high_watermark, Offset::min)
     }
 
+    /// The first offset of the oldest open transaction.
+    pub fn first_open_offset(&self) -> Option<Offset> {
+        self.first_open
+    }
+
     /// Forgets the transactions whose marker is below the high watermark.
     pub(crate) fn remove_committed(&mut self, high_watermark: Offset) {
         self.ended.retain(|(_, marker)| *marker >= high_watermark);

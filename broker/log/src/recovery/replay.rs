@@ -9,7 +9,7 @@ use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::partition_files::{read_indexes, read_producer_snapshot, write_producer_snapshot};
 use crate::planted::PlantedBug;
-use crate::producers::{ProducerReplay, ProducerStateManager};
+use crate::producers::ProducerReplay;
 use crate::recovery::{ListedFiles, LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
 use crate::salvage::{BaseOffset, visit_batches};
@@ -156,7 +156,7 @@ impl LogLoader<'_> {
         let has_new = state.epochs.latest() != state.latest_stored;
         let is_truncated = state.epochs.truncate_from_end(log_end);
         let has_earlier = self.restore_oldest_epochs(&mut state.epochs, segments, (log_start, log_end))?;
-        state.epochs.truncate_from_start(log_start);
+        state.epochs.trim(if self.is_tiered { 0 } else { log_start }, log_start);
         let differs = state.epochs_missing || has_new || is_truncated || has_earlier || state.epochs.needs_store();
         if differs {
             state.epochs.store_unless_disk_full(self.disk)?;
@@ -187,13 +187,14 @@ impl LogLoader<'_> {
         }
         let from = *usable.start();
         let from = if self.planted.has(PlantedBug::BatchAtLogStartSkipped) { self.log_start } else { from };
-        Ok(ProducerReplay::new(ProducerStateManager::default(), from))
+        Ok(ProducerReplay::without_snapshot(from))
     }
 
     /// Writes the snapshot before a checked segment again. It is all that remains of the producers once retention has deleted
     /// the earlier segments.
     pub(super) fn restore_snapshot(&self, base: Offset, replay: &ProducerReplay, snapshots: &mut BTreeSet<Offset>) {
-        if !replay.unconfirmed_transactions().is_empty() {
+        let would_hide_loss = self.is_tiered && replay.known_from > 0;
+        if would_hide_loss || !replay.unconfirmed_transactions().is_empty() {
             return;
         }
         match write_producer_snapshot(self.disk, self.dir, base, &replay.producers) {

@@ -143,3 +143,12 @@ pub(crate) fn abort(id: i64) -> ValidatedBatch {
     let (producer, version) = (ProducerIdAndEpoch { id, epoch: 1 }, TransactionVersion::V2);
     BatchBuilder::marker(TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version }, NOW_MS)
 }
+
+/// Takes all steps of a deletion of local records.
+pub(crate) fn delete_locally(log: &mut Log, offset: Offset, now_ms: i64) -> Result<(), LogError> {
+    let mut next = log.start_local_deletion(offset, now_ms)?;
+    while let Some(step) = next {
+        next = log.continue_local_deletion(step.run().map_err(|error| error.0)?)?;
+    }
+    Ok(())
+}

@@ -15,4 +15,5 @@ mod open_files;
 mod producers;
 mod readers;
 mod repair;
+mod tiered;
 mod transactions;

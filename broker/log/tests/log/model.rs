@@ -48,7 +48,7 @@ type Verdict = Result<(), String>;
 type Events = BTreeMap<&'static str, u64>;
 
 /// Events that a few hundred histories must have; otherwise the test shows little.
-const EVENTS: [&str; 19] = [
+const EVENTS: [&str; 20] = [
     "active file evicted",
     "idle files closed",
     "lost write found",
@@ -56,6 +56,7 @@ const EVENTS: [&str; 19] = [
     "batch aborted",
     "crash in a step",
     "crash in recovery",
+    "deletion in steps",
     "indexes deleted",
     "log start fell",
     "log start in a batch",

@@ -5,6 +5,7 @@ use odradek_disk::DiskErrorKind;
 use odradek_log::{CleanerOptions, CleaningPass, CleaningState, CleaningStep, Log, LogError, LogSettings};
 use odradek_model::Offset;
 
+use crate::harness::delete_locally;
 use crate::model::Verdict;
 use crate::model::expected::Presence;
 use crate::model::history::{History, Interrupted};
@@ -81,11 +82,26 @@ impl History<'_> {
         if self.model.visible().any(|batch| batch.base < offset && offset < batch.next) {
             self.count("log start in a batch");
         }
+        if offset % 4 == 3 {
+            return self.delete_in_steps(offset);
+        }
         let deleted = self.log().advance_log_start(offset);
         drop(self.log().take_deleted_files());
         self.model.set_start(offset);
         // A leader stores the log start before it responds. A follower may do that later.
         self.needs_checkpoint |= self.tolerate(deleted)?.is_some() && self.random.one_in(2);
+        Ok(())
+    }
+
+    /// Deletes records as a tiered partition does.
+    fn delete_in_steps(&mut self, offset: Offset) -> Verdict {
+        self.count("deletion in steps");
+        let now_ms = self.now_ms;
+        let deleted = delete_locally(self.log(), offset, now_ms);
+        drop(self.log().take_deleted_files());
+        let (has_failed, start) = (self.tolerate(deleted)?.is_none(), self.log().local_start().0);
+        ensure!(start == offset || (has_failed && start == self.model.start), "the local start is {start}");
+        self.model.set_start(start);
         Ok(())
     }
 

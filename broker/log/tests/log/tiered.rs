@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A log whose earlier records are in a bucket: it keeps their epochs and producers, or notices that it has lost them.
+
+use std::path::Path;
+
+use odradek_disk::{Disk, Outage, SimulatedDisk};
+use odradek_log::{EpochEntry, LeaderEpochs, Log, LogSettings, ProducerSnapshot};
+use odradek_model::{LocalStart, Offset, ProducerIdAndEpoch};
+
+use crate::harness::{
+    DIR, NOW_MS, abort, delete_locally, new_log, open, options, produced, small_settings, transactional,
+};
+
+const END: Offset = 30;
+const OUTAGES: [Outage; 3] = [Outage::ProcessDeath, Outage::PowerLoss, Outage::PowerLossOfAllUnsynced];
+
+fn settings() -> LogSettings {
+    LogSettings { is_tiered: true, ..small_settings() }
+}
+
+/// Several segments. Each offset has a producer with that id, and a new leader epoch begins every ten offsets.
+fn filled() -> (SimulatedDisk, Log) {
+    let (disk, mut log) = new_log(settings());
+    for offset in 0..END {
+        log.append(produced(offset, 0, 0, 1, &[7; 200]), offset as i32 / 10, NOW_MS).expect("appended");
+    }
+    (disk, log)
+}
+
+fn reopen(disk: &SimulatedDisk, log: Log, outage: Outage) -> Log {
+    drop(log);
+    disk.restart(outage);
+    disk.crash_at(None);
+    open(disk, options(settings(), false, 0, 0)).0
+}
+
+fn remove_files(disk: &SimulatedDisk, suffix: &str) {
+    for file in disk.list(Path::new(DIR)).expect("listed").iter().filter(|file| file.name.ends_with(suffix)) {
+        disk.remove_file(&Path::new(DIR).join(&file.name)).expect("removed");
+    }
+}
+
+#[test]
+fn spans_and_sizes_describe_the_segments() {
+    let (_disk, log) = filled();
+    let (reader, batch_bytes) = (log.reader(), log.size_bytes() / END as u64);
+    let spans = reader.segment_spans();
+    assert_eq!((spans.len(), spans[0].base, spans[spans.len() - 1].end), (log.segment_count(), 0, END));
+    for span in spans {
+        assert_eq!(span.bytes, (span.end - span.base) as u64 * batch_bytes);
+        assert_eq!((span.newest_timestamp, span.last_append_ms), (NOW_MS, NOW_MS));
+    }
+    for offset in 0..=END {
+        assert_eq!(reader.bytes_from(offset), (END - offset) as u64 * batch_bytes, "offset {offset}");
+    }
+}
+
+#[test]
+fn a_replay_and_applied_batches_give_the_same_producers_at_each_offset() {
+    let (_disk, mut log) = filled();
+    for batch in [transactional(100, 1), abort(100)] {
+        log.append(batch, 2, NOW_MS).expect("appended");
+    }
+    let (reader, mut applied) = (log.reader(), ProducerSnapshot::default());
+    for offset in 0..=END + 2 {
+        assert_eq!(reader.producers_at(offset, NOW_MS).expect("known").encode(), applied.encode(), "offset {offset}");
+        assert_eq!(applied.has_open_transaction(100), offset == END + 1);
+        applied.apply(&reader.read(offset, 1, Offset::MAX, true).expect("read").bytes, NOW_MS);
+    }
+    assert!(reader.producers_at(END + 3, NOW_MS).is_err());
+}
+
+#[test]
+fn only_open_transactions_survive_forgotten_sequences() {
+    let (_disk, mut log) = filled();
+    log.append(transactional(100, 3), 2, NOW_MS).expect("appended");
+    let mut producers = log.reader().producers_at(END + 3, NOW_MS).expect("known");
+    producers.forget_sequences();
+    log.restart_at(END + 3, Some(&producers), &LeaderEpochs::default(), NOW_MS).expect("restarted");
+    let left: Vec<_> =
+        log.producers().map(|left| (left.producer, left.last_sequence, left.transaction_start)).collect();
+    assert_eq!(left, [(ProducerIdAndEpoch { id: 100, epoch: 0 }, -1, Some(END))]);
+}
+
+#[test]
+fn epochs_are_trimmed_only_to_the_log_start() {
+    let (_disk, mut log) = filled();
+    log.reader().set_remote_offsets(Some(12..END));
+    delete_locally(&mut log, 27, NOW_MS).expect("deleted");
+    assert_eq!(log.local_start(), LocalStart(27));
+    assert_eq!([11, 12, 20].map(|offset| log.epoch_at(offset)), [None, Some(1), Some(2)]);
+}
+
+#[test]
+fn a_crash_during_a_local_deletion_loses_neither_producers_nor_epochs() {
+    for outage in OUTAGES {
+        for call in 0.. {
+            let (disk, mut log) = filled();
+            log.flush().expect("flushed");
+            disk.crash_at(Some(call));
+            let is_complete = delete_locally(&mut log, END, NOW_MS).is_ok() && !disk.is_crashed();
+            let log = reopen(&disk, log, outage);
+            let found = (log.log_end_offset(), log.producer_count(), log.producers_known_from(), log.epoch_at(0));
+            assert_eq!(found, (END, END as usize, 0, Some(0)), "{outage:?} at call {call}");
+            if is_complete {
+                assert_eq!((log.local_start(), log.size_bytes()), (LocalStart(END), 0));
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_truncation_cancels_a_local_deletion() {
+    let (_disk, mut log) = filled();
+    let step = log.start_local_deletion(20, NOW_MS).expect("started").expect("segments are to be deleted");
+    log.truncate_to(12, NOW_MS).expect("truncated");
+    assert!(log.continue_local_deletion(step.run().expect("synced")).expect("no error").is_none());
+    assert_eq!((log.local_start(), log.log_end_offset()), (LocalStart(0), 12));
+}
+
+#[test]
+fn a_restart_takes_effect_only_together_with_its_state() {
+    let producers = filled().1.reader().producers_at(3, NOW_MS).expect("known");
+    let epochs = LeaderEpochs::new(vec![EpochEntry { epoch: 7, start_offset: 0 }]);
+    for outage in OUTAGES {
+        for call in 0.. {
+            let (disk, mut log) = filled();
+            log.flush().expect("flushed");
+            disk.crash_at(Some(call));
+            let is_complete = log.restart_at(100, Some(&producers), &epochs, NOW_MS).is_ok();
+            let log = reopen(&disk, log, outage);
+            if is_complete || log.log_end_offset() > END {
+                let found = (log.local_start(), log.producer_count(), log.epochs());
+                assert_eq!(found, (LocalStart(100), 3, epochs.entries()), "{outage:?} at call {call}");
+            } else {
+                assert!(log.size_bytes() == 0 || log.latest_epoch() < Some(7), "{outage:?} at call {call}");
+            }
+            if is_complete {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn lost_producers_stay_noticed_until_they_are_restored() {
+    let (disk, mut log) = filled();
+    let uploaded = log.reader().producers_at(22, NOW_MS).expect("known");
+    delete_locally(&mut log, 12, NOW_MS).expect("deleted");
+    remove_files(&disk, ".snapshot");
+    for round in 0..2 {
+        log = reopen(&disk, log, Outage::ProcessDeath);
+        // Neither recovery, nor this roll, nor the shutdown may write a snapshot.
+        log.append(produced(END + round, 0, 0, 1, &[7; 1400]), 2, NOW_MS).expect("appended");
+        log.close_clean().expect("closed");
+        assert!(log.producers_known_from() > 0);
+        assert!(log.reader().producers_at(log.log_end_offset(), NOW_MS).is_err());
+    }
+    log.restore_producers(22, &uploaded, NOW_MS).expect("restored");
+    // The deletion supplies the snapshot that the roll has left out.
+    delete_locally(&mut log, END, NOW_MS).expect("deleted");
+    let log = reopen(&disk, log, Outage::ProcessDeath);
+    assert_eq!((log.producers_known_from(), log.producer_count()), (0, END as usize + 2));
+}
+
+#[test]
+fn lost_epochs_are_not_guessed_and_can_be_restored() {
+    let (disk, mut log) = filled();
+    let all = log.state().epochs;
+    delete_locally(&mut log, 17, NOW_MS).expect("deleted");
+    remove_files(&disk, "leader-epoch-checkpoint");
+    let mut log = reopen(&disk, log, Outage::ProcessDeath);
+    assert_eq!([9, 17].map(|offset| log.epoch_at(offset)), [None, Some(1)]);
+    log.restore_epochs(&LeaderEpochs::new(vec![EpochEntry { epoch: 5, start_offset: 0 }])).expect("ignored");
+    assert_eq!(log.epoch_at(9), None, "the local records cannot follow that epoch");
+    log.restore_epochs(&all).expect("restored");
+    assert_eq!(reopen(&disk, log, Outage::ProcessDeath).epochs(), all.entries());
+}
