@@ -107,6 +107,9 @@ pub enum ReadError {
     /// OFFSET_OUT_OF_RANGE 1, NOT_LEADER_OR_FOLLOWER 6 or KAFKA_STORAGE_ERROR 56.
     #[error(transparent)]
     Log(#[from] odradek_log::ReadError),
+    /// KAFKA_STORAGE_ERROR 56: the reader can use only local records, and these are not on the volume.
+    #[error("the records are in tiered storage and not on this broker's volume")]
+    NotLocal,
 }
 
 /// Why a lookup of an offset failed.
@@ -159,6 +162,9 @@ pub enum FollowerFetchError {
         /// Registered broker epoch.
         current: BrokerEpoch,
     },
+    /// OFFSET_MOVED_TO_TIERED_STORAGE 109: the follower has to restart its log after the records in the bucket.
+    #[error("the requested records are in tiered storage; the follower has to restart its log after them")]
+    MovedToTieredStorage,
     /// OFFSET_OUT_OF_RANGE 1: outside of the log, or in an unknown leader epoch.
     #[error("offset {offset} is out of range: the log has offsets {start} to {end}")]
     OffsetOutOfRange {

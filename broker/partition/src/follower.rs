@@ -7,6 +7,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use odradek_log::EpochEntry;
 use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 
 /// The metadata of a partition that another broker leads.
@@ -116,6 +117,19 @@ pub struct LeaderOffsets {
     pub start_epoch: Option<LeaderEpoch>,
     /// The leader's log end offset, committed or not.
     pub log_end: Offset,
+}
+
+/// Where a follower of a tiered partition restarts its log, with the leader's state at that offset.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TieredRestart {
+    /// The generation of the leader's tiered state.
+    pub generation: i64,
+    /// The first offset to fetch.
+    pub offset: Offset,
+    /// The encoded producer snapshot. It is empty if the leader cannot supply one.
+    pub producers: Bytes,
+    /// The leader epochs of the earlier records.
+    pub epochs: Vec<EpochEntry>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

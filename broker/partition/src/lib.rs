@@ -24,6 +24,10 @@
 //!    append to it.
 //! 4. **Any role.** Carry out [`PartitionEffect::Flush`] and [`PartitionEffect::Checkpoint`] without the lock, then
 //!    call [`Partition::complete_flush`] and [`Partition::finish_checkpoint`] respectively.
+//! 5. **Tiered storage.** Call [`Partition::set_tiered`] before the role change of the same metadata. Take the steps of
+//!    [`Partition::next_restore_step`] while the replica [waits to lead](Partition::waits_to_lead) or
+//!    [needs the head](Partition::needs_head). A follower whose records have moved to the bucket continues with
+//!    [`Partition::start_tiered_restart`].
 //!
 //! # Differences from Kafka, all for safety
 //! - A leader resets its followers' progress with each new leader epoch, even if it remains the leader. The metadata
@@ -71,18 +75,18 @@ pub use error::{
 };
 pub use follower::{
     FetchPlan, FollowerStep, Followership, LeaderFetchResponse, LeaderOffsets, OffsetsPlan, RefusedTruncation,
-    RequestNumber,
+    RequestNumber, TieredRestart,
 };
 pub use isolation::Isolation;
 pub use leader::{IsrChange, IsrChangeOutcome, IsrMember, Leadership};
 pub use partition::{
-    Acks, AppendOutcome, CheckVerdict, CheckpointTicket, CompletedCheck, CompletedResponse, CompletedWrite,
-    DeleteOutcome, FetchedState, FollowerFetch, FollowerFetchOutcome, FollowerJob, HeldProducer, MaintenanceJob,
-    Partition, PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, ReadQuorum, RoleChange,
-    TransactionCheck, WriteJob,
+    Acks, AppendOutcome, CheckVerdict, CheckpointTicket, CompletedCheck, CompletedResponse, CompletedRestore,
+    CompletedWrite, DeleteOutcome, FetchedState, FollowerFetch, FollowerFetchOutcome, FollowerJob, HeadState,
+    HeldProducer, MaintenanceJob, Partition, PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait,
+    ReadQuorum, RestoreError, RestoreJob, RestoreStep, RoleChange, TransactionCheck, WriteJob,
 };
 pub use planted::PlantedBug;
 pub use read_replica::{ReadReplica, preferred_read_replica};
 pub use refusals::{BatchSequence, EarlyRefusal, EarlyRefusals};
-pub use view::{Fetched, ListedOffset, Located, OffsetSpec, PartitionView};
+pub use view::{Fetched, ListedOffset, Located, OffsetSpec, PartitionView, ReadOutcome, RemoteRange};
 pub use waits::{MAX_WAITS, WaitError, WaitToken, Waiting};

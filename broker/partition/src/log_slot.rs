@@ -89,6 +89,10 @@ impl LogSlot {
         self.log.as_ref().map_or(self.taken.producer_count, |log| log.producer_count())
     }
 
+    pub(crate) fn producers_known_from(&self) -> Offset {
+        self.log.as_ref().map_or(self.taken.producers_known_from, |log| log.producers_known_from())
+    }
+
     pub(crate) fn oldest_transaction_timestamp(&self) -> Option<Timestamp> {
         let taken = self.taken.oldest_transaction_timestamp;
         self.log.as_ref().map_or(taken, |log| log.oldest_transaction_timestamp())

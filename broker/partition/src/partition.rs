@@ -16,13 +16,17 @@ mod maintenance;
 mod planted;
 mod read_quorum;
 mod replicating;
+mod restore;
 mod roles;
+mod tiered;
 mod transactions;
+
+use std::sync::Arc;
 
 use odradek_log::{CompletedFlush, FlushError, FlushHandle, LogError, ProducerDescription};
 use odradek_model::{
     BrokerId, LeaderEpoch, LocalStart, MonotonicTime, NamedPartition, Offset, PartitionEpoch, ProducerIdAndEpoch,
-    Timestamp, TopicPartition, TopicSettings,
+    TieredState, Timestamp, TopicPartition, TopicSettings,
 };
 
 use self::appends::QueuedBatch;
@@ -34,6 +38,7 @@ pub use self::fetches::{FetchedState, FollowerFetch, FollowerFetchOutcome};
 pub use self::follower_job::{CompletedResponse, FollowerJob};
 pub use self::maintenance::MaintenanceJob;
 pub use self::read_quorum::ReadQuorum;
+pub use self::restore::{CompletedRestore, HeadState, RestoreError, RestoreJob, RestoreStep};
 pub use self::roles::RoleChange;
 use self::transactions::Transactions;
 pub use self::transactions::{CheckVerdict, CompletedCheck, HeldProducer, TransactionCheck};
@@ -41,7 +46,7 @@ use crate::brokers::LocalBroker;
 use crate::error::LeadershipError;
 use crate::follower::{Follower, RefusedTruncation};
 use crate::isolation::Isolation;
-use crate::leader::{IsrChange, Leader};
+use crate::leader::{IsrChange, Leader, Leadership};
 use crate::log_slot::LogSlot;
 use crate::planted::{Planted, PlantedBug};
 use crate::refusals::Refusals;
@@ -140,12 +145,27 @@ enum Role {
     Idle,
     Leader(Leader),
     Follower(Follower),
+    /// The metadata names this replica as the leader, but its log does not continue the records in the bucket yet.
+    Elected(Elected),
+}
+
+/// The progress of an elected replica that waits to lead.
+#[derive(Clone, Debug)]
+struct Elected {
+    leadership: Leadership,
+    /// Whether the log is about to restart, so that the checkpoints must not promise any of its records.
+    plans_restart: bool,
+    /// Whether the local batch before the tiered end has the committed epoch, although the log's list of epochs differs.
+    has_matching_batch: bool,
+    /// Whether the markers for the head's open transactions are written.
+    has_markers: bool,
 }
 
 /// One replica of one partition. Jobs write to the log, and reads use a [`PartitionView`], both without the lock that
 /// protects the partition. So other calls return quickly, except for changes of role and the calls that do the work of
 /// a job at once.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Partition {
     id: NamedPartition,
     local: LocalBroker,
@@ -169,6 +189,10 @@ pub struct Partition {
     /// The generation of the log to which the watermarks belong. A running truncation has changed that of the log.
     generation: u64,
     role: Role,
+    /// See [`Self::tiered_state`].
+    tiered_state: Option<Arc<TieredState>>,
+    /// Whether the log has received the leader epochs of a head since its last truncation. No other source has more.
+    has_head_epochs: bool,
     /// Epochs of the last applied role change. Older ones are ignored.
     epochs: (LeaderEpoch, PartitionEpoch),
     /// See [`Self::confirmed_epoch`].
@@ -205,6 +229,8 @@ impl Partition {
         checkpointed_high_watermark: Offset,
     ) -> Self {
         let reader = log.reader();
+        // From now on the tiered state decides, and not the settings with which the log was opened.
+        reader.set_remote_offsets(None);
         let high_watermark = checkpointed_high_watermark.clamp(log.local_start().0, log.log_end_offset());
         let mut waits = Waits::default();
         if log.log_end_offset() > high_watermark {
@@ -218,6 +244,8 @@ impl Partition {
             generation: reader.generation(),
             reader,
             role: Role::Idle,
+            tiered_state: None,
+            has_head_epochs: false,
             epochs: (-1, -1),
             confirmed_epoch: -1,
             refused: None,
@@ -269,9 +297,11 @@ impl Partition {
         self.high_watermark
     }
 
-    /// The first readable offset.
+    /// The first offset that clients can read, from the volume or from the bucket.
     pub fn log_start_offset(&self) -> Offset {
-        self.local_start().0
+        let local = self.local_start();
+        let start = self.tiered_state.as_ref().map_or(local.0, |state| state.effective_start(local).0);
+        if self.planted.has(PlantedBug::LogStartFromLocalLog) { start.max(local.0) } else { start }
     }
 
     /// The first offset on this volume.
@@ -327,7 +357,8 @@ impl Partition {
         let offset = self.checkpointed_max.map_or(offset, |max| offset.min(max));
         match &self.role {
             Role::Follower(Follower { planned_end: Some(end), .. }) => offset.min(*end),
-            Role::Follower(_) | Role::Leader(_) | Role::Idle => offset,
+            Role::Elected(Elected { plans_restart: true, .. }) => 0,
+            Role::Follower(_) | Role::Leader(_) | Role::Elected(_) | Role::Idle => offset,
         }
     }
 
@@ -454,7 +485,7 @@ impl Partition {
         isolation: Isolation,
     ) -> Result<Waiting, WaitError> {
         let visible_end = self.visible_end(isolation);
-        if matches!(self.role, Role::Idle) || visible_end > seen_end.max(fetch_offset) {
+        if matches!(self.role, Role::Idle | Role::Elected(_)) || visible_end > seen_end.max(fetch_offset) {
             return Ok(Waiting::Ready);
         }
         if wanted_bytes <= 1 || fetch_offset > visible_end {
@@ -491,7 +522,7 @@ impl Partition {
             Role::Leader(leader) => Ok(self.view_from(leader.epoch_start_offset)),
             // Only a new leader withholds offsets until its epoch has committed records.
             Role::Follower(_) => Ok(self.view_from(self.log_start_offset())),
-            Role::Idle => Err(LeadershipError::NotLeader),
+            Role::Idle | Role::Elected(_) => Err(LeadershipError::NotLeader),
         }
     }
 
@@ -503,6 +534,8 @@ impl Partition {
             epoch_start_offset,
             log_start_offset,
             log_start_epoch: self.log.epoch_at(log_start_offset),
+            local_start: self.local_start(),
+            tiered: self.tiered_view(),
             high_watermark: self.high_watermark,
             last_stable_offset: self.last_stable_offset(),
             log_end_offset: self.log.log_end_offset(),
@@ -563,7 +596,7 @@ impl Partition {
     fn leader_state(&self) -> Option<&Leader> {
         match &self.role {
             Role::Leader(leader) => Some(leader),
-            Role::Idle | Role::Follower(_) => None,
+            Role::Idle | Role::Elected(_) | Role::Follower(_) => None,
         }
     }
 
@@ -622,7 +655,7 @@ impl Partition {
     /// that waited for that (`maybeIncrementLeaderHW`).
     fn advance_high_watermark(&mut self) -> Vec<PartitionEffect> {
         let mut effects = Vec::new();
-        if !matches!(self.role, Role::Idle) && !self.flush_running && self.is_flush_due() {
+        if !matches!(self.role, Role::Idle | Role::Elected(_)) && !self.flush_running && self.is_flush_due() {
             effects.push(PartitionEffect::Flush);
         }
         let Some(leader) = self.leader_state() else {

@@ -60,6 +60,16 @@ pub enum PlantedBug {
     EarlyRefusalForgotten,
     /// A batch that was sent to the old leader may be overtaken by the next one at the new leader.
     OldLeadersRefusalsIgnored,
+    /// The log start of a tiered partition follows the first local segment.
+    LogStartFromLocalLog,
+    /// An elected replica leads although its log lacks or contradicts records in the bucket.
+    LeadsBelowTieredEnd,
+    /// An elected replica leaves the transactions open that began below the tiered end.
+    RestartWithoutMarkers,
+    /// A log that restarts at the tiered end begins with an empty producer state.
+    RestartWithoutProducers,
+    /// Retention applies the local limits of a tiered topic, whatever has been uploaded.
+    SegmentDeletedBeforeCommit,
 }
 
 /// The planted bug that is switched on, if any.

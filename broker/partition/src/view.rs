@@ -6,10 +6,11 @@
 //! must not depend on waiting requests or on writes.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_log::{AbortedTransaction, FileRegion, LogSlice, TimestampAndOffset};
-use odradek_model::{LeaderEpoch, Offset, Timestamp};
+use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredPhase, TieredState, Timestamp};
 
 use crate::LogReader;
 use crate::error::{LeadershipError, ListOffsetsError, ReadError};
@@ -57,6 +58,39 @@ impl From<TimestampAndOffset> for ListedOffset {
     }
 }
 
+/// The part of a partition that a consumer may read from the bucket.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RemoteRange {
+    /// The committed state of the partition, which has objects.
+    pub state: Arc<TieredState>,
+    /// The tiered end, or the visible end if that is lower.
+    pub up_to: Offset,
+}
+
+/// Where the records at an offset are.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ReadOutcome<T> {
+    /// The local log answers the read.
+    Local(T),
+    /// The records have to be read from the bucket.
+    Remote(RemoteRange),
+    /// The records may exist, but this view cannot reach them. The reader has to retry with a later view.
+    Pending,
+    /// The offset is below the log start.
+    Deleted,
+}
+
+/// The part of a view that only tiered partitions need.
+#[derive(Clone, Debug)]
+pub(crate) struct TieredView {
+    pub(crate) state: Arc<TieredState>,
+    pub(crate) has_all_epochs: bool,
+    /// The leader epochs for the special offsets of ListOffsets.
+    pub(crate) first_local_epoch: Option<LeaderEpoch>,
+    pub(crate) last_tiered_epoch: Option<LeaderEpoch>,
+    pub(crate) first_pending_epoch: Option<LeaderEpoch>,
+}
+
 /// Result of a read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fetched {
@@ -102,6 +136,9 @@ pub struct PartitionView {
     pub(crate) epoch_start_offset: Offset,
     pub(crate) log_start_offset: Offset,
     pub(crate) log_start_epoch: Option<LeaderEpoch>,
+    pub(crate) local_start: LocalStart,
+    /// Boxed, since every fetch of an ordinary partition would pay for its size.
+    pub(crate) tiered: Option<Box<TieredView>>,
     pub(crate) high_watermark: Offset,
     pub(crate) last_stable_offset: Offset,
     pub(crate) log_end_offset: Offset,
@@ -135,9 +172,59 @@ impl PartitionView {
         self.log_end_offset
     }
 
-    /// The first offset. A read fails if its records have been deleted since.
+    /// The first offset that clients can read, from the volume or from the bucket.
     pub fn log_start_offset(&self) -> Offset {
         self.log_start_offset
+    }
+
+    /// The first offset on this volume. It is below the log start until the replica has removed the deleted records.
+    pub fn local_start(&self) -> LocalStart {
+        self.local_start
+    }
+
+    /// The committed state of tiered storage; `None` if the partition was never tiered, or no longer is.
+    pub fn tiered(&self) -> Option<&Arc<TieredState>> {
+        self.tiered.as_ref().map(|tiered| &tiered.state)
+    }
+
+    /// Whether the replica knows the leader epochs down to the log start. Only a tiered one can lack them.
+    pub fn has_all_epochs(&self) -> bool {
+        self.tiered.as_ref().is_none_or(|tiered| tiered.has_all_epochs)
+    }
+
+    /// Where a consumer finds the records at `offset`. An offset beyond the end of the partition counts as local, and its read
+    /// fails. Does no I/O.
+    pub fn source_of(&self, offset: Offset, isolation: Isolation) -> ReadOutcome<()> {
+        if offset < self.log_start_offset {
+            return ReadOutcome::Deleted;
+        }
+        let Some(state) = self.tiered() else { return ReadOutcome::Local(()) };
+        if self.log_end_offset < offset && offset <= state.tiered_end() {
+            return ReadOutcome::Pending;
+        }
+        if offset >= self.visible_end(isolation) {
+            return ReadOutcome::Local(());
+        }
+        if offset < self.local_start.0 {
+            return self.remote_range(offset, isolation).map_or(ReadOutcome::Pending, ReadOutcome::Remote);
+        }
+        // The consumer may have read a value from the bucket whose tombstone this log has removed.
+        let may_lack_tombstone = offset < self.removal_offset && self.local_start.0 > self.log_start_offset;
+        if may_lack_tombstone || self.reader.is_damaged_at(offset) {
+            return self.remote_range(offset, isolation).map_or(ReadOutcome::Local(()), ReadOutcome::Remote);
+        }
+        ReadOutcome::Local(())
+    }
+
+    /// The visible records in the bucket, if they include `offset`.
+    fn remote_range(&self, offset: Offset, isolation: Isolation) -> Option<RemoteRange> {
+        let state = self.tiered().filter(|state| state.objects.is_some())?;
+        let up_to = state.tiered_end().min(self.visible_end(isolation));
+        (offset < up_to).then(|| RemoteRange { state: Arc::clone(state), up_to })
+    }
+
+    fn is_local(&self, offset: Offset, isolation: Isolation) -> bool {
+        matches!(self.source_of(offset, isolation), ReadOutcome::Local(()))
     }
 
     /// Whether the follower that this view is for has to get the log start at once, also without records: a DeleteRecords
@@ -176,7 +263,7 @@ impl PartitionView {
 
     /// Whether [`Self::read`] from `offset` may wait for the disk, and so needs a thread that may block.
     pub fn may_block(&self, offset: Offset, isolation: Isolation) -> bool {
-        offset < self.visible_end(isolation) && !self.reader.is_hot(offset)
+        offset < self.visible_end(isolation) && self.is_local(offset, isolation) && !self.reader.is_hot(offset)
     }
 
     /// As [`Self::may_block`], for [`Self::read_for_follower`].
@@ -189,8 +276,37 @@ impl PartitionView {
     /// end there are no records and no error (client-contract.md, "Fetch").
     ///
     /// # Errors
-    /// Fails if `offset` is outside the log, the records are damaged or unreadable, or the log was truncated or closed
-    /// after the view was taken.
+    /// Fails if `offset` is above the log end, the records are unreadable and not in the bucket, or the log was truncated
+    /// or closed after the view was taken. Unless the partition is tiered, it also fails if they were deleted since.
+    pub fn read(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        isolation: Isolation,
+        first_batch_always: bool,
+    ) -> Result<ReadOutcome<Fetched>, ReadError> {
+        use odradek_log::ReadError::{CorruptAbortedIndex, CorruptBatch, Damaged, OffsetOutOfRange};
+        match self.source_of(offset, isolation) {
+            ReadOutcome::Local(()) if offset > self.log_end_offset => return Err(self.out_of_range(offset)),
+            ReadOutcome::Local(()) => {}
+            ReadOutcome::Remote(range) => return Ok(ReadOutcome::Remote(range)),
+            ReadOutcome::Pending => return Ok(ReadOutcome::Pending),
+            ReadOutcome::Deleted => return Ok(ReadOutcome::Deleted),
+        }
+        match self.read_visible(offset, max_bytes, isolation, first_batch_always) {
+            // The segment has left the volume since the view was taken.
+            Err(ReadError::Log(OffsetOutOfRange { .. })) if self.tiered.is_some() => Ok(ReadOutcome::Pending),
+            Err(error @ ReadError::Log(Damaged(_) | CorruptBatch { .. } | CorruptAbortedIndex { .. })) => {
+                self.remote_range(offset, isolation).map(ReadOutcome::Remote).ok_or(error)
+            }
+            read => read.map(ReadOutcome::Local),
+        }
+    }
+
+    /// Like [`Self::read`], for topics that cannot be tiered.
+    ///
+    /// # Errors
+    /// Fails in the same cases, and also if `offset` is below the log start or its records are not on the volume.
     pub fn read_local(
         &self,
         offset: Offset,
@@ -198,10 +314,25 @@ impl PartitionView {
         isolation: Isolation,
         first_batch_always: bool,
     ) -> Result<Fetched, ReadError> {
-        let start = self.log_start_offset();
-        if offset < start || offset > self.log_end_offset {
-            return Err(odradek_log::ReadError::OffsetOutOfRange { offset, start, end: self.log_end_offset }.into());
+        match self.read(offset, max_bytes, isolation, first_batch_always)? {
+            ReadOutcome::Local(fetched) => Ok(fetched),
+            ReadOutcome::Remote(_) | ReadOutcome::Pending => Err(ReadError::NotLocal),
+            ReadOutcome::Deleted => Err(self.out_of_range(offset)),
         }
+    }
+
+    fn out_of_range(&self, offset: Offset) -> ReadError {
+        odradek_log::ReadError::OffsetOutOfRange { offset, start: self.log_start_offset, end: self.log_end_offset }
+            .into()
+    }
+
+    fn read_visible(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        isolation: Isolation,
+        first_batch_always: bool,
+    ) -> Result<Fetched, ReadError> {
         let mut fetched = self.read_up_to(self.visible_end(isolation), offset, max_bytes, first_batch_always)?;
         if isolation == Isolation::ReadCommitted {
             let aborted = if fetched.records.is_empty() {
@@ -220,16 +351,24 @@ impl PartitionView {
     /// on the disk.
     ///
     /// # Errors
-    /// Fails if an index of aborted transactions cannot be read, or the log was truncated or closed after the view was
-    /// taken.
+    /// Fails if an index of aborted transactions cannot be read or has left the volume of a tiered partition, or if the log
+    /// was truncated or closed after the view was taken.
     pub fn aborted_transactions(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, ReadError> {
-        Ok(self.reader.aborted_transactions(offsets.start, offsets.end)?)
+        let aborted = self.reader.aborted_transactions(offsets.start, offsets.end);
+        // The log takes the offsets below its start for deleted, and would let their aborted records pass as committed.
+        if self.tiered.is_some() && offsets.start.max(self.log_start_offset) < self.reader.local_start().0 {
+            return Err(ReadError::NotLocal);
+        }
+        Ok(aborted?)
     }
 
     /// The place in a file of what [`Self::read`] would return, if that is at least `least` bytes and can be sent
     /// without waiting for the disk. `None` otherwise, also for errors; [`Self::read`] returns
     /// them.
     pub fn locate(&self, offset: Offset, max_bytes: usize, isolation: Isolation, least: usize) -> Option<Located> {
+        if !self.is_local(offset, isolation) {
+            return None;
+        }
         let (file, next_offset) = self.reader.locate(offset, max_bytes, self.visible_end(isolation), least)?;
         let aborted_transactions = match isolation {
             Isolation::ReadUncommitted => None,
@@ -308,30 +447,44 @@ impl PartitionView {
             .filter(|_| !self.has_new_removals(offset))
     }
 
-    /// Looks up an offset. May block on the disk for timestamps.
+    /// Looks up an offset. The searches by timestamp cover only the local records, and may block on the disk.
     ///
     /// # Errors
     /// Returns [`ListOffsetsError::NotAvailable`] if the result depends on the high watermark and that has not reached
     /// the start of the leader epoch yet (KIP-207). A search by timestamp also fails if the log cannot be read.
     pub fn list_offset(&self, spec: OffsetSpec, isolation: Isolation) -> Result<ListedOffset, ListOffsetsError> {
-        let up_to = self.visible_end(isolation);
+        let (start, up_to, tiered) = (self.log_start_offset, self.visible_end(isolation), self.tiered.as_deref());
+        let listed = |offset, leader_epoch| ListedOffset { timestamp: -1, offset, leader_epoch };
         match spec {
-            OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
-                let offset = self.log_start_offset();
-                Ok(ListedOffset { timestamp: -1, offset, leader_epoch: self.log_start_epoch })
+            OffsetSpec::Earliest => Ok(listed(start, self.log_start_epoch)),
+            OffsetSpec::EarliestLocal => {
+                let epoch = tiered.map_or(self.log_start_epoch, |tiered| tiered.first_local_epoch);
+                Ok(listed(self.local_start.0.max(start), epoch))
             }
-            OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => Ok(ListedOffset::NONE),
+            OffsetSpec::LatestTiered => Ok(match tiered.filter(|tiered| tiered.state.objects.is_some()) {
+                Some(tiered) => listed(tiered.state.tiered_end() - 1, tiered.last_tiered_epoch),
+                None => ListedOffset::NONE,
+            }),
+            OffsetSpec::EarliestPendingUpload => {
+                Ok(match tiered.filter(|tiered| tiered.state.phase != TieredPhase::Stopping) {
+                    Some(tiered) => listed(tiered.state.tiered_end().max(start), tiered.first_pending_epoch),
+                    None => ListedOffset::NONE,
+                })
+            }
             OffsetSpec::Latest => {
                 self.check_committed()?;
                 Ok(ListedOffset { timestamp: -1, offset: up_to, leader_epoch: Some(self.leader_epoch) })
             }
             OffsetSpec::MaxTimestamp => {
                 self.check_committed()?;
-                Ok(self.reader.max_timestamp(up_to)?.map_or(ListedOffset::NONE, ListedOffset::from))
+                Ok(self.reader.max_timestamp_in(start..up_to)?.map_or(ListedOffset::NONE, ListedOffset::from))
             }
             OffsetSpec::AtTime(timestamp) => {
                 self.check_committed()?;
-                Ok(self.reader.offset_for_time(timestamp, up_to)?.map_or(ListedOffset::NONE, ListedOffset::from))
+                Ok(self
+                    .reader
+                    .offset_for_time_in(timestamp, start..up_to)?
+                    .map_or(ListedOffset::NONE, ListedOffset::from))
             }
         }
     }

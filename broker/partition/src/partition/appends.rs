@@ -268,6 +268,7 @@ impl Partition {
         awaits_commit: bool,
         result: Result<LogAppendInfo, AppendError>,
     ) -> Option<Result<(LogAppendInfo, Option<ProduceOutcome>), AppendError>> {
+        let result = result.map(|appended| LogAppendInfo { log_start_offset: self.log_start_offset(), ..appended });
         if !awaits_commit {
             return Some(result.map(|appended| (appended, Some(ProduceOutcome::Committed))));
         }

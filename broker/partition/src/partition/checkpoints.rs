@@ -67,7 +67,7 @@ impl Partition {
     /// Replication does not wait for the log start to be stored. But a follower without new records does (`is_idle`): a
     /// leader that awaits the log start would answer each of its fetches at once.
     pub(super) fn request_checkpoint(&mut self, is_truncation: bool, is_idle: bool) -> Option<PartitionEffect> {
-        let is_unstored = self.reported_log_start() < self.log.local_start().0;
+        let is_unstored = self.reported_log_start() < self.deleted_end();
         self.stored_start.is_awaited = is_unstored && is_idle;
         if is_truncation {
             self.checkpoint_due = true;
@@ -79,9 +79,14 @@ impl Partition {
         Some(PartitionEffect::Checkpoint)
     }
 
+    /// The offset below which this replica serves no records and has none on its volume.
+    fn deleted_end(&self) -> Offset {
+        self.local_start().0.min(self.log_start_offset())
+    }
+
     /// The log start in a follower's fetch.
     pub(super) fn reported_log_start(&self) -> Offset {
-        let log_start = self.log.local_start().0;
+        let log_start = self.deleted_end();
         if self.planted.has(PlantedBug::LogStartNotStored) {
             return log_start;
         }

@@ -7,7 +7,7 @@
 use odradek_model::Offset;
 
 use super::{Partition, PartitionEffect, Role};
-use crate::error::DeleteRecordsError;
+use crate::error::{DeleteRecordsError, LeadershipError};
 use crate::waits::WaitToken;
 
 /// Outcome of a deletion.
@@ -44,13 +44,17 @@ impl Partition {
     /// returned effects. These also wake the fetches of followers, which learn the new log start from the response.
     ///
     /// # Errors
-    /// Fails if this replica does not lead, or if too many deletions already wait for the partition.
+    /// Fails if this replica does not lead, or if too many deletions already wait for the partition. A tiered partition
+    /// also rejects an offset above its committed log start as if it did not lead, so that the client retries.
     pub fn wait_deletion(
         &mut self,
         token: WaitToken,
         offset: Offset,
     ) -> Result<Vec<PartitionEffect>, DeleteRecordsError> {
         self.leader(None)?;
+        if self.tiered().is_some() && offset > self.log_start_offset() {
+            return Err(LeadershipError::NotLeader.into());
+        }
         self.waits.wait_deleted(token, offset)?;
         let mut woken = Vec::new();
         self.waits.take_appended(Offset::MAX, &mut woken);

@@ -108,7 +108,15 @@ impl Partition {
         now: MonotonicTime,
     ) -> Result<(FollowerFetchOutcome, Vec<PartitionEffect>), FollowerFetchError> {
         self.now = self.now.max(now);
-        let mut fetched = self.follower_view(fetch)?;
+        let viewed = self.follower_view(fetch);
+        if matches!(viewed, Err(FollowerFetchError::MovedToTieredStorage))
+            && let Role::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.followers.get_mut(&fetch.replica)
+        {
+            // The follower returns with an empty log, which its next fetch does not show, since it has epochs.
+            progress.record_empty_log(fetch.broker_epoch);
+        }
+        let mut fetched = viewed?;
         let mut effects = Vec::new();
         if let FollowerFetchOutcome::Read(view) = &mut fetched {
             let (now, log_end) = (self.now, view.log_end_offset());
@@ -151,15 +159,20 @@ impl Partition {
             return Err(FollowerFetchError::StaleBrokerEpoch { replica, found, current });
         }
         let (offset, start, end) = (fetch.fetch_offset, self.log_start_offset(), self.log.log_end_offset());
-        let out_of_range = FollowerFetchError::OffsetOutOfRange { offset, start, end };
+        let has_moved = self.has_moved(fetch, &leader.leadership.in_sync);
+        let out_of_range = if has_moved {
+            FollowerFetchError::MovedToTieredStorage
+        } else {
+            FollowerFetchError::OffsetOutOfRange { offset, start, end }
+        };
         if let Some(last_epoch) = fetch.last_fetched_epoch {
-            match self.diverging(offset, last_epoch) {
+            match self.compare_position(offset, last_epoch) {
                 Ok(None) => {}
                 Ok(Some((epoch, end_offset))) => return Ok(FollowerFetchOutcome::Diverging { epoch, end_offset }),
                 Err(_) => return Err(out_of_range),
             }
         }
-        if offset < start || offset > end {
+        if has_moved || offset < start || offset > end {
             return Err(out_of_range);
         }
         let view = self.view_from(leader.epoch_start_offset);
@@ -186,14 +199,50 @@ impl Partition {
         }))
     }
 
+    /// Whether the follower has to restart its log at [`Self::follower_restart_offset`].
+    fn has_moved(&self, fetch: &FollowerFetch, in_sync: &[BrokerId]) -> bool {
+        if self.follower_restart_offset().is_none() {
+            return false;
+        }
+        let (offset, local_start) = (fetch.fetch_offset, self.local_start().0);
+        let Some(last_epoch) = fetch.last_fetched_epoch else { return offset < self.first_offset_to_copy() };
+        // Without the epochs before its first record, this log cannot tell whether the follower's last records were committed.
+        let is_unconfirmed = || {
+            offset > self.log_start_offset()
+                && self.log.epoch_at(offset - 1).is_none()
+                && self.log.epoch_at(offset) > Some(last_epoch)
+                && !in_sync.contains(&fetch.replica)
+        };
+        offset < local_start || (offset == local_start && is_unconfirmed())
+    }
+
     /// Compares a reader's position with this log: `last_epoch` is the leader epoch of the last record before
     /// `fetch_offset`. If the reader has diverged, returns the largest epoch at or below `last_epoch` and the
-    /// offset at which it ends. For followers and consumers (KIP-595, Fetch version 12). To be called under the
+    /// offset at which it ends. For consumers (KIP-595, Fetch version 12). To be called under the
     /// same lock as the view is taken.
     ///
     /// # Errors
     /// `OffsetOutOfRange` for an offset below the log start, and for an unknown epoch.
     pub fn diverging(
+        &self,
+        fetch_offset: Offset,
+        last_epoch: LeaderEpoch,
+    ) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {
+        if self.tiered().is_some() && fetch_offset >= self.log_start_offset() {
+            // The consumer may have read records from the bucket whose epochs this replica does not know.
+            let lacks_epoch = if fetch_offset > self.log.log_end_offset() {
+                fetch_offset <= self.tiered_end()
+            } else {
+                self.log.epoch_at(fetch_offset - 1).is_none()
+            };
+            if lacks_epoch {
+                return Ok(None);
+            }
+        }
+        self.compare_position(fetch_offset, last_epoch)
+    }
+
+    fn compare_position(
         &self,
         fetch_offset: Offset,
         last_epoch: LeaderEpoch,

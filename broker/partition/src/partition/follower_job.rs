@@ -5,7 +5,7 @@
 //! depend on roles or waiting requests.
 
 use bytes::Bytes;
-use odradek_log::{AppendError, LogError};
+use odradek_log::{AppendError, LeaderEpochs, LogError, ProducerSnapshot};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::Batches;
 use smallvec::SmallVec;
@@ -22,6 +22,8 @@ pub(super) enum FollowerWork {
     Truncate { to: Offset, diverging_epoch: Option<LeaderEpoch> },
     /// Delete all records and start again at an offset.
     TruncateFully { to: Offset },
+    /// The same, with the leader's encoded producers, if any, and its epochs below that offset.
+    Restart { to: Offset, producers: Bytes, epochs: LeaderEpochs },
 }
 
 /// A response of the leader, and the log to apply it to. Pass the result of [`Self::run`] to
@@ -112,10 +114,14 @@ impl FollowerJob {
                     truncate(&mut log, to, diverging_epoch, now_ms, &mut changes)
                 }
             }
-            FollowerWork::TruncateFully { to } => {
+            FollowerWork::TruncateFully { to } | FollowerWork::Restart { to, .. } if checkpointed > 0 => {
                 // On a full volume the checkpoints need the space of these records.
-                let freed = if checkpointed > 0 { advance_log_start(&mut log, high_watermark.min(to)) } else { Ok(()) };
-                freed.and_then(|()| truncate_fully(&mut log, to, checkpointed, now_ms, &mut changes))
+                advance_log_start(&mut log, high_watermark.min(to)).inspect(|()| changes.plan_truncation(0))
+            }
+            FollowerWork::TruncateFully { to } => truncate_fully(&mut log, to, checkpointed, now_ms, &mut changes),
+            FollowerWork::Restart { to, producers, epochs } => {
+                let restarted = log.restart_at(to, ProducerSnapshot::decode(&producers).as_ref(), &epochs, now_ms);
+                restarted.inspect(|()| changes.record_truncation(&log)).map_err(FollowError::from)
             }
         };
         CompletedResponse { log, changes, result }

@@ -15,6 +15,7 @@ impl Partition {
     pub(crate) fn fork(&self, local: LocalBroker, log: Log) -> Self {
         let role = match &self.role {
             Role::Idle => Role::Idle,
+            Role::Elected(elected) => Role::Elected(elected.clone()),
             Role::Leader(leader) => Role::Leader(leader.clone()),
             Role::Follower(follower) => Role::Follower(follower.clone()),
         };
@@ -32,6 +33,8 @@ impl Partition {
             transactions: super::Transactions::default(),
             refusals: super::Refusals::default(),
             role,
+            tiered_state: self.tiered_state.clone(),
+            has_head_epochs: self.has_head_epochs,
             waits: Waits::default(),
             closed: self.closed,
             settings: self.settings,
@@ -54,7 +57,7 @@ impl Partition {
     pub(crate) fn has_pending_fetch(&self, plan: Option<FetchPlan>) -> bool {
         match &self.role {
             Role::Follower(follower) => follower.pending == plan.map(FollowerStep::Fetch),
-            Role::Idle | Role::Leader(_) => false,
+            Role::Idle | Role::Elected(_) | Role::Leader(_) => false,
         }
     }
 
@@ -62,6 +65,7 @@ impl Partition {
     pub(crate) fn fingerprint(&self, hasher: &mut impl Hasher) {
         match &self.role {
             Role::Idle => 0.hash(hasher),
+            Role::Elected(elected) => elected.leadership.hash(hasher),
             Role::Leader(leader) => leader.hash(hasher),
             Role::Follower(follower) => (follower.following, follower.phase, follower.planned_end).hash(hasher),
         }

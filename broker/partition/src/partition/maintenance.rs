@@ -4,8 +4,11 @@
 //!
 //! This work may have to wait for the disk, so it runs without the partition's lock.
 
-use odradek_log::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, DeletedFiles, DeletedSegments, LogError};
-use odradek_model::{LeaderEpoch, Offset, Timestamp};
+use odradek_log::{
+    CleanableLog, CleanerOptions, CleaningPass, CleaningState, DeletedFiles, DeletedSegments, DeletionStep,
+    LocalDeletion, LogError,
+};
+use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicSettings};
 
 use super::{Partition, Role};
 use crate::Log;
@@ -17,22 +20,64 @@ use crate::planted::{Planted, PlantedBug};
 pub struct MaintenanceJob {
     log: Box<Log>,
     high_watermark: Offset,
+    /// The log start if the partition is tiered. Retention, compaction and DeleteRecords then leave later records alone.
+    tiered_log_start: Option<Offset>,
+    /// See [`Partition::local_deletion_limit`].
+    local_deletion_limit: Offset,
     planted: Planted,
 }
 
 impl MaintenanceJob {
-    /// Deletes segments by retention and rolls the active segment by time. Blocks.
+    /// Deletes segments by retention and rolls the active segment by time. In a tiered partition it only expires producers,
+    /// and removes what a failed deletion has left below the local start. Blocks.
     ///
     /// # Errors
     /// Fails if the log is read-only, or if an I/O error prevents rolling or deleting a segment.
     pub fn apply_retention(&mut self, now_ms: Timestamp) -> Result<DeletedSegments, LogError> {
-        self.log.apply_retention(now_ms, self.high_watermark)
+        let up_to = if self.has_retention() { self.high_watermark } else { self.log.local_start().0 };
+        self.log.apply_retention(now_ms, up_to)
+    }
+
+    fn has_retention(&self) -> bool {
+        self.tiered_log_start.is_none() || self.planted.has(PlantedBug::SegmentDeletedBeforeCommit)
+    }
+
+    /// Gives the log the topic's local limits if [`PlantedBug::SegmentDeletedBeforeCommit`] is switched on.
+    pub fn plant_local_retention(&mut self, settings: &TopicSettings) {
+        if self.planted.has(PlantedBug::SegmentDeletedBeforeCommit) && self.tiered_log_start.is_some() {
+            let (retention_ms, retention_bytes) = (settings.local_retention_ms(), settings.local_retention_bytes());
+            self.log.set_topic_settings(&TopicSettings { retention_ms, retention_bytes, ..settings.clone() });
+        }
+    }
+
+    /// Begins to delete the local records below `offset`, as far as [`Partition::local_deletion_limit`] allows. Run the returned
+    /// step without the log, and pass its result to [`Self::continue_local_deletion`]. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    pub fn start_local_deletion(
+        &mut self,
+        offset: Offset,
+        now_ms: Timestamp,
+    ) -> Result<Option<DeletionStep>, LogError> {
+        self.log.start_local_deletion(offset.min(self.local_deletion_limit), now_ms)
+    }
+
+    /// Continues a deletion, unless the limit has fallen meanwhile, for example because tiered storage was switched off. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    pub fn continue_local_deletion(&mut self, deletion: LocalDeletion) -> Result<Option<DeletionStep>, LogError> {
+        if deletion.offset() > self.local_deletion_limit.max(self.log.local_start().0) {
+            return Ok(None);
+        }
+        self.log.continue_local_deletion(deletion)
     }
 
     /// See [`odradek_log::Log::retention_due_ms`]. May block.
     #[cfg(not(test))]
     pub fn retention_due_ms(&self) -> Option<Timestamp> {
-        self.log.retention_due_ms()
+        if self.has_retention() { self.log.retention_due_ms() } else { self.log.producer_expiration_due_ms() }
     }
 
     /// Whether the log has segments before the active one. Only those are compacted.
@@ -51,6 +96,9 @@ impl MaintenanceJob {
     /// # Errors
     /// Fails if the timestamps of a segment cannot be read.
     pub fn cleanable(&self, now_ms: Timestamp) -> Result<Option<CleanableLog>, LogError> {
+        if self.tiered_log_start.is_some() {
+            return Ok(None);
+        }
         self.log.cleanable(now_ms, self.cleanable_end())
     }
 
@@ -60,6 +108,9 @@ impl MaintenanceJob {
     /// # Errors
     /// Fails if a segment's timestamps or a producer snapshot cannot be read.
     pub fn start_cleaning(&self, now_ms: Timestamp, options: CleanerOptions) -> Result<Option<CleaningPass>, LogError> {
+        if self.tiered_log_start.is_some() {
+            return Ok(None);
+        }
         self.log.start_cleaning(now_ms, self.cleanable_end(), options)
     }
 
@@ -81,6 +132,9 @@ impl MaintenanceJob {
     /// # Errors
     /// Fails if the log is read-only, or on an I/O error, which may make it read-only.
     pub fn commit_cleaning(&mut self, pass: &mut CleaningPass) -> Result<CleaningState, LogError> {
+        if self.tiered_log_start.is_some() {
+            return Ok(CleaningState::Abandoned);
+        }
         self.log.commit_cleaning(pass)
     }
 
@@ -121,7 +175,8 @@ impl MaintenanceJob {
     /// # Errors
     /// Fails if the log is read-only, or if an I/O error prevents storing the log start or deleting a segment.
     pub fn advance_log_start(&mut self, offset: Offset) -> Result<(), LogError> {
-        if offset > self.log.local_start().0 && offset <= self.high_watermark {
+        let is_committed = offset <= self.high_watermark && self.tiered_log_start.is_none_or(|start| offset <= start);
+        if offset > self.log.local_start().0 && is_committed {
             self.log.advance_log_start(offset)?;
         }
         Ok(())
@@ -150,7 +205,13 @@ impl Partition {
         }
         let mut log = self.log.take().expect("the caller waits for the running job");
         log.hold_removals(!self.is_fully_replicated());
-        Some(MaintenanceJob { log, high_watermark: self.high_watermark, planted: self.planted })
+        Some(MaintenanceJob {
+            log,
+            high_watermark: self.high_watermark,
+            tiered_log_start: self.tiered().map(|_| self.log_start_offset()),
+            local_deletion_limit: self.local_deletion_limit(),
+            planted: self.planted,
+        })
     }
 
     /// Whether all replicas are known to have the committed records, so that tombstones and markers among them may be
@@ -163,7 +224,7 @@ impl Partition {
                 leader.followers.values().all(|progress| progress.log_end >= Some(needed))
             }
             Role::Follower(follower) => follower.following.is_fully_replicated,
-            Role::Idle => false,
+            Role::Idle | Role::Elected(_) => false,
         }
     }
 

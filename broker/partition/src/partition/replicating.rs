@@ -5,6 +5,7 @@
 //! the log or adopt the leader's watermarks. A [`FollowerJob`] then changes the log. This module must not send
 //! requests.
 
+use odradek_log::{LeaderEpochs, ProducerSnapshot};
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 use super::follower_job::{CompletedResponse, FollowerJob, FollowerWork, invalid_response};
@@ -12,7 +13,7 @@ use super::{Partition, PartitionEffect, ProduceOutcome, Role};
 use crate::error::FollowError;
 use crate::follower::{
     FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan, Phase, RefusedTruncation, RequestNumber,
-    truncation_offset,
+    TieredRestart, truncation_offset,
 };
 use crate::planted::PlantedBug;
 
@@ -233,6 +234,58 @@ impl Partition {
         Ok(Some(self.follower_job(work)))
     }
 
+    /// Whether this follower can restart its log now, after its leader has answered `plan` with
+    /// OFFSET_MOVED_TO_TIERED_STORAGE. Until its own metadata knows that the partition is tiered, it would take the skipped
+    /// records for deleted.
+    pub fn accepts_tiered_restart(&self, plan: &FetchPlan) -> bool {
+        self.following().is_some_and(|following| following.leader_epoch == plan.leader_epoch)
+            && self.log.log_end_offset() == plan.fetch_offset
+            && !self.checkpoint_due
+            && self.state_with_log_start().is_some()
+    }
+
+    /// Starts to restart the log with the leader's state, and voids the fetch in flight. Returns `None` if the follower is not
+    /// ready for that. Its next fetch then gets the same error again, as it does if the job only requests the checkpoints.
+    ///
+    /// # Errors
+    /// Returns [`FollowError::InvalidResponse`] if the state is inconsistent, and [`FollowError::CommittedRecords`] if the log
+    /// contains committed records that the leader is known to lack.
+    ///
+    /// # Panics
+    /// As [`Self::start_fetch_response`].
+    pub fn start_tiered_restart(
+        &mut self,
+        plan: &FetchPlan,
+        restart: TieredRestart,
+    ) -> Result<Option<FollowerJob>, FollowError> {
+        let TieredRestart { generation, offset, mut producers, epochs } = restart;
+        if !self.accepts_tiered_restart(plan) || self.tiered().is_none_or(|own| i64::from(own.generation) < generation)
+        {
+            return Ok(None);
+        }
+        let log_end = plan.fetch_offset;
+        let epochs = LeaderEpochs::checked_below(&epochs, offset);
+        let Some(epochs) = epochs.filter(|epochs| offset >= log_end && epochs.latest() <= Some(plan.leader_epoch))
+        else {
+            return Err(invalid_response(format!(
+                "invalid offset {offset} or leader epochs for the restart of a log that ends at {log_end}"
+            )));
+        };
+        self.check_leader_start(offset)?;
+        if self.planted.has(PlantedBug::RestartWithoutProducers) {
+            producers = ProducerSnapshot::default().encode().into();
+        }
+        if let Role::Follower(follower) = &mut self.role {
+            (follower.pending, follower.phase) = (None, Phase::Fetching);
+        }
+        let TopicPartition { topic, partition } = &self.id.topic_partition;
+        tracing::info!(
+            %topic, partition, log_end, offset,
+            "the next records are in tiered storage; restarting the log after them"
+        );
+        Ok(Some(self.follower_job(FollowerWork::Restart { to: offset, producers, epochs })))
+    }
+
     /// Where to truncate the log if the leader says that it diverges. The next fetch tells whether that was enough.
     fn plan_truncation(
         &mut self,
@@ -312,6 +365,13 @@ impl Partition {
         self.log.epoch_at(self.high_watermark - 1).filter(|_| is_kept)
     }
 
+    /// Adjusts the replica to a log that had these ends after a truncation.
+    pub(super) fn adopt_truncation(&mut self, local_start: Offset, end: Offset) {
+        self.high_watermark = self.high_watermark.clamp(local_start, end);
+        self.waits.truncate(end);
+        self.has_head_epochs = false;
+    }
+
     fn follower_job(&mut self, work: FollowerWork) -> FollowerJob {
         let checkpointed = self.checkpointed_recovery_point().max(self.checkpointed_high_watermark());
         let log = self.log.take().expect("the caller waits for the running job");
@@ -334,8 +394,7 @@ impl Partition {
             follower.planned_end = changes.planned_end;
         }
         if let Some((start, end)) = changes.truncated {
-            self.high_watermark = self.high_watermark.clamp(start, end);
-            self.waits.truncate(end);
+            self.adopt_truncation(start, end);
         }
         let is_idle = changes.appended.is_empty() && result.is_ok();
         effects.extend(self.request_checkpoint(changes.needs_checkpoint, is_idle));

@@ -5,7 +5,7 @@
 use odradek_log::LogError;
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, TopicPartition, TopicSettings};
 
-use super::{Partition, PartitionEffect, ProduceOutcome, Role};
+use super::{Elected, Partition, PartitionEffect, ProduceOutcome, Role};
 use crate::follower::{Follower, Followership};
 use crate::leader::{IsrChange, IsrChangeOutcome, Leader, Leadership};
 use crate::planted::PlantedBug;
@@ -76,7 +76,7 @@ impl Partition {
     pub fn following(&self) -> Option<Followership> {
         match &self.role {
             Role::Follower(follower) => Some(follower.following),
-            Role::Idle | Role::Leader(_) => None,
+            Role::Idle | Role::Elected(_) | Role::Leader(_) => None,
         }
     }
 
@@ -87,7 +87,7 @@ impl Partition {
 
     /// Becomes leader, or updates ISR and replicas in the same leader epoch. Ignores epochs that are not newer,
     /// since repeated metadata must not cancel a pending ISR change. Assigns the epoch and its start offset before
-    /// it serves requests.
+    /// it serves requests. The replica of a tiered partition may have to [wait](Self::waits_to_lead) instead.
     ///
     /// # Errors
     /// Fails if the log has failed, or its removal offset could not be stored. The replica does not lead; call
@@ -104,6 +104,25 @@ impl Partition {
         if self.closed.is_some() || epochs < self.epochs || again {
             return Ok(Vec::new());
         }
+        if self.leadership().is_some_and(|led| led.leader_epoch == epochs.0) {
+            return self.lead(leadership);
+        }
+        let elected = Elected { leadership, plans_restart: false, has_matching_batch: false, has_markers: false };
+        if self.may_lead(&elected) {
+            return self.lead(elected.leadership);
+        }
+        let TopicPartition { topic, partition } = &self.id.topic_partition;
+        tracing::warn!(
+            %topic, partition, log_end = self.log.log_end_offset(), tiered_end = self.tiered_end(),
+            "the elected replica lacks records or state of the tiered partition; it leads once its log is restored"
+        );
+        (self.role, self.epochs) = (Role::Elected(elected), epochs);
+        Ok(self.wake_all(ProduceOutcome::NotLeader))
+    }
+
+    /// Starts or updates the leadership of a replica whose log is fit for it.
+    pub(super) fn lead(&mut self, leadership: Leadership) -> Result<Vec<PartitionEffect>, LogError> {
+        let epochs = (leadership.leader_epoch, leadership.partition_epoch);
         let mut effects = Vec::new();
         match &mut self.role {
             Role::Leader(leader) if leader.leadership.leader_epoch == leadership.leader_epoch => {
@@ -126,7 +145,16 @@ impl Partition {
                 }
             }
         }
-        if epochs.0 != self.epochs.0 {
+        if epochs.0 != self.epochs.0 || epochs.0 != self.confirmed_epoch {
+            self.share_remote_offsets();
+            // Only at the start of an epoch, when the log has been compared with the state. A later state may come from the
+            // next leader, and say nothing about the records in this log.
+            let committed = self.tiered_end().min(self.log.log_end_offset());
+            if committed > self.high_watermark {
+                // Requests of an earlier epoch may wait for records that another leader has replaced.
+                effects.extend(self.wake_all(ProduceOutcome::NotLeader));
+                self.raise_high_watermark(committed, &mut effects);
+            }
             self.transactions.start_epoch(self.log.get().open_transactions());
             let is_first = epochs.0 == 0 && self.log.log_end_offset() == 0;
             let is_first = is_first || self.planted.has(PlantedBug::OldLeadersRefusalsIgnored);
@@ -161,6 +189,7 @@ impl Partition {
             }
             role => *role = Role::Follower(Follower::new(following)),
         }
+        self.share_remote_offsets();
         #[cfg(any(test, feature = "planted-bugs"))]
         if self.planted.has(PlantedBug::TruncateToHighWatermark) {
             self.truncate_to_high_watermark();

@@ -9,6 +9,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 
@@ -16,8 +17,9 @@ use bytes::Bytes;
 use odradek_disk::{DiskError, DiskOperation};
 use odradek_log::{
     AbortedTransaction, AppendError, AppendResults, CleanableLog, CleanerOptions, CleaningPass, CleaningState,
-    CompletedFlush, DeletedFiles, DeletedSegments, EpochEntry, FileRegion, FlushHandle, LeaderEpochs, LogAppendInfo,
-    LogError, LogSlice, LogState, ProducerDescription, ReadError, TimestampAndOffset, UnstableTransactions,
+    CompletedFlush, DeletedFiles, DeletedSegments, DeletionStep, EpochEntry, FileRegion, FlushHandle, LeaderEpochs,
+    LocalDeletion, LogAppendInfo, LogError, LogSlice, LogState, ProducerDescription, ProducerSnapshot, ReadError,
+    TimestampAndOffset, UnstableTransactions,
 };
 use odradek_model::{LeaderEpoch, LocalStart, Offset, ProducerIdAndEpoch, Timestamp, TopicSettings};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
@@ -161,6 +163,33 @@ impl MemoryLog {
         unreachable!("all logs start at 0")
     }
 
+    pub fn restart_at(
+        &mut self,
+        _offset: Offset,
+        _producers: Option<&ProducerSnapshot>,
+        _epochs: &LeaderEpochs,
+        _now_ms: Timestamp,
+    ) -> Result<(), LogError> {
+        unreachable!("all logs start at 0")
+    }
+
+    pub fn restore_producers(
+        &mut self,
+        _offset: Offset,
+        _producers: &ProducerSnapshot,
+        _now_ms: Timestamp,
+    ) -> Result<(), LogError> {
+        unreachable!("all logs start at 0")
+    }
+
+    pub fn restore_epochs(&mut self, _remote: &LeaderEpochs) -> Result<(), LogError> {
+        unreachable!("all logs start at 0")
+    }
+
+    pub fn producers_known_from(&self) -> Offset {
+        0
+    }
+
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> Result<(), LogError> {
         self.contents().assign_epoch(epoch, start_offset);
         Ok(())
@@ -276,6 +305,18 @@ impl MemoryLog {
         unreachable!("all logs start at 0")
     }
 
+    pub fn start_local_deletion(
+        &mut self,
+        _offset: Offset,
+        _now_ms: Timestamp,
+    ) -> Result<Option<DeletionStep>, LogError> {
+        unreachable!("all logs start at 0")
+    }
+
+    pub fn continue_local_deletion(&mut self, _deletion: LocalDeletion) -> Result<Option<DeletionStep>, LogError> {
+        unreachable!("all logs start at 0")
+    }
+
     pub fn take_deleted_files(&mut self) -> DeletedFiles {
         DeletedFiles::default()
     }
@@ -318,6 +359,12 @@ impl MemoryLog {
     }
 
     pub fn close(&self) {}
+
+    pub fn set_remote_offsets(&self, _offsets: Option<Range<Offset>>) {}
+
+    pub fn is_damaged_at(&self, _offset: Offset) -> bool {
+        false
+    }
 
     pub fn is_hot(&self, _from: Offset) -> bool {
         true
@@ -366,15 +413,15 @@ impl MemoryLog {
         Some(Vec::new())
     }
 
-    pub fn offset_for_time(
+    pub fn offset_for_time_in(
         &self,
         _timestamp: Timestamp,
-        _up_to: Offset,
+        _offsets: Range<Offset>,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
         Ok(None)
     }
 
-    pub fn max_timestamp(&self, _up_to: Offset) -> Result<Option<TimestampAndOffset>, ReadError> {
+    pub fn max_timestamp_in(&self, _offsets: Range<Offset>) -> Result<Option<TimestampAndOffset>, ReadError> {
         Ok(None)
     }
 }
