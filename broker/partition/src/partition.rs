@@ -287,6 +287,12 @@ impl Partition {
         self.reader.clone()
     }
 
+    /// A reader of the records to which the current watermarks belong. It fails if the log is truncated, now or later.
+    #[cfg(not(test))]
+    pub fn snapshot_reader(&self) -> LogReader {
+        self.reader.snapshot(self.generation)
+    }
+
     /// The log end offset of a follower; `None` unless this replica leads, and the follower has fetched in its epoch.
     pub fn follower_log_end(&self, follower: BrokerId) -> Option<Offset> {
         self.leader_state()?.followers.get(&follower)?.log_end

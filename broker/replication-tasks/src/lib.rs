@@ -20,6 +20,7 @@ pub mod metrics;
 mod moved_replicas;
 mod parallel;
 mod repair;
+mod repair_source;
 pub mod repair_steps;
 mod replica;
 mod replica_manager;
@@ -32,9 +33,10 @@ pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use odradek_replication::RepairState;
 pub use odradek_replication::jobs::{DamageReport, DamagedReplica};
 pub use repair::ReplaceLog;
+pub use repair_source::RepairSource;
 pub use replica::{
     AppendFailure, ConsumerView, PendingAppend, PendingDeletion, PendingVerification, ProducerHold, Replica,
-    ReplicaContext, ReplicaParts, ReplicaStatus, ReplicaWatch, Replicator, RequestWait, StartedResponse,
+    ReplicaContext, ReplicaParts, ReplicaStatus, ReplicaWatch, Replicator, RequestWait, StartedResponse, TieredFacts,
     VerificationQueue,
 };
 pub use replica_manager::{LOGS_PER_CREATION_STEP, ReplicaManager, ReplicaManagerParts};

@@ -12,6 +12,7 @@ use odradek_wire::private::ReadReplicaRequest;
 use tokio::time::Instant;
 
 use crate::folder::{MovedReplica, MovedStep};
+use crate::repair_source::UploadedBatches;
 use crate::replicas::Replicas;
 use crate::replication::Replication;
 
@@ -26,7 +27,7 @@ const MAX_PAUSE: Duration = Duration::from_mins(10);
 const ROUND_OF_WARNING: u32 = 6;
 
 /// Runs until it is dropped.
-pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) {
+pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>, uploaded: Arc<UploadedBatches>) {
     let mut pending = Vec::new();
     let (mut round, mut pause, mut due) = (0, FIRST_PAUSE, Instant::now());
     loop {
@@ -44,10 +45,11 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) 
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        let mut silent = BTreeSet::new();
+        let (mut silent, mut has_store_failed) = (BTreeSet::new(), false);
         for moved in std::mem::take(&mut pending) {
-            if !(is_dispensable(&moved, &replicas, &replication, &mut silent).await && delete(&moved, &replicas).await)
-            {
+            let is_covered = is_dispensable(&moved, &replicas, &replication, &mut silent).await
+                || is_uploaded(&moved, &replicas, &uploaded, &mut has_store_failed).await;
+            if !(is_covered && delete(&moved, &replicas).await) {
                 pending.push(moved);
             }
         }
@@ -89,6 +91,25 @@ async fn is_dispensable(
         MovedStep::Ask(..) | MovedStep::Wait => None,
     };
     response.is_some_and(|response| moved.is_covered_by(&response))
+}
+
+/// Whether the bucket contains the directory's last batch, which the leader may have deleted from its volume. A store that
+/// has failed is not asked again in this round.
+async fn is_uploaded(
+    moved: &MovedReplica,
+    replicas: &Replicas,
+    uploaded: &UploadedBatches,
+    has_store_failed: &mut bool,
+) -> bool {
+    let image = replicas.image();
+    match moved.next_step(&image) {
+        MovedStep::Ask(_, offset) if !*has_store_failed => {
+            let read = uploaded.read(&image, moved.key, offset).await;
+            *has_store_failed = read.is_err();
+            read.is_ok_and(|batches| moved.is_covered_by_upload(&batches))
+        }
+        MovedStep::Ask(..) | MovedStep::Delete | MovedStep::Wait => false,
+    }
 }
 
 /// Returns whether the directory is gone.

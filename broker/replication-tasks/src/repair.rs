@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::events::{self, ReplicaEvent};
 use crate::metrics::ReplicaMetrics;
+use crate::repair_source::UploadedBatches;
 use crate::repair_steps;
 use crate::replica::Replica;
 use crate::replicas::Replicas;
@@ -53,6 +54,7 @@ pub(crate) struct RepairParts {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) replication: Arc<Replication>,
     pub(crate) list: Arc<RepairList>,
+    pub(crate) uploaded: Arc<UploadedBatches>,
     pub(crate) metrics: Arc<ReplicaMetrics>,
     pub(crate) health: Arc<Health>,
     pub(crate) replace_log: ReplaceLog,
@@ -138,7 +140,12 @@ impl RepairTask {
                 }
                 RepairAction::Rewrite(from) => self.rewrite(key, from, &mut segment).await,
                 RepairAction::Read { source, offset, verify_only: false } => {
-                    self.fetch(key, (source, offset), &mut segment, stopping).await
+                    let response = self.read(key, source, offset, false, stopping).await;
+                    self.patch(key, response, &mut segment).await
+                }
+                RepairAction::ReadRemote(offset) => {
+                    let response = self.read_remote(key, offset, stopping).await;
+                    self.patch(key, response, &mut segment).await
                 }
                 RepairAction::Read { source, offset, verify_only: true } => {
                     let response = self.read(key, source, offset, true, stopping).await;
@@ -170,14 +177,13 @@ impl RepairTask {
         outcome
     }
 
-    async fn fetch(
+    async fn patch(
         &self,
         key: TopicIdPartition,
-        (source, offset): (BrokerId, Offset),
+        response: Result<ReadReplicaResponse, RepairOutcome>,
         segment: &mut Option<SegmentRepair>,
-        stopping: &CancellationToken,
     ) -> RepairOutcome {
-        let response = match self.read(key, source, offset, false, stopping).await {
+        let response = match response {
             Ok(response) => response,
             Err(outcome) => return outcome,
         };
@@ -190,6 +196,27 @@ impl RepairTask {
         self.parts.metrics.repair.repaired_bytes.inc_by(running.patched_bytes() - before);
         *segment = Some(running);
         outcome.unwrap_or_else(|error| log_failure(&replica, &error))
+    }
+
+    /// Reads from the bucket, which answers like an intact replica. The error is the outcome of the step.
+    async fn read_remote(
+        &self,
+        key: TopicIdPartition,
+        offset: Offset,
+        stopping: &CancellationToken,
+    ) -> Result<ReadReplicaResponse, RepairOutcome> {
+        let image = self.parts.replicas.image();
+        match stopping.run_until_cancelled(self.parts.uploaded.read(&image, key, offset)).await {
+            Some(Ok(records)) => Ok(ReadReplicaResponse { records, ..ReadReplicaResponse::default() }),
+            Some(Err(error)) => {
+                tracing::info!(
+                    topic_id = %key.topic, partition = key.partition, offset, %error,
+                    "cannot read from the bucket for a repair"
+                );
+                Err(RepairOutcome::Failed)
+            }
+            None => Err(RepairOutcome::Failed),
+        }
     }
 
     /// Reads from the replica of another broker. The error is the outcome of the step.

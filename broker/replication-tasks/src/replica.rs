@@ -13,6 +13,7 @@
 mod damage;
 mod roles;
 mod status;
+mod tiered;
 mod transactions;
 mod writes;
 
@@ -49,6 +50,7 @@ use crate::worklists::{Membership, PeriodicTask};
 pub use self::roles::{ConsumerView, PendingDeletion, ReplicaWatch, StartedResponse};
 pub use self::status::ReplicaStatus;
 use self::status::{PartitionGuard, PublishedStatus};
+pub use self::tiered::TieredFacts;
 pub use self::transactions::{PendingVerification, ProducerHold, VerificationQueue};
 pub use self::writes::PendingAppend;
 

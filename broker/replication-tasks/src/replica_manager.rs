@@ -4,6 +4,7 @@
 mod creations;
 mod metadata_applier;
 mod repairs;
+mod restores;
 mod shortages;
 
 use std::collections::BTreeSet;
@@ -38,6 +39,7 @@ use crate::metadata_cache::MetadataCache;
 use crate::metrics::ReplicaMetrics;
 use crate::parallel::in_parallel;
 use crate::repair::RepairList;
+use crate::repair_source::UploadedBatches;
 use crate::replica::{ReplicaContext, VerificationQueue};
 use crate::replicas::Replicas;
 use crate::replication::{ControllerChannel, ReplicaClient, Replication, TaskContext};
@@ -75,6 +77,9 @@ pub struct ReplicaManager {
     damaged: Mutex<Vec<TopicIdPartition>>,
     /// The replicas under repair.
     repairs: Arc<RepairList>,
+    uploaded: Arc<UploadedBatches>,
+    /// Elected replicas of tiered partitions whose logs have to be restored before they lead.
+    waiting_leaders: Mutex<BTreeSet<TopicIdPartition>>,
     /// Replicas that could not be opened for lack of resources.
     shortages: Mutex<Shortages>,
     /// New replicas of the published image whose logs are still to be created.
@@ -135,6 +140,8 @@ impl ReplicaManager {
             failed_role_changes: Mutex::default(),
             damaged: Mutex::default(),
             repairs: Arc::default(),
+            uploaded: Arc::default(),
+            waiting_leaders: Mutex::default(),
             shortages: Mutex::default(),
             deferred_creations: Mutex::default(),
             last_settings: Mutex::default(),

@@ -4,7 +4,7 @@ mod job_port;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
 use odradek_disk::DiskError;
 use odradek_metadata::Image;
@@ -13,6 +13,8 @@ use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::simulation;
 use odradek_replication::jobs::{self, Deletion, DeletionError};
+use odradek_wire::ErrorCode;
+use odradek_wire::private::{ReadTieredStateRequest, ReadTieredStateResponse};
 use parking_lot::RwLock;
 
 use crate::events::{self, ReplicaEvent};
@@ -80,7 +82,7 @@ pub struct Replicas {
     maps: RwLock<Maps>,
     worklists: Arc<Worklists>,
     /// A bit for each task whose next checkpoint has to read all replicas: they have come or gone, or a write has failed.
-    full_checkpoints: AtomicU8,
+    full_checkpoints: AtomicU16,
     visits: AtomicU64,
 }
 
@@ -109,7 +111,7 @@ impl Replicas {
             disk_threads,
             maps: RwLock::default(),
             worklists: Arc::default(),
-            full_checkpoints: AtomicU8::new(u8::MAX),
+            full_checkpoints: AtomicU16::new(u16::MAX),
             visits: AtomicU64::new(0),
         }
     }
@@ -141,7 +143,7 @@ impl Replicas {
         let replicas = Arc::clone(&topic);
         maps.by_name.insert(topic.name.clone(), topic);
         drop(maps);
-        self.full_checkpoints.store(u8::MAX, Ordering::Release);
+        self.full_checkpoints.store(u16::MAX, Ordering::Release);
         for replica in replicas.partitions.iter().flatten() {
             replica.worklists.register(&self.worklists);
         }
@@ -152,7 +154,7 @@ impl Replicas {
         let mut maps = self.maps.write();
         let topic = maps.by_id.remove(&id)?;
         maps.offline -= topic.offline.len();
-        self.full_checkpoints.store(u8::MAX, Ordering::Release);
+        self.full_checkpoints.store(u16::MAX, Ordering::Release);
         // A topic that was created again may have replaced the entry already.
         if maps.by_name.get(&topic.name).is_some_and(|named| named.id == id) {
             maps.by_name.remove(&topic.name);
@@ -206,6 +208,33 @@ impl Replicas {
             Ok(pending)
         };
         results.map(complete).collect()
+    }
+}
+
+// === impl Replicas: tiered storage ===
+
+impl Replicas {
+    /// The replicas with a tiered state that were opened or have changed since they were last returned.
+    pub fn take_tiering_worklist(&self) -> Vec<Arc<Replica>> {
+        self.take_worklist(PeriodicTask::Tiering)
+    }
+
+    /// The used and the total bytes of the volume; `None` if its file system cannot be queried. Blocks.
+    pub fn volume_usage(&self) -> Option<(u64, u64)> {
+        let space = self.folder.space().ok()?;
+        Some((space.total_bytes.saturating_sub(space.free_bytes), space.total_bytes))
+    }
+
+    /// Tells a follower where to restart its log, and gives it the producers and leader epochs at that offset. Blocks.
+    pub fn read_tiered_state(&self, request: &ReadTieredStateRequest) -> ReadTieredStateResponse {
+        let key = TopicIdPartition { topic: TopicId(request.topic_id), partition: request.partition };
+        self.replica(key)
+            .ok_or(ErrorCode::NotLeaderOrFollower)
+            .and_then(|replica| replica.read_tiered_state(request.leader_epoch))
+            .unwrap_or_else(|code| ReadTieredStateResponse {
+                error_code: code.code(),
+                ..ReadTieredStateResponse::default()
+            })
     }
 }
 
@@ -275,10 +304,16 @@ impl Replicas {
         self.worklists.list_due_retention(now_ms);
         for replica in self.take_worklist(PeriodicTask::Retention) {
             // A write that is in progress may raise the log start too, so a simulation waits for it.
-            let start = simulation::current().and_then(|_| replica.borrow_log(|_| replica.status().log_start_offset));
+            let start = simulation::current().and_then(|_| {
+                replica.borrow_log(|job| {
+                    job.plant_local_retention(&replica.settings());
+                    replica.status().log_start_offset
+                })
+            });
             let applied = jobs::apply_retention(&mut &*self, &replica, now_ms);
             events::report(|| {
                 let (after, size_bytes) = replica.inspect(|partition| match applied {
+                    _ if partition.tiered().is_some() => (0, None),
                     Ok(_) => (partition.log_start_offset(), Some(partition.size_bytes())),
                     Err(_) => (partition.high_watermark(), None),
                 });

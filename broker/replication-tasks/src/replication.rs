@@ -6,6 +6,7 @@
 //! - One task sends ISR changes to the controller.
 //! - One task writes the checkpoints after logs have been truncated.
 //! - One task handles read barriers.
+//! - While followers have to skip records in the bucket, a task for each leader restarts their logs.
 //!
 //! This module must not depend on sockets. It reaches other brokers through [`ReplicaClient`] and
 //! [`ControllerChannel`].
@@ -14,6 +15,7 @@ mod fetching;
 mod isr_changes;
 mod ports;
 mod read_barrier;
+mod tiered_restarts;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
@@ -40,6 +42,7 @@ use self::fetching::RequestLoop;
 pub use self::ports::{ControllerChannel, ControllerChannelError, ReplicaClient, ReplicaClientError, ResponseFuture};
 pub use self::read_barrier::MAX_PARTITIONS;
 use self::read_barrier::ReadBarrier;
+use self::tiered_restarts::TieredRestarts;
 use crate::replica::{Replica, Replicator};
 use crate::replicas::Replicas;
 
@@ -62,6 +65,7 @@ pub struct Replication {
     alter_partitions: Mutex<AlterPartitionManager>,
     isr_change_submitted: Notify,
     read_barrier: ReadBarrier,
+    tiered_restarts: Arc<TieredRestarts>,
     /// Replicas whose checkpoints are not written yet. Each has at most one request for its log start and one for a
     /// truncation, which it repeats with an election: it neither appends nor truncates again before they are written.
     truncated_replicas: parking_lot::Mutex<Vec<Arc<Replica>>>,
@@ -146,6 +150,7 @@ impl Replication {
             alter_partitions: Mutex::default(),
             isr_change_submitted: Notify::new(),
             read_barrier: ReadBarrier::default(),
+            tiered_restarts: Arc::default(),
             truncated_replicas: parking_lot::Mutex::default(),
             truncated: Notify::new(),
             context: OnceLock::new(),

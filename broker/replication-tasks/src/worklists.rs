@@ -5,7 +5,7 @@
 //! replicas that will need another visit even if they do not change. A replica is removed from a list under its
 //! partition's lock, and before the task visits it, so no change is missed.
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use odradek_model::{Timestamp, TopicIdPartition};
@@ -22,14 +22,16 @@ pub(crate) enum PeriodicTask {
     Compaction,
     OfflineCheck,
     TransactionCheck,
+    /// A replica without a tiered state counts as listed without being on the list, so that it never joins it.
+    Tiering,
 }
 
-const TASKS: usize = PeriodicTask::TransactionCheck as usize + 1;
-const ALL_TASKS: u8 = u8::MAX >> (u8::BITS as usize - TASKS);
+const TASKS: usize = PeriodicTask::Tiering as usize + 1;
+const ALL_TASKS: u16 = u16::MAX >> (u16::BITS as usize - TASKS);
 
 impl PeriodicTask {
-    pub(crate) fn bit(self) -> u8 {
-        1 << self as u8
+    pub(crate) fn bit(self) -> u16 {
+        1 << self as u16
     }
 }
 
@@ -69,12 +71,12 @@ pub(crate) struct Membership {
     /// Set once a task can find the replica by its key.
     worklists: OnceLock<Arc<Worklists>>,
     /// A bit for each task, so that a busy replica takes a list's lock only once between two runs of its task.
-    listed: AtomicU8,
+    listed: AtomicU16,
 }
 
 impl Membership {
     pub(crate) fn new(key: TopicIdPartition) -> Self {
-        Self { key, worklists: OnceLock::new(), listed: AtomicU8::new(0) }
+        Self { key, worklists: OnceLock::new(), listed: AtomicU16::new(PeriodicTask::Tiering.bit()) }
     }
 
     /// Puts a new replica on all lists. Further calls have no effect.
@@ -111,7 +113,7 @@ impl Membership {
         self.join_lists(task.bit());
     }
 
-    fn join_lists(&self, tasks: u8) {
+    fn join_lists(&self, tasks: u16) {
         let Some(worklists) = self.worklists.get() else { return };
         let missing = tasks & !self.listed.fetch_or(tasks, Ordering::AcqRel);
         for task in (0..TASKS).filter(|task| missing & (1 << task) != 0) {
@@ -122,5 +124,23 @@ impl Membership {
     /// Requires the partition's lock.
     pub(crate) fn leave(&self, task: PeriodicTask) {
         self.listed.fetch_and(!task.bit(), Ordering::AcqRel);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use odradek_model::TopicId;
+
+    use super::*;
+
+    #[test]
+    fn a_replica_joins_the_list_of_tiering_only_after_it_was_admitted() {
+        let worklists = Arc::new(Worklists::default());
+        let member = Membership::new(TopicIdPartition { topic: TopicId::ZERO, partition: 0 });
+        member.register(&worklists);
+        assert!(member.is_on_all_lists() && worklists.take(PeriodicTask::Tiering).is_empty());
+        member.leave(PeriodicTask::Tiering);
+        member.join_all();
+        assert_eq!(worklists.take(PeriodicTask::Tiering).len(), 1);
     }
 }

@@ -71,7 +71,8 @@ pub use leadership_confirmations::{
     ConfirmationActions, ConfirmationRequest, LeadershipCheck, LeadershipConfirmations, READ_WAIT_MS, ReadToken,
 };
 pub use metadata_delta::{
-    CheckpointReason, LocalReplica, MetadataApplier, MetadataDelta, PartitionDelta, ReplicaAction, role_change,
+    CheckpointReason, LocalReplica, MetadataApplier, MetadataDelta, PartitionDelta, ReplicaAction, TieredDelta,
+    role_change,
 };
 pub use planted::{Planted, PlantedBug};
 pub use repair::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};

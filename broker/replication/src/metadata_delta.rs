@@ -11,7 +11,8 @@ use std::sync::Arc;
 use odradek_disk::DiskError;
 use odradek_metadata::{Image, PartitionImage, TopicImage, effective_min_isr};
 use odradek_model::{
-    BrokerId, CleanupPolicy, LeaderEpoch, ThrottledReplicas, TopicDefaults, TopicIdPartition, TopicSettings,
+    BrokerId, CleanupPolicy, LeaderEpoch, ThrottledReplicas, TieredState, TopicDefaults, TopicIdPartition,
+    TopicSettings,
 };
 use odradek_partition::{Followership, Leadership, RoleChange};
 
@@ -25,6 +26,9 @@ pub struct MetadataDelta<'a> {
     pub deleted_topics: Vec<&'a Arc<TopicImage>>,
     /// The new and changed partitions, by topic and index; all partitions of a topic whose settings have changed.
     pub changes: Vec<PartitionDelta<'a>>,
+    /// The partitions with a replica on this broker whose tiered state has changed. The commit of an upload appears only here,
+    /// so that it disturbs neither the log nor the fetcher.
+    pub tiered: Vec<TieredDelta<'a>>,
     /// Whether a status that replicas look up ([`odradek_partition::Brokers`]) has changed.
     pub brokers_changed: bool,
 }
@@ -48,6 +52,17 @@ pub struct PartitionDelta<'a> {
     pub has_new_leader_epoch: bool,
     /// This broker.
     local: BrokerId,
+}
+
+/// The tiered state of a partition in a new image.
+#[derive(Clone, Copy, Debug)]
+pub struct TieredDelta<'a> {
+    /// The partition.
+    pub key: TopicIdPartition,
+    /// Its state, if it has ever been tiered.
+    pub state: Option<&'a Arc<TieredState>>,
+    /// Its leader epoch in the same image.
+    pub leader_epoch: LeaderEpoch,
 }
 
 /// What this broker has of a partition.
@@ -93,6 +108,7 @@ impl<'a> MetadataDelta<'a> {
         let has_new_defaults = *defaults != before.topic_defaults(configured, Some(local));
         let mut deleted_topics = Vec::new();
         let mut changes = Vec::new();
+        let mut tiered = Vec::new();
         let mut changed = after.topics_changed_since(before);
         if has_new_defaults {
             changed.extend(after.topics().map(|topic| topic.id));
@@ -109,6 +125,12 @@ impl<'a> MetadataDelta<'a> {
             let has_new_settings = has_new_defaults || known.is_none_or(|known| known.overrides != topic.overrides);
             let settings = LocalSettings::new(local, topic, defaults, planted);
             for (index, partition) in topic.partitions.iter().enumerate() {
+                let key = TopicIdPartition { topic: id, partition: index as i32 };
+                let state = topic.tiered(key.partition);
+                let known_state = known.and_then(|known| known.tiered(key.partition));
+                if state.map(Arc::as_ptr) != known_state.map(Arc::as_ptr) && partition.replicas.contains(&local) {
+                    tiered.push(TieredDelta { key, state, leader_epoch: partition.leader_epoch });
+                }
                 let previous = known.and_then(|known| known.partitions.get(index));
                 let is_changed = !previous.is_some_and(|previous| Arc::ptr_eq(previous, partition));
                 if is_changed || has_new_settings {
@@ -119,7 +141,7 @@ impl<'a> MetadataDelta<'a> {
                 }
             }
         }
-        Self { deleted_topics, changes, brokers_changed: broker_statuses(before).ne(broker_statuses(after)) }
+        Self { deleted_topics, changes, tiered, brokers_changed: broker_statuses(before).ne(broker_statuses(after)) }
     }
 
     /// Some partitions of an image that broker `local` has applied, as if they had changed: for another attempt to open
@@ -134,7 +156,7 @@ impl<'a> MetadataDelta<'a> {
                 keys.iter().filter_map(|key| Some(settings.delta(key.partition, image.partition(*key)?, true))),
             );
         }
-        Self { deleted_topics: Vec::new(), changes, brokers_changed: false }
+        Self { deleted_topics: Vec::new(), changes, tiered: Vec::new(), brokers_changed: false }
     }
 }
 
@@ -221,6 +243,9 @@ pub trait MetadataApplier {
     /// Deletes the folders of closed replicas.
     fn delete_folders(&mut self, closed: Vec<Self::Closed>);
 
+    /// Calls [`odradek_partition::Partition::set_tiered`] if the replica is open.
+    fn update_tiered_state(&mut self, change: TieredDelta<'_>);
+
     /// Opens and changes replicas, concurrently if wanted. Returns whether the checkpoints are wrong about a new one.
     fn update_replicas(&mut self, changes: &[(&PartitionDelta<'_>, ReplicaAction)]) -> bool;
 
@@ -289,6 +314,10 @@ impl MetadataDelta<'_> {
                 broker.keep_as_moved(moved);
             }
             broker.delete_folders(deleted);
+        }
+        // Before the roles, since an elected replica compares its log with the state.
+        for change in &self.tiered {
+            broker.update_tiered_state(*change);
         }
         if broker.update_replicas(&kept) {
             broker.write_checkpoints(CheckpointReason::StaleOffsets);

@@ -83,6 +83,8 @@ pub struct RepairFacts<'a> {
     pub committed_epoch: Option<LeaderEpoch>,
     /// The highest leader epoch in which this process has fetched for the partition; -1 if there is none.
     pub last_fetch_epoch: LeaderEpoch,
+    /// The offset at which the records in the bucket end; 0 if there are none.
+    pub tiered_end: Offset,
 }
 
 impl RepairFacts<'_> {
@@ -130,6 +132,11 @@ pub enum RepairStep {
         /// The first offset that the segment lacks.
         offset: Offset,
     },
+    /// Read the batches at `offset` from the bucket, and add them to the unfinished segment.
+    FetchRemote {
+        /// The first offset that the segment lacks.
+        offset: Offset,
+    },
     /// Drop an unfinished segment, and let the leader verify the next part of its log.
     VerifyLeader {
         /// The leader.
@@ -169,7 +176,7 @@ pub enum RepairOutcome {
     Verified {
         /// Where the next part starts.
         next_offset: Offset,
-        /// The leader's log start offset.
+        /// The first offset on the leader's volume.
         log_start: Offset,
         /// The leader's log end offset.
         log_end: Offset,
@@ -190,6 +197,11 @@ enum Phase {
         offset: Offset,
         segment_end: Offset,
         sources: Vec<BrokerId>,
+    },
+    /// No replica has supplied the batch. The bucket comes last, so that a failing store delays no repair that can do without it.
+    FetchingRemote {
+        offset: Offset,
+        segment_end: Offset,
     },
     /// Asks whether the leader has this replica's last committed record, which is at `offset` and has this leader epoch.
     Comparing {
@@ -228,6 +240,8 @@ struct Attempt {
     may_have_copy: bool,
     /// Whether an intact replica has the records in another form.
     has_other_copy: bool,
+    /// Whether a read from the bucket has failed. An attempt waits for at most one such timeout.
+    has_remote_failed: bool,
 }
 
 /// The repair of one replica, from the discovery of its damage until it is complete.
@@ -324,6 +338,7 @@ impl ReplicaRepair {
             }
             Phase::Rewriting
             | Phase::Fetching { .. }
+            | Phase::FetchingRemote { .. }
             | Phase::Comparing { .. }
             | Phase::Verifying { .. }
             | Phase::Replacing { .. } => {}
@@ -333,6 +348,7 @@ impl ReplicaRepair {
             Phase::Fetching { offset, sources, .. } => {
                 sources.last().map_or(RepairStep::Wait, |source| RepairStep::Fetch { source: *source, offset: *offset })
             }
+            Phase::FetchingRemote { offset, .. } => RepairStep::FetchRemote { offset: *offset },
             Phase::Comparing { leader, offset, .. } | Phase::Verifying { leader, offset, .. } => {
                 RepairStep::VerifyLeader { leader: *leader, offset: *offset }
             }
@@ -376,7 +392,7 @@ impl ReplicaRepair {
     /// Reports the result of the last step.
     pub fn complete(&mut self, outcome: RepairOutcome, facts: &RepairFacts<'_>, now: MonotonicTime) {
         match (std::mem::replace(&mut self.phase, Phase::Rewriting), outcome) {
-            (Phase::Rewriting | Phase::Fetching { .. }, RepairOutcome::Progress) => {}
+            (Phase::Rewriting | Phase::Fetching { .. } | Phase::FetchingRemote { .. }, RepairOutcome::Progress) => {}
             (Phase::Rewriting, RepairOutcome::SegmentRepaired) => {
                 self.backoff_ms = MIN_BACKOFF_MS;
                 if self.state == RepairState::Waiting {
@@ -384,7 +400,7 @@ impl ReplicaRepair {
                 }
             }
             (Phase::Rewriting, RepairOutcome::NeedsBatch { offset, segment_end }) => {
-                self.ask(offset, segment_end, facts.live_replicas());
+                self.ask(offset, segment_end, facts.live_replicas(), facts);
             }
             (Phase::Rewriting, RepairOutcome::NoMoreDamage) => self.end_patching(facts, now),
             (Phase::Fetching { offset, segment_end, mut sources }, refusal) => {
@@ -397,11 +413,17 @@ impl ReplicaRepair {
                     }
                     _ => self.attempt.may_have_copy = true,
                 }
-                self.ask(offset, segment_end, sources);
+                self.ask(offset, segment_end, sources, facts);
+            }
+            (Phase::FetchingRemote { offset, segment_end }, refusal) => {
+                self.attempt.has_remote_failed = refusal == RepairOutcome::Failed;
+                self.attempt.may_have_copy |= self.attempt.has_remote_failed;
+                (self.attempt.from, self.attempt.last_missing) = (segment_end, Some(offset));
             }
             (Phase::Comparing { leader, offset, epoch }, RepairOutcome::Verified { log_start, leader_epoch, .. }) => {
                 // A restored leader may have given the same offsets to other records. Then this log is their last copy.
-                if leader_epoch == epoch || log_start > offset {
+                // The leader of a tiered partition also knows the epochs below its local start.
+                if leader_epoch == epoch || (log_start > offset && leader_epoch < 0) {
                     self.phase = Phase::Verifying { leader, offset: 0, end: None };
                 } else {
                     self.give_up(facts, now);
@@ -421,11 +443,13 @@ impl ReplicaRepair {
     }
 
     /// Asks the next source. Without one, the attempt goes on with the next damaged segment.
-    fn ask(&mut self, offset: Offset, segment_end: Offset, sources: Vec<BrokerId>) {
-        if sources.is_empty() {
-            (self.attempt.from, self.attempt.last_missing) = (segment_end, Some(offset));
-        } else {
+    fn ask(&mut self, offset: Offset, segment_end: Offset, sources: Vec<BrokerId>, facts: &RepairFacts<'_>) {
+        if !sources.is_empty() {
             self.phase = Phase::Fetching { offset, segment_end, sources };
+        } else if offset < facts.tiered_end && !self.attempt.has_remote_failed {
+            self.phase = Phase::FetchingRemote { offset, segment_end };
+        } else {
+            (self.attempt.from, self.attempt.last_missing) = (segment_end, Some(offset));
         }
     }
 

@@ -9,7 +9,8 @@ use odradek_partition::Partition;
 pub fn replica_log(partition: &Partition) -> ReplicaLog {
     let end =
         ReplicaLogEnd { last_epoch: partition.last_record_epoch().unwrap_or(-1), offset: partition.log_end_offset() };
-    let log_start = partition.log_start_offset();
+    // The log start of a tiered partition comes from the metadata, and may have passed this log.
+    let log_start = partition.log_start_offset().min(end.offset);
     let previous = |later: &ReplicaLogEnd| {
         let (last_epoch, offset) = partition.epoch_end_offset(later.last_epoch - 1)?;
         (offset > log_start).then_some(ReplicaLogEnd { last_epoch, offset })

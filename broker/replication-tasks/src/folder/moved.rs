@@ -60,6 +60,13 @@ impl MovedReplica {
         response.leader_epoch == own.partition_leader_epoch
             && BatchHeader::parse(&response.records).is_ok_and(|batch| is_same_batch(&own, &batch))
     }
+
+    /// The same proof with the batches that the bucket contains at the offset of [`MovedStep::Ask`].
+    pub fn is_covered_by_upload(&self, batches: &[u8]) -> bool {
+        self.last_batch.zip(BatchHeader::parse(batches).ok()).is_some_and(|(own, uploaded)| {
+            own.partition_leader_epoch == uploaded.partition_leader_epoch && is_same_batch(&own, &uploaded)
+        })
+    }
 }
 
 /// Whether two replicas have these headers for the same batch. Compaction changes the checksum, but keeps the offsets, the
@@ -137,6 +144,14 @@ mod tests {
         let key = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
         (response.leader_epoch, response.records) = (own.partition_leader_epoch, records.into());
         MovedReplica { name: String::new(), key, last_batch: Some(own) }.is_covered_by(&response)
+    }
+
+    #[test]
+    fn only_the_same_batch_in_the_bucket_is_a_proof() {
+        let (own, key) = (batch(b"value", 1_000), TopicIdPartition { topic: TopicId::ZERO, partition: 0 });
+        let moved = MovedReplica { name: String::new(), key, last_batch: BatchHeader::parse(&own).ok() };
+        assert!(moved.is_covered_by_upload(&own));
+        assert!(!moved.is_covered_by_upload(&batch(b"other", 1_000)) && !moved.is_covered_by_upload(&[]));
     }
 
     #[test]

@@ -284,7 +284,10 @@ impl Replica {
     }
 
     /// Applies a response to the log without the partition's lock.
-    fn run_response(self: &Arc<Self>, job: Result<Option<FollowerJob>, FollowError>) -> Result<(), FollowError> {
+    pub(super) fn run_response(
+        self: &Arc<Self>,
+        job: Result<Option<FollowerJob>, FollowError>,
+    ) -> Result<(), FollowError> {
         let Some(job) = job? else { return Ok(()) };
         let Some(completed) = self.run_append(|| job.run(self.context.clock.now_ms())) else { return Ok(()) };
         let mut partition = self.lock();

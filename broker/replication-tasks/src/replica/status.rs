@@ -183,11 +183,13 @@ impl Replica {
     }
 
     /// The bytes of this leader's log that a follower lacks, if all offsets have the same size. A follower that has not
-    /// fetched in this leader epoch lacks all. Takes the partition's lock.
+    /// fetched in this leader epoch lacks all that an empty one copies. Takes the partition's lock.
     pub fn bytes_missing_on(&self, follower: BrokerId) -> u64 {
-        let copied = self.lock().follower_log_end(follower);
+        let copied = self.inspect(|partition| {
+            partition.follower_log_end(follower).unwrap_or_else(|| partition.first_offset_to_copy())
+        });
         let (start, end) = (self.reader.local_start().0, self.reader.log_end_offset());
-        let missing = (end - copied.unwrap_or(start).max(start)).max(0);
+        let missing = (end - copied.max(start)).max(0);
         (self.reader.size_bytes() as f64 * missing as f64 / (end - start).max(1) as f64) as u64
     }
 }

@@ -10,7 +10,7 @@ use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{LeaderEpoch, TopicIdPartition, TopicPartition, TopicSettings};
 use odradek_platform::health::VitalThread;
 use odradek_replication::{
-    CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, role_change,
+    CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, TieredDelta, role_change,
 };
 
 use super::ReplicaManager;
@@ -172,6 +172,12 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
         manager.remove_folders_later(renamed, Duration::from_millis(delay.max(0) as u64));
     }
 
+    fn update_tiered_state(&mut self, change: TieredDelta<'_>) {
+        if let Some(replica) = self.manager.replicas.replica(change.key) {
+            replica.set_tiered(change.state.cloned(), change.leader_epoch);
+        }
+    }
+
     fn update_replicas(&mut self, changes: &[(&PartitionDelta<'_>, ReplicaAction)]) -> bool {
         let (manager, is_new, is_retry) = (self.manager, self.is_new, self.is_retry);
         let changes = &if is_new && !is_retry { manager.defer_creations(changes) } else { changes.to_vec() };
@@ -196,6 +202,7 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     }
 
     fn publish(&mut self) {
+        self.manager.restore_waiting_leaders();
         self.manager.replicas.metadata.publish(Arc::clone(self.image));
     }
 
@@ -280,6 +287,7 @@ impl ReplicaManager {
     }
 
     fn note_role_change(&self, replica: &Replica, outcome: Result<(), LogError>) {
+        self.note_waiting_leader(replica);
         let mut failed_role_changes = self.failed_role_changes.lock();
         match outcome {
             Ok(()) => {
@@ -307,6 +315,7 @@ impl ReplicaManager {
                 }
             }
         }
+        self.restore_waiting_leaders();
         keys.into_iter().collect()
     }
 
@@ -371,8 +380,11 @@ impl ReplicaManager {
             partition,
         };
         let replica = Replica::new(parts, Arc::clone(&self.replica_context));
+        if let Some(state) = topic.tiered(index) {
+            replica.set_tiered(Some(Arc::clone(state)), change.partition.leader_epoch);
+        }
         match replica.change_role(change.role_change(), settings) {
-            Ok(()) => {}
+            Ok(()) => self.note_waiting_leader(&replica),
             Err(error) if is_shortage(&error) => self.note_role_change(&replica, Err(error)),
             Err(error) => {
                 tracing::error!(topic = %topic.name, partition = index, %error, "cannot open the replica; it is offline");

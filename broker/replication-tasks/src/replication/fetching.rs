@@ -284,6 +284,12 @@ impl FetchRound<'_> {
             },
             Some(ErrorCode::OffsetOutOfRange) => LeaderFetchResponse::OutOfRange,
             Some(ErrorCode::FencedLeaderEpoch) => LeaderFetchResponse::Fenced,
+            Some(ErrorCode::OffsetMovedToTieredStorage) => {
+                if let Some(replication) = self.context.replication.upgrade() {
+                    replication.tiered_restarts.add(self.context, request);
+                }
+                return Err(PartitionFetchOutcome::NotServed);
+            }
             // The leader may not have applied an election yet, or already a newer one.
             Some(
                 ErrorCode::NotLeaderOrFollower

@@ -13,6 +13,7 @@ use odradek_replication::FetcherId;
 use odradek_wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
 use odradek_wire::private::{
     ConfirmLeadershipRequest, ConfirmLeadershipResponse, ReadReplicaRequest, ReadReplicaResponse,
+    ReadTieredStateRequest, ReadTieredStateResponse,
 };
 
 /// A response that is awaited.
@@ -70,6 +71,17 @@ pub trait ReplicaClient: Send + Sync + Debug {
         request: ReadReplicaRequest,
         deadline: Duration,
     ) -> ResponseFuture<'_, Option<ReadReplicaResponse>, ReplicaClientError>;
+
+    /// Asks the leader of a tiered partition where a follower has to restart its log, and for the state at that offset.
+    ///
+    /// # Errors
+    /// Fails if the broker cannot be reached, does not respond within `deadline`, or sends an invalid response.
+    fn read_tiered_state(
+        &self,
+        of: BrokerId,
+        request: ReadTieredStateRequest,
+        deadline: Duration,
+    ) -> ResponseFuture<'_, ReadTieredStateResponse, ReplicaClientError>;
 }
 
 /// Why the outcome of ISR changes is unknown: no controller, or a timeout.

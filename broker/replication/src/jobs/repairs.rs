@@ -61,6 +61,8 @@ pub enum RepairAction {
         /// Whether the other broker only verifies its log. Otherwise its batches are added to the unfinished segment.
         verify_only: bool,
     },
+    /// Read the batches at this offset from the bucket, and add them to the unfinished segment.
+    ReadRemote(Offset),
     /// Replace the log with an empty one, unless the partition no longer has this epoch.
     ReplaceLog(PartitionEpoch),
     /// The repair has ended. Drop the unfinished segment.
@@ -100,6 +102,10 @@ impl ReplicaSnapshot {
             high_watermark,
             committed_epoch,
             last_fetch_epoch,
+            tiered_end: image
+                .tiered(self.key)
+                .and_then(|state| state.objects)
+                .map_or(0, |objects| objects.head.name.end),
         })
     }
 }
@@ -243,6 +249,7 @@ impl Repairs {
             RepairStep::Done => return self.end(broker, key),
             RepairStep::Rewrite { from } => RepairAction::Rewrite(from),
             RepairStep::Fetch { source, offset } => RepairAction::Read { source, offset, verify_only: false },
+            RepairStep::FetchRemote { offset } => RepairAction::ReadRemote(offset),
             RepairStep::VerifyLeader { leader, offset } => {
                 RepairAction::Read { source: leader, offset, verify_only: true }
             }

@@ -2,7 +2,9 @@
 //! Tests of the differences between successive images, as seen by broker 1.
 
 use bytes::Bytes;
-use odradek_metadata::records::{PartitionRecord, RemoveTopicRecord, TopicRecord, TopicSettingRecord};
+use odradek_metadata::records::{
+    PartitionRecord, RemoveTopicRecord, TieredTopicRecord, TopicRecord, TopicSettingRecord,
+};
 use odradek_metadata::{Record, apply};
 use odradek_model::TopicId;
 
@@ -63,6 +65,17 @@ fn a_new_topic_opens_the_replicas_of_this_broker() {
     assert!(matches!(first.role_change(), RoleChange::Leader(leadership) if leadership.in_sync.len() == 3));
     assert_eq!(first.action(LocalReplica::Offline), ReplicaAction::Keep, "only a restart tries again");
     assert!(MetadataDelta::new(LOCAL, &after, &after.clone(), &defaults()).changes.is_empty());
+}
+
+#[test]
+fn a_new_tiered_state_reaches_only_local_replicas_and_changes_no_role() {
+    let before = orders();
+    let after = changed(&before, [TieredTopicRecord { topic_id: topic_id(7), is_enabled: true }.into()]);
+    let delta = MetadataDelta::new(LOCAL, &before, &after, &defaults());
+    let states: Vec<_> = delta.tiered.iter().map(|change| (change.key.partition, change.state.is_some())).collect();
+    assert_eq!((states, delta.changes.len()), (vec![(0, true)], 0));
+    let elected = changed(&after, [partition(7, 0, &[1, 2, 3], 2, 1).into()]);
+    assert!(MetadataDelta::new(LOCAL, &after, &elected, &defaults()).tiered.is_empty());
 }
 
 #[test]
@@ -255,6 +268,8 @@ impl MetadataApplier for Directories {
     fn update_replicas(&mut self, _: &[(&PartitionDelta<'_>, ReplicaAction)]) -> bool {
         false
     }
+
+    fn update_tiered_state(&mut self, _: TieredDelta<'_>) {}
 
     fn update_coordinators(&mut self) {}
 

@@ -15,6 +15,7 @@ struct Test {
     condition: LogCondition,
     high_watermark: Offset,
     committed_epoch: Option<LeaderEpoch>,
+    tiered_end: Offset,
     repair: ReplicaRepair,
     now: MonotonicTime,
 }
@@ -43,13 +44,14 @@ impl Test {
             condition: LogCondition::Damaged,
             high_watermark: 100,
             committed_epoch: None,
+            tiered_end: 0,
             repair: ReplicaRepair::new(now),
             now,
         }
     }
 
     fn with<T>(&mut self, call: impl FnOnce(&mut ReplicaRepair, &RepairFacts<'_>, MonotonicTime) -> T) -> T {
-        let Self { image, partition, condition, high_watermark, committed_epoch, repair, now } = self;
+        let Self { image, partition, condition, high_watermark, committed_epoch, tiered_end, repair, now } = self;
         let (condition, high_watermark) = (*condition, *high_watermark);
         call(
             repair,
@@ -62,6 +64,7 @@ impl Test {
                 high_watermark,
                 committed_epoch: *committed_epoch,
                 last_fetch_epoch: 0,
+                tiered_end: *tiered_end,
             },
             *now,
         )
@@ -109,7 +112,9 @@ fn verified(next_offset: Offset, log_end: Offset) -> RepairOutcome {
 
 #[test]
 fn a_log_is_not_replaced_if_the_leader_has_other_records_at_its_committed_offsets() {
-    for (log_start, leader_epoch, is_replaced) in [(0, 3, true), (0, 4, false), (99, 4, false), (100, -1, true)] {
+    for (log_start, leader_epoch, is_replaced) in
+        [(0, 3, true), (0, 4, false), (99, 4, false), (100, 4, false), (100, -1, true)]
+    {
         let mut test = Test::new(2, &[2, 3]);
         test.committed_epoch = Some(3);
         test.patch_in_vain([SourceDiffers, SourceDiffers]);
@@ -180,4 +185,22 @@ fn the_last_in_sync_replica_stays_leader_unless_only_uncommitted_records_are_los
     assert_eq!((test.repair.state(), test.exclusion().0), (RepairState::NoIntactCopy, false));
     test.high_watermark = 40;
     assert!(test.exclusion().0);
+}
+
+#[test]
+fn the_bucket_supplies_what_no_replica_has_and_its_failure_proves_nothing() {
+    let mut test = Test::new(1, &[1]);
+    test.tiered_end = 41;
+    let ask = |source| (RepairStep::Fetch { source: BrokerId(source), offset: 40 }, SourceLacks);
+    for outcome in [Progress, Failed] {
+        test.run(&[(RepairStep::Rewrite { from: 0 }, NEEDS_BATCH), ask(3), ask(2)]);
+        test.run(&[(RepairStep::FetchRemote { offset: 40 }, outcome)]);
+    }
+    test.run(&[(RepairStep::Rewrite { from: 50 }, NoMoreDamage)]);
+    assert_eq!(test.repair.state(), RepairState::Waiting);
+
+    let mut test = Test::new(1, &[1]);
+    test.tiered_end = 40;
+    test.patch_in_vain([SourceLacks, SourceLacks]);
+    assert_eq!(test.repair.state(), RepairState::NoIntactCopy, "the batch was not uploaded");
 }

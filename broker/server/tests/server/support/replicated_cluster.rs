@@ -30,6 +30,7 @@ use odradek_wire::messages::{
 };
 use odradek_wire::private::{
     ConfirmLeadershipRequest, ConfirmLeadershipResponse, ReadReplicaRequest, ReadReplicaResponse,
+    ReadTieredStateRequest, ReadTieredStateResponse,
 };
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -159,6 +160,17 @@ impl ReplicaClient for Network {
         _: Duration,
     ) -> ResponseFuture<'_, Option<ReadReplicaResponse>, ReplicaClientError> {
         Box::pin(async move { Ok(Some(self.shared.reach(self.from, of)?.replica_manager.read_replica(request).await)) })
+    }
+
+    fn read_tiered_state(
+        &self,
+        of: BrokerId,
+        request: ReadTieredStateRequest,
+        _: Duration,
+    ) -> ResponseFuture<'_, ReadTieredStateResponse, ReplicaClientError> {
+        Box::pin(
+            async move { Ok(self.shared.reach(self.from, of)?.replica_manager.replicas.read_tiered_state(&request)) },
+        )
     }
 }
 

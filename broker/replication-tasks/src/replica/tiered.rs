@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The operations of a replica for tiered storage. Must not decide what is uploaded or deleted, or call the store.
+use std::sync::Arc;
+
+use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError};
+use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredState, Timestamp};
+use odradek_partition::{
+    FetchPlan, FollowError, HeadState, PartitionEffect, RestoreError, RestoreJob, RestoreStep, TieredRestart,
+};
+use odradek_wire::ErrorCode;
+use odradek_wire::private::{ReadTieredStateResponse, TieredEpoch};
+
+use super::Replica;
+use crate::worklists::PeriodicTask;
+
+/// Size limit of the producers for a follower. A response may have 64 MiB, and a log's epochs take less than 4 MiB.
+const MAX_PRODUCER_BYTES: usize = 60 << 20;
+
+/// The state of a replica at one moment, from which uploads and retention are planned.
+#[derive(Debug, Clone)]
+pub struct TieredFacts {
+    /// The committed state that the replica has applied.
+    pub state: Arc<TieredState>,
+    /// The leader epoch, while the replica serves as the leader.
+    pub leader_epoch: Option<LeaderEpoch>,
+    /// Whether the replica waits for [`ReplicaManager::restore_from_head`](crate::ReplicaManager::restore_from_head).
+    pub needs_head: bool,
+    /// The first offset on this volume.
+    pub local_start: LocalStart,
+    /// Records below this offset are committed.
+    pub high_watermark: Offset,
+    /// All transactions below this offset are decided.
+    pub last_stable_offset: Offset,
+    /// The offset after the last record.
+    pub log_end: Offset,
+    /// Compaction may have removed tombstones and markers below this offset.
+    pub removal_offset: Offset,
+    /// The leader epochs of the log.
+    pub epochs: LeaderEpochs,
+    /// A reader of the log as of these offsets. Its reads fail after a truncation.
+    pub reader: LogReader,
+}
+
+impl Replica {
+    /// Applies the tiered state of new metadata, in which the partition has `leader_epoch`. Blocks only if the phase or the
+    /// generation changes.
+    pub fn set_tiered(self: &Arc<Self>, state: Option<Arc<TieredState>>, leader_epoch: LeaderEpoch) {
+        let phase = |state: &Arc<TieredState>| (state.phase, state.generation);
+        // The leader settles a switch at its local start, which a running job may be about to raise by the old rules.
+        let mut partition = self.lock_after(|partition| {
+            partition.is_log_taken() && partition.tiered_state().map(phase) != state.as_ref().map(phase)
+        });
+        // Admits the replica to that list, which the change then makes it join.
+        self.worklists.leave(PeriodicTask::Tiering);
+        let effects = partition.set_tiered(state, leader_epoch);
+        self.release(partition);
+        self.execute(effects);
+    }
+
+    /// The facts about the replica, taken under one lock. `None` if it is closed or was never tiered. Does no I/O.
+    pub fn tiered_facts(&self) -> Option<TieredFacts> {
+        let partition = self.lock();
+        let state = partition.tiered_state().filter(|_| !partition.is_closed())?;
+        Some(TieredFacts {
+            state: Arc::clone(state),
+            leader_epoch: partition.leadership().map(|led| led.leader_epoch),
+            needs_head: partition.needs_head(),
+            local_start: partition.local_start(),
+            high_watermark: partition.high_watermark(),
+            last_stable_offset: partition.last_stable_offset(),
+            log_end: partition.log_end_offset(),
+            removal_offset: self.reader.removal_offset(),
+            epochs: partition.leader_epochs(),
+            reader: partition.snapshot_reader(),
+        })
+    }
+
+    /// Deletes the local records below `offset`, as far as they are
+    /// [known to be uploaded or deleted](odradek_partition::Partition::local_deletion_limit). Appends go on during the fsyncs.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error. A failed fsync also stops the broker.
+    pub fn delete_local_below(self: &Arc<Self>, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
+        let (before, limit) = self.inspect(|partition| (partition.local_start(), partition.local_deletion_limit()));
+        if offset.min(limit) <= before.0 {
+            return Ok(());
+        }
+        let deleted = self.run_local_deletion(offset, now_ms);
+        if self.reader.local_start() > before {
+            self.mark_changed();
+            // A follower reports its new start to the leader once that is stored.
+            self.execute(vec![PartitionEffect::Checkpoint]);
+        }
+        deleted
+    }
+
+    fn run_local_deletion(self: &Arc<Self>, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
+        let mut next = self.borrow_log(|job| job.start_local_deletion(offset, now_ms));
+        while let Some(step) = next.unwrap_or(Ok(None))? {
+            let deletion = step.run().map_err(|error| {
+                if !error.is_retriable() {
+                    self.fail(&error);
+                }
+                LogError::Disk(error.0)
+            })?;
+            next = self.borrow_log(|job| job.continue_local_deletion(deletion));
+        }
+        Ok(())
+    }
+
+    /// See [`odradek_partition::Partition::next_restore_step`]. Blocks.
+    pub(crate) fn next_restore_step(self: &Arc<Self>, head: Option<&HeadState>) -> Result<RestoreStep, RestoreError> {
+        self.with_log(|partition| {
+            // The followers' time to fetch begins when the replica leads.
+            partition.advance_time(self.context.clock.monotonic());
+            partition.next_restore_step(head)
+        })
+    }
+
+    /// Runs the job of such a step. Blocks.
+    pub(crate) fn run_restore(self: &Arc<Self>, job: RestoreJob) -> Result<(), RestoreError> {
+        let Some(completed) = self.run_job(|| job.run(self.context.clock.now_ms())) else { return Ok(()) };
+        let mut partition = self.lock();
+        let (effects, result) = partition.complete_restore(completed);
+        self.release(partition);
+        self.execute(effects);
+        result
+    }
+
+    /// Answers a follower's ReadTieredState request. Blocks.
+    pub(crate) fn read_tiered_state(&self, leader_epoch: LeaderEpoch) -> Result<ReadTieredStateResponse, ErrorCode> {
+        let (generation, offset, epochs, reader) = {
+            let partition = self.lock();
+            partition.view(Some(leader_epoch)).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+            let (state, offset) =
+                partition.tiered().zip(partition.follower_restart_offset()).ok_or(ErrorCode::OffsetOutOfRange)?;
+            (i64::from(state.generation), offset, partition.leader_epochs(), partition.snapshot_reader())
+        };
+        let producers = match reader.producers_at(offset, self.context.clock.now_ms()) {
+            // A transaction whose marker compaction has removed would stay open on the follower.
+            Ok(_) if reader.removal_offset() > offset => None,
+            Ok(producers) => Some(producers.encode()).filter(|encoded| encoded.len() <= MAX_PRODUCER_BYTES),
+            Err(ReadError::Outdated | ReadError::OffsetOutOfRange { .. }) => {
+                return Err(ErrorCode::ReplicaNotAvailable);
+            }
+            Err(ReadError::Disk(error)) if error.is_lack_of_resources() => return Err(ErrorCode::ReplicaNotAvailable),
+            Err(error) => {
+                tracing::info!(
+                    topic = %self.topic, partition = self.index, offset, %error,
+                    "cannot rebuild the producer state for a follower; it will read the state from the bucket"
+                );
+                None
+            }
+        };
+        let earlier = epochs.entries().iter().filter(|entry| entry.start_offset < offset);
+        Ok(ReadTieredStateResponse {
+            error_code: ErrorCode::None.code(),
+            generation,
+            offset,
+            producers: producers.unwrap_or_default().into(),
+            epochs: earlier.map(|entry| TieredEpoch { epoch: entry.epoch, start_offset: entry.start_offset }).collect(),
+        })
+    }
+
+    /// Restarts the log of a follower whose fetch `plan` asked for records in the bucket. Blocks.
+    pub(crate) fn restart_after_tiered(
+        self: &Arc<Self>,
+        plan: &FetchPlan,
+        restart: TieredRestart,
+    ) -> Result<(), FollowError> {
+        let Some(job) = self.with_log(|partition| partition.start_tiered_restart(plan, restart))? else {
+            return Ok(());
+        };
+        self.run_response(Ok(Some(job)))?;
+        // Ends the back-off that the leader's error has caused.
+        self.context.replicator.restart_fetch(self.key());
+        Ok(())
+    }
+}
