@@ -5,6 +5,8 @@
 //! the rest from its own request.
 //!
 //! This module must not depend on connections or on which broker is the controller.
+mod alter_tiered;
+
 use odradek_metadata::{
     AffectedPartition, AffectedPartitions, AllocateProducerIds, AllocateProducerIdsError, AlterPartition,
     AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition, BrokerCapacity, Endpoint,
@@ -18,6 +20,9 @@ use odradek_wire::private::{
     ControllerResponseHeader, DamagedLog, EarlierEpoch, LeaderlessLogState, MayStopRequest, MayStopResponse,
     ProposedMember, ProposedPartitionState, RegisterBrokerRequest, RegisterBrokerResponse,
 };
+
+pub(crate) use self::alter_tiered::alter_tiered_request;
+pub use self::alter_tiered::decode_alter_tiered_request;
 
 /// An invalid private request or response: the other broker has a bug or an incompatible version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

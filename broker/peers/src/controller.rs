@@ -35,8 +35,8 @@ use self::client_queue::ClientQueue;
 
 /// Maximum number of queued heartbeats. Each broker has one in flight, and another one after each timeout of 2 s.
 const MAX_QUEUED_HEARTBEATS: usize = 1024;
-/// Maximum number of queued commands of brokers: registrations, ISR changes and blocks of producer ids. Each costs an
-/// fsync of a few ms: 256 take about a second.
+/// Maximum number of queued commands of brokers: registrations, ISR changes, uploads and blocks of producer ids. Each
+/// costs an fsync of a few ms: 256 take about a second.
 const MAX_QUEUED_COMMANDS: usize = 256;
 /// Maximum number of queued quorum messages and lost connections. Each member has one fetch in flight, so a cluster
 /// of 100 brokers has about as many messages at a time; the only large one (a response with records, 1 MiB) is the
@@ -356,6 +356,7 @@ impl ControllerHandle {
             *command,
             ControllerCommand::RegisterBroker(_)
                 | ControllerCommand::AlterPartition(_)
+                | ControllerCommand::AlterTiered(_)
                 | ControllerCommand::AllocateProducerIds(_)
         ) {
             let slot = QueueSlot::take(&self.commands, MAX_QUEUED_COMMANDS).ok_or(ControllerError::Busy)?;

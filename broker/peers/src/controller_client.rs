@@ -14,15 +14,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_metadata::{
-    AllocateProducerIds, AllocateProducerIdsError, AlterPartition, AlterPartitionReply, Heartbeat, HeartbeatReply,
-    ProducerIdBlock, RegisterBroker, RegisterBrokerError, StaleHeartbeat, StopVerdict, TypedCommand,
+    AllocateProducerIds, AllocateProducerIdsError, AlterPartition, AlterPartitionReply, AlterTiered, Heartbeat,
+    HeartbeatReply, ProducerIdBlock, RegisterBroker, RegisterBrokerError, StaleHeartbeat, StopVerdict, TypedCommand,
 };
 use odradek_model::{BrokerEpoch, BrokerId, ControllerEpoch};
 use odradek_net::turns::Turns;
 use odradek_net::{ConnectionContext, Flow};
 use odradek_wire::private::{
-    AllocateProducerIdsResponse, AlterPartitionResponse, BrokerHeartbeatResponse, EnvelopeRequest, EnvelopeResponse,
-    PeerRequest, RegisterBrokerResponse,
+    AllocateProducerIdsResponse, AlterPartitionResponse, AlterTieredResponse, BrokerHeartbeatResponse, EnvelopeRequest,
+    EnvelopeResponse, PeerRequest, RegisterBrokerResponse,
 };
 use odradek_wire::{ErrorCode, Request, Text, frame};
 use parking_lot::Mutex;
@@ -173,6 +173,17 @@ impl ControllerClient {
         let read = |response: &AlterPartitionResponse| commands::decode_alter_partition_response(command, response);
         let local = || self.execute(command.clone());
         self.send(PeerLane::Control, Retry::Never, deadline, local, &request, read).await
+    }
+
+    /// Proposes changes of tiered partitions. Success does not mean that they were accepted: only the metadata shows that.
+    ///
+    /// # Errors
+    /// Fails if no controller gives a usable response within `deadline`. The changes may still have been made.
+    pub async fn alter_tiered(&self, command: &AlterTiered, deadline: Duration) -> Result<(), ControllerClientError> {
+        let request = commands::alter_tiered_request(command);
+        let read = |_: &AlterTieredResponse| Ok(());
+        let local = || self.execute(command.clone());
+        self.send(PeerLane::TieredCommits, Retry::Idempotent, deadline, local, &request, read).await.map(drop)
     }
 
     /// Allocates a block of producer ids. The ids of a lost response are never used.

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The fields that all responses of the controller to private requests have in common.
 use odradek_wire::private::{
-    AllocateProducerIdsResponse, AlterPartitionResponse, BrokerHeartbeatResponse, ControllerResponseHeader,
-    EnvelopeResponse, MayStopResponse, RegisterBrokerResponse,
+    AllocateProducerIdsResponse, AlterPartitionResponse, AlterTieredResponse, BrokerHeartbeatResponse,
+    ControllerResponseHeader, EnvelopeResponse, MayStopResponse, RegisterBrokerResponse,
 };
 
 /// A response of the controller.
@@ -36,3 +36,13 @@ controller_responses!(
     MayStopResponse,
     EnvelopeResponse
 );
+
+impl ControllerResponse for AlterTieredResponse {
+    fn controller(&self) -> &ControllerResponseHeader {
+        &self.controller
+    }
+
+    fn failed(controller: ControllerResponseHeader) -> Self {
+        Self { controller }
+    }
+}

@@ -102,6 +102,10 @@ pub enum PeerLane {
     Reassignment(u8),
     /// Reads of a damaged replica from another replica.
     Repair,
+    /// Commits of uploads, which must not delay ISR changes on their way to the controller.
+    TieredCommits,
+    /// Requests of followers for the state with which they restart a tiered log.
+    TieredState,
 }
 
 impl PeerLane {
@@ -112,6 +116,8 @@ impl PeerLane {
             Self::Replication(_) | Self::Reassignment(_) | Self::Schemas | Self::Repair => {
                 frame::MAX_REQUEST_SIZE + (56 << 20)
             }
+            // A producer snapshot, with room for about a million producers.
+            Self::TieredState => 64 << 20,
             Self::Quorum
             | Self::Heartbeat
             | Self::Control
@@ -125,6 +131,7 @@ impl PeerLane {
             | Self::ShareControl
             | Self::ShareQuestions
             | Self::DeadLetters
+            | Self::TieredCommits
             | Self::Forwarding(_) => frame::MAX_REQUEST_SIZE,
         }
     }

@@ -12,6 +12,7 @@ use odradek_replication_tasks::replication::{
 use odradek_wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
 use odradek_wire::private::{
     ConfirmLeadershipRequest, ConfirmLeadershipResponse, ReadReplicaRequest, ReadReplicaResponse,
+    ReadTieredStateRequest, ReadTieredStateResponse,
 };
 
 use crate::{ControllerClient, PeerError, PeerLane, PeerRequest, Peers};
@@ -59,6 +60,18 @@ impl ReplicaClient for Peers {
                 Err(PeerError::UnknownRequest { .. }) => Ok(None),
                 Err(error) => Err(ReplicaClientError(error.to_string())),
             }
+        })
+    }
+
+    fn read_tiered_state(
+        &self,
+        of: BrokerId,
+        request: ReadTieredStateRequest,
+        deadline: Duration,
+    ) -> ResponseFuture<'_, ReadTieredStateResponse, ReplicaClientError> {
+        Box::pin(async move {
+            let response = self.call(of, PeerLane::TieredState, &request, deadline).await;
+            response.map_err(|error| ReplicaClientError(error.to_string()))
         })
     }
 }

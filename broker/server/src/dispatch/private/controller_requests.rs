@@ -12,9 +12,9 @@ use odradek_net::{CloseReason, ConnectionContext, RequestOutcome, ResponsePart, 
 use odradek_peers::controller::ControllerError;
 use odradek_peers::{ControllerResponse, commands};
 use odradek_wire::private::{
-    AllocateProducerIdsRequest, AlterPartitionRequest, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
-    ControllerResponseHeader, EnvelopeRequest, EnvelopeResponse, MayStopRequest, PrivateApiKey, PrivateHeader,
-    RegisterBrokerRequest,
+    AllocateProducerIdsRequest, AlterPartitionRequest, AlterTieredRequest, AlterTieredResponse, BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse, ControllerResponseHeader, EnvelopeRequest, EnvelopeResponse, MayStopRequest,
+    PrivateApiKey, PrivateHeader, RegisterBrokerRequest,
 };
 use odradek_wire::{ErrorCode, Message, frame};
 
@@ -61,6 +61,12 @@ pub(super) fn begin(
             let command = commands::decode_alter_partition_request(&request);
             Ok(execute(header, broker, command, commands::alter_partition_response))
         }
+        PrivateApiKey::AlterTiered => {
+            let request: AlterTieredRequest = request.body()?;
+            require_own(request.broker_id)?;
+            let command = commands::decode_alter_tiered_request(&request).map_err(|_| CloseReason::Malformed)?;
+            Ok(execute(header, broker, command, |controller, ()| AlterTieredResponse { controller }))
+        }
         PrivateApiKey::AllocateProducerIds => {
             let request: AllocateProducerIdsRequest = request.body()?;
             require_own(request.broker_id)?;
@@ -85,7 +91,6 @@ pub(super) fn begin(
         | PrivateApiKey::ConsumerLag
         | PrivateApiKey::ShareCalls
         | PrivateApiKey::ReadReplica
-        | PrivateApiKey::AlterTiered
         | PrivateApiKey::ReadTieredState
         | PrivateApiKey::ClusterStatus => Err(CloseReason::UnknownRequest),
     }
