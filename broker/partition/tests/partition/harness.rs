@@ -13,7 +13,7 @@ use odradek_model::{
 use odradek_partition::{
     Acks, BrokerStatus, Brokers, FetchPlan, FollowError, FollowerFetch, FollowerFetchError, FollowerFetchOutcome,
     FollowerStep, Followership, IsrChange, LeaderFetchResponse, Leadership, LocalBroker, Partition, PartitionEffect,
-    PartitionSettings,
+    PartitionSettings, TieredRestart,
 };
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
 
@@ -57,6 +57,8 @@ pub(crate) struct Replicas {
     pub(crate) settings: PartitionSettings,
     /// The epoch of the last unclean election. Without one, followers give up whatever their leader lacks.
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
+    /// Whether a restart opens the log as part of a tiered topic.
+    pub(crate) is_tiered: bool,
     compaction: Option<CompactionSettings>,
 }
 
@@ -134,6 +136,7 @@ impl Replicas {
             now: MonotonicTime(0),
             settings,
             unclean_epoch: None,
+            is_tiered: false,
             compaction,
         };
         for broker in 0..count {
@@ -145,7 +148,12 @@ impl Replicas {
     }
 
     fn open(&self, broker: i32, disk: &SimulatedDisk, high_watermark: Offset) -> Partition {
-        let settings = LogSettings { segment_bytes: 1_500, compaction: self.compaction, ..LogSettings::default() };
+        let settings = LogSettings {
+            segment_bytes: 1_500,
+            compaction: self.compaction,
+            is_tiered: self.is_tiered,
+            ..LogSettings::default()
+        };
         let log = open_log_with_cache(disk, settings, Arc::clone(&self.cache));
         let brokers = Arc::clone(&self.registered) as Arc<dyn Brokers>;
         let local = LocalBroker { id: id(broker), replica_lag_time_max_ms: LAG, brokers };
@@ -264,6 +272,20 @@ impl Replicas {
         Ok((response, effects))
     }
 
+    /// The leader's answer to a follower whose next records are in the bucket.
+    pub(crate) fn tiered_restart(&mut self, leader: i32) -> TieredRestart {
+        let leader = self.on(leader);
+        let offset = leader.follower_restart_offset().expect("records have moved");
+        let producers = leader.reader().producers_at(offset, NOW).map(|known| known.encode()).unwrap_or_default();
+        let generation = leader.tiered().expect("tiered").generation.into();
+        TieredRestart {
+            generation,
+            offset,
+            producers: producers.into(),
+            epochs: leader.leader_epochs().entries().to_vec(),
+        }
+    }
+
     /// One step of a follower, with the leader's response.
     pub(crate) fn round(&mut self, follower: i32) -> Round {
         let step = self.on(follower).next_step();
@@ -277,6 +299,15 @@ impl Replicas {
                         response
                     }
                     Err(FollowerFetchError::OffsetOutOfRange { .. }) => LeaderFetchResponse::OutOfRange,
+                    Err(FollowerFetchError::MovedToTieredStorage) => {
+                        let restart = self.tiered_restart(plan.leader.0);
+                        let partition = self.on(follower);
+                        let (follower_effects, result) = match partition.start_tiered_restart(&plan, restart) {
+                            Ok(Some(job)) => partition.complete_response(job.run(NOW)),
+                            started => (Vec::new(), started.map(drop)),
+                        };
+                        return Round { step, leader_effects, follower_effects, result };
+                    }
                     Err(error) => panic!("{error}"),
                 };
                 self.on(follower).handle_fetch_response(&plan, response, NOW)

@@ -8,4 +8,5 @@ mod leading;
 mod readers;
 mod real_disk;
 mod replica;
+mod tiered;
 mod transactions;
