@@ -51,7 +51,7 @@ impl SegmentIndexes {
         let max_bytes = max_bytes as usize;
         self.offsets.len() >= max_bytes / OFFSET_ENTRY_BYTES
             || self.times.len() + 1 >= max_bytes / TIME_ENTRY_BYTES
-            || self.aborted.len() >= max_bytes / ABORTED_ENTRY_BYTES
+            || self.aborted.len() >= (max_bytes / ABORTED_ENTRY_BYTES).max(1)
     }
 
     /// The size of the three index files together.
@@ -300,5 +300,6 @@ mod tests {
         assert!(indexes.is_full(47), "of three time index entries two are used and one is reserved");
         indexes.push_offset(129, 15_000);
         assert!(indexes.is_full(24));
+        assert!(!SegmentIndexes::new(100).is_full(24), "an empty index of aborted transactions is never full");
     }
 }
