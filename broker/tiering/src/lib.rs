@@ -19,6 +19,7 @@ pub mod keys;
 mod list;
 mod object;
 mod planted;
+pub mod reads;
 #[cfg(test)]
 mod tests;
 

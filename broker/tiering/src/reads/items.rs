@@ -1,0 +1,263 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The lists, indexes and blocks in memory: which account pays for them, and which ones are evicted first.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included};
+
+use odradek_model::{Account, MonotonicTime, Offset, Shares};
+
+use super::load::{ChainId, Extent, ItemKey, Kind, Load, LoadPart, Loaded};
+use crate::error::RemoteError;
+
+/// Each load takes a connection. A Fetch of 1,000 partitions needs up to 3,000 loads, which are 24 rounds.
+const MAX_LOADS: usize = 128;
+/// Read-ahead leaves this number of an account's loads to readers that wait.
+const RESERVED_LOADS: usize = 8;
+/// Each item is charged this much for its bookkeeping, which also bounds the number of items.
+const ITEM_OVERHEAD_BYTES: usize = 512;
+/// Needed blocks are protected for at least this long, which is twice the time that a Fetch waits by default. Otherwise
+/// readers could evict each other's blocks before any of them gets a record.
+const MIN_PROTECTION_MS: i64 = 1000;
+
+/// Why an item is in memory, in the order of eviction.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Class {
+    /// Blocks that their reader is done with.
+    Consumed,
+    /// A list, an index, or a remembered failure.
+    Footer,
+    /// Blocks that a reader will probably ask for.
+    Ahead,
+    /// Blocks that a reader has waited for and not claimed yet. They are never evicted.
+    Needed,
+    /// The reservation of a running load.
+    Loading,
+}
+
+#[derive(Debug)]
+pub(super) struct Item {
+    pub(super) extent: Extent,
+    /// `None` while the load runs.
+    pub(super) content: Option<Result<Loaded, RemoteError>>,
+    pub(super) class: Class,
+    account: Account,
+    bytes: usize,
+    used_at: MonotonicTime,
+    /// Whether a reader was offered the blocks, but had no space for them.
+    is_passed_over: bool,
+}
+
+/// The cache. It exceeds its limit by at most one item.
+#[derive(Debug)]
+pub(super) struct Items {
+    by_key: BTreeMap<ItemKey, Item>,
+    /// The items that may be evicted. Among blocks that were read ahead together, the last ones go first.
+    eviction_order: BTreeSet<(Class, MonotonicTime, Reverse<ItemKey>)>,
+    total_bytes: usize,
+    /// The bytes that cannot be evicted. Readers that wait are admitted by these shares.
+    protected: Shares<Account>,
+    /// The protected bytes and the read-ahead. More read-ahead is admitted by these shares.
+    unconsumed: Shares<Account>,
+    loads: Shares<Account>,
+    /// The one protected item that exceeds its account's share. It counts in no share, so it keeps no other account out.
+    excess: Option<ItemKey>,
+}
+
+impl Items {
+    pub(super) fn new(limit: usize) -> Self {
+        Self {
+            by_key: BTreeMap::new(),
+            eviction_order: BTreeSet::new(),
+            total_bytes: 0,
+            protected: Shares::new(limit),
+            unconsumed: Shares::new(limit),
+            loads: Shares::new(MAX_LOADS),
+            excess: None,
+        }
+    }
+
+    pub(super) fn limit(&self) -> usize {
+        self.protected.limit()
+    }
+
+    pub(super) fn total_bytes(&self) -> usize {
+        self.total_bytes
+    }
+
+    pub(super) fn get(&self, key: ItemKey) -> Option<&Item> {
+        self.by_key.get(&key)
+    }
+
+    /// The items of one kind that end above `offset`, in the order of their offsets.
+    pub(super) fn above(&self, chain: ChainId, kind: Kind, offset: Offset) -> impl Iterator<Item = (ItemKey, &Item)> {
+        let key = |end| ItemKey { chain, kind, end };
+        self.by_key.range((Excluded(key(offset)), Included(key(Offset::MAX)))).map(|(key, item)| (*key, item))
+    }
+
+    /// Whether a load for a waiting reader may start.
+    pub(super) fn admits(&self, account: &Account, bytes: usize) -> bool {
+        let may_exceed = self.excess.is_none() && self.protected.used_by(account) == 0;
+        self.loads.available_to(account) > 0 && (may_exceed || fits(&self.protected, account, bytes))
+    }
+
+    /// Whether a load that no reader waits for may start. It then evicts no other read-ahead.
+    pub(super) fn admits_ahead(&self, account: &Account, bytes: usize) -> bool {
+        self.loads.available_to(account) > RESERVED_LOADS && fits(&self.unconsumed, account, bytes)
+    }
+
+    /// Reserves the memory of an admitted load. A load beyond the account's share is cut to one block.
+    pub(super) fn start(&mut self, load: &mut Load, account: &Account, now: MonotonicTime) {
+        if !fits(&self.protected, account, load.memory_bytes())
+            && let LoadPart::Blocks(_, numbers) = &mut load.part
+        {
+            numbers.end = numbers.start + 1;
+        }
+        let key = load.item_key();
+        // A large index replaces its header.
+        self.remove(key);
+        if !fits(&self.protected, account, load.memory_bytes()) {
+            assert!(self.excess.replace(key).is_none(), "only one item exceeds a share");
+        }
+        let item = Item {
+            extent: load.extent(),
+            content: None,
+            class: Class::Loading,
+            account: account.clone(),
+            bytes: load.memory_bytes() + ITEM_OVERHEAD_BYTES,
+            used_at: now,
+            is_passed_over: false,
+        };
+        self.attach(key, item);
+        let limit = self.limit().saturating_add(self.excess.map_or(0, |key| self.by_key[&key].bytes));
+        while self.total_bytes > limit
+            && let Some(&(_, _, Reverse(victim))) = self.eviction_order.first()
+        {
+            self.remove(victim);
+        }
+    }
+
+    /// Replaces the reservation of a load by its result.
+    pub(super) fn finish(
+        &mut self,
+        key: ItemKey,
+        result: Result<Loaded, RemoteError>,
+        is_needed: bool,
+        now: MonotonicTime,
+    ) {
+        self.update(key, |item| {
+            (item.class, item.bytes) = match &result {
+                Ok(Loaded::Blocks(_)) => (if is_needed { Class::Needed } else { Class::Ahead }, item.bytes),
+                Ok(Loaded::List(nearest)) => (Class::Footer, nearest.list.memory_bytes() + ITEM_OVERHEAD_BYTES),
+                Ok(Loaded::Index(index)) => (Class::Footer, index.memory_bytes() + ITEM_OVERHEAD_BYTES),
+                Ok(Loaded::Header(_)) | Err(_) => (Class::Footer, ITEM_OVERHEAD_BYTES),
+            };
+            (item.content, item.used_at) = (Some(result), now);
+        });
+    }
+
+    /// Postpones the expiry of an item. A reader cannot prolong the protection of blocks in this way.
+    pub(super) fn touch(&mut self, key: ItemKey, now: MonotonicTime) {
+        if self.get(key).is_some_and(|item| item.class < Class::Needed && item.used_at < now) {
+            self.update(key, |item| item.used_at = now);
+        }
+    }
+
+    /// Lowers the class of loaded blocks.
+    pub(super) fn demote(&mut self, key: ItemKey, class: Class, now: MonotonicTime) {
+        if self.get(key).is_some_and(|item| matches!(item.content, Some(Ok(_))) && class < item.class) {
+            let limit = self.limit();
+            self.update(key, |item| {
+                // Keeping one huge block would cost the other readers all their indexes and read-ahead.
+                item.class = if item.bytes > limit / 2 { Class::Consumed } else { class };
+                item.used_at = now;
+            });
+        }
+    }
+
+    pub(super) fn pass_over(&mut self, key: ItemKey) {
+        self.update(key, |item| item.is_passed_over = true);
+    }
+
+    pub(super) fn remove(&mut self, key: ItemKey) {
+        self.detach(key);
+        self.excess.take_if(|excess| *excess == key);
+    }
+
+    /// Removes the results that no reader has used for `expiry_ms`, and the failures that are older than `backoff_ms`.
+    pub(super) fn expire(&mut self, now: MonotonicTime, expiry_ms: i64, backoff_ms: i64) {
+        let expired = self.keys_where(|item| match &item.content {
+            None => false,
+            Some(Ok(_)) => now.millis_since(item.used_at) >= expiry_ms,
+            Some(Err(_)) => now.millis_since(item.used_at) >= backoff_ms,
+        });
+        for key in expired {
+            self.remove(key);
+        }
+    }
+
+    /// Ends the protection of unclaimed blocks that were passed over, or that keep one of the `waiting` accounts below an
+    /// equal share.
+    pub(super) fn revoke_protection(&mut self, waiting: &[Account], now: MonotonicTime) {
+        let newcomers = waiting.iter().filter(|account| self.protected.used_by(account) == 0).count();
+        let equal_share = self.limit() / (self.protected.holders().count() + newcomers + 1);
+        let starved: Vec<_> = waiting.iter().filter(|account| self.protected.used_by(account) <= equal_share).collect();
+        let is_old = |item: &Item| item.class == Class::Needed && now.millis_since(item.used_at) >= MIN_PROTECTION_MS;
+        for key in self.keys_where(is_old) {
+            let item = &self.by_key[&key];
+            let is_above_share = self.excess == Some(key) || self.protected.used_by(&item.account) > equal_share;
+            if item.is_passed_over || (is_above_share && starved.iter().any(|account| **account != item.account)) {
+                self.demote(key, Class::Ahead, now);
+            }
+        }
+    }
+
+    fn keys_where(&self, is_wanted: impl Fn(&Item) -> bool) -> Vec<ItemKey> {
+        self.by_key.iter().filter(|(_, item)| is_wanted(item)).map(|(key, _)| *key).collect()
+    }
+
+    fn update(&mut self, key: ItemKey, change: impl FnOnce(&mut Item)) {
+        if let Some(mut item) = self.detach(key) {
+            change(&mut item);
+            self.excess.take_if(|excess| *excess == key && item.class < Class::Needed);
+            self.attach(key, item);
+        }
+    }
+
+    fn attach(&mut self, key: ItemKey, item: Item) {
+        self.total_bytes += item.bytes;
+        self.count(key, &item, Shares::add);
+        if item.class < Class::Needed {
+            self.eviction_order.insert((item.class, item.used_at, Reverse(key)));
+        }
+        self.by_key.insert(key, item);
+    }
+
+    fn detach(&mut self, key: ItemKey) -> Option<Item> {
+        let item = self.by_key.remove(&key)?;
+        self.total_bytes -= item.bytes;
+        self.count(key, &item, Shares::release);
+        self.eviction_order.remove(&(item.class, item.used_at, Reverse(key)));
+        Some(item)
+    }
+
+    /// Applies `change` to each limit that the item counts against.
+    fn count(&mut self, key: ItemKey, item: &Item, change: fn(&mut Shares<Account>, &Account, usize)) {
+        let bytes = if self.excess == Some(key) { 0 } else { item.bytes };
+        if item.class >= Class::Ahead {
+            change(&mut self.unconsumed, &item.account, bytes);
+        }
+        if item.class >= Class::Needed {
+            change(&mut self.protected, &item.account, bytes);
+        }
+        if item.class == Class::Loading {
+            change(&mut self.loads, &item.account, 1);
+        }
+    }
+}
+
+/// Whether one more item fits into an account's share. Even the common account leaves a quarter of the limit to footers
+/// and to other accounts.
+fn fits(shares: &Shares<Account>, account: &Account, bytes: usize) -> bool {
+    shares.used_by(account) + bytes + ITEM_OVERHEAD_BYTES <= shares.share_of(account).min(shares.limit() / 4 * 3)
+}

@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What readers ask for, and the requests to the bucket that follow from it.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use odradek_model::{Account, ObjectEntry, Offset, TieredObjects, TieredState, Timestamp, TopicIdPartition};
+
+use crate::blocks::Blocks;
+use crate::footer::{FOOTER_READ_BYTES, FooterHeader};
+use crate::index::{ObjectIndex, max_timestamp};
+use crate::list::NearestList;
+
+/// An adoption raises the partition's leader epoch by at least this much (`PARTITION_EPOCH_JUMP` in the metadata).
+const ADOPTION_EPOCH_STEP: i32 = 1 << 20;
+
+/// What a reader is looking for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Goal {
+    /// The blocks with the next batches.
+    Records,
+    /// The next block that may contain a record with at least this timestamp.
+    Search(Timestamp),
+    /// The first timestamp of the next block, for which the index is enough.
+    Timestamp,
+}
+
+/// A reader's question about the objects of a partition.
+#[derive(Clone, Debug)]
+pub struct Query {
+    /// The partition.
+    pub key: TopicIdPartition,
+    /// The partition's state, which must have objects.
+    pub state: Arc<TieredState>,
+    /// The offsets that the reader is interested in. They end at or below the tiered end.
+    pub offsets: Range<Offset>,
+    /// What the reader is looking for.
+    pub goal: Goal,
+    /// How many bytes of batches are worth loading. At least one block is loaded.
+    pub max_bytes: usize,
+    /// The account that is charged for the loads.
+    pub account: Account,
+}
+
+impl Query {
+    pub(super) fn objects(&self) -> &TieredObjects {
+        self.state.objects.as_ref().expect("only a partition with objects is read remotely")
+    }
+
+    pub(super) fn chain(&self) -> ChainId {
+        let TieredObjects { head, is_adopted, .. } = self.objects();
+        ChainId {
+            key: self.key,
+            generation: head.name.generation,
+            adopted_head: if *is_adopted { head.name.id } else { 0 },
+            epoch_steps: head.name.leader_epoch / ADOPTION_EPOCH_STEP,
+        }
+    }
+}
+
+/// States with the same id agree about the object at each offset, so they share cached data.
+///
+/// A new head must not change the id: on a slow store, the reader of a busy partition would never get past the head's list.
+/// An adoption must change it, because it can replace objects within a generation. The adopted head is marked as such, and
+/// all later heads have a much higher leader epoch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct ChainId {
+    pub(super) key: TopicIdPartition,
+    generation: u32,
+    adopted_head: u64,
+    epoch_steps: i32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Kind {
+    List,
+    Index,
+    Blocks,
+}
+
+/// Identifies a load, and later its result in the cache.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct ItemKey {
+    pub(super) chain: ChainId,
+    pub(super) kind: Kind,
+    /// The end of the offsets that the item is used for. A list is used for the offsets before its object.
+    pub(super) end: Offset,
+}
+
+/// What is known about the records behind an item before it is loaded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Extent {
+    pub(super) base: Offset,
+    pub(super) record_bytes: usize,
+    pub(super) max_timestamp: Timestamp,
+}
+
+/// The part of an object that a load reads.
+#[derive(Clone, Debug)]
+pub enum LoadPart {
+    /// The list, or else the nearest readable list of a predecessor.
+    List,
+    /// The first [`FOOTER_READ_BYTES`] of the footer, which usually contain the index.
+    Index,
+    /// An index that did not fit into those bytes.
+    LargeIndex(Arc<FooterHeader>),
+    /// The blocks with these numbers.
+    Blocks(Arc<ObjectIndex>, Range<usize>),
+}
+
+/// The result of a load.
+#[derive(Clone, Debug)]
+pub enum Loaded {
+    /// A list.
+    List(Arc<NearestList>),
+    /// Only the header, because the index needs more memory than was reserved.
+    Header(Arc<FooterHeader>),
+    /// An index.
+    Index(Arc<ObjectIndex>),
+    /// Verified blocks.
+    Blocks(Arc<Blocks>),
+}
+
+/// A read from the bucket whose memory is reserved.
+#[derive(Clone, Debug)]
+pub struct Load {
+    pub(super) chain: ChainId,
+    /// The object to read.
+    pub entry: ObjectEntry,
+    /// The part to read.
+    pub part: LoadPart,
+    /// The log start that the reader has seen. The objects below it may be deleted.
+    pub log_start: Offset,
+}
+
+impl Load {
+    /// The partition of the object.
+    pub fn partition(&self) -> TopicIdPartition {
+        self.chain.key
+    }
+
+    /// The end of the offsets for which the load is needed.
+    pub fn end(&self) -> Offset {
+        self.item_key().end
+    }
+
+    pub(super) fn item_key(&self) -> ItemKey {
+        let (kind, end) = match &self.part {
+            LoadPart::List => (Kind::List, self.entry.name.base),
+            LoadPart::Index | LoadPart::LargeIndex(_) => (Kind::Index, self.entry.name.end),
+            LoadPart::Blocks(index, numbers) => (Kind::Blocks, index.base_of(numbers.end)),
+        };
+        ItemKey { chain: self.chain, kind, end }
+    }
+
+    pub(super) fn extent(&self) -> Extent {
+        let LoadPart::Blocks(index, numbers) = &self.part else {
+            let ObjectEntry { name, record_bytes, max_timestamp, .. } = self.entry;
+            return Extent { base: name.base, record_bytes: record_bytes as usize, max_timestamp };
+        };
+        Extent {
+            base: index.base_of(numbers.start),
+            record_bytes: length(index.positions(numbers)),
+            max_timestamp: max_timestamp(&index.blocks[numbers.clone()]),
+        }
+    }
+
+    /// The memory for the response, and for what is decoded from it.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let footer_bytes = self.entry.size.saturating_sub(self.entry.record_bytes).min(FOOTER_READ_BYTES) as usize;
+        match &self.part {
+            // The largest list takes a second response of 97 KiB, and as much again when it is decoded.
+            LoadPart::List => 4 * footer_bytes,
+            LoadPart::Index => 2 * footer_bytes,
+            LoadPart::LargeIndex(header) => 2 * length(header.index_range()),
+            // Blocks keep their index in memory even after the cache has evicted it.
+            LoadPart::Blocks(index, numbers) => length(index.positions(numbers)) + index.memory_bytes(),
+        }
+    }
+}
+
+fn length(range: Range<u64>) -> usize {
+    (range.end - range.start) as usize
+}
