@@ -23,6 +23,7 @@ pub mod schema_records;
 pub mod schema_values;
 pub mod schemas;
 pub mod share_journal;
+pub mod tiered_objects;
 
 use arbitrary::Unstructured;
 
@@ -30,7 +31,7 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 14] = [
+pub const TARGETS: [(&str, Target); 15] = [
     ("batches", batches::check),
     ("client_metrics", client_metrics::check),
     ("frames", frames::check),
@@ -45,6 +46,7 @@ pub const TARGETS: [(&str, Target); 14] = [
     ("schema_values", schema_values::check),
     ("schemas", schemas::check),
     ("share_journal", share_journal::check),
+    ("tiered_objects", tiered_objects::check),
 ];
 
 /// Runs a target with one input.
