@@ -1,0 +1,403 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The leader of a tiered partition, as a state machine: what it uploads, and what it proposes to the controller.
+//!
+//! A [`TieredLeader`] lives for one leader epoch. Its caller shows it the replica with [`TieredLeader::visit`], carries out
+//! the returned steps, and reports their results. An object is built, stored and committed, in that order. Each visit
+//! derives its steps from the committed state again, so a step that was lost or could not start is simply returned again.
+mod draft;
+mod missing;
+mod schedule;
+#[cfg(test)]
+mod tests;
+mod uncommitted;
+
+use std::ops::Range;
+
+use odradek_log::SegmentSpan;
+use odradek_metadata::TieredChange;
+use odradek_model::{
+    LeaderEpoch, LocalStart, LogStart, MonotonicTime, ObjectEntry, ObjectName, Offset, Planted, TieredPhase,
+    TieredState, Timestamp, TopicSettings,
+};
+
+pub use self::draft::{DraftError, DraftParts, ObjectDraft};
+pub use self::missing::{Inquiry, MissingReason, MissingRecords, ReplicaAnswer, Verdict};
+use self::schedule::{Ages, Due};
+use self::uncommitted::Uncommitted;
+use crate::PlantedBug;
+use crate::retention::{RetainedLog, Retention, RetentionOutcome};
+
+/// How long a leader waits for the metadata to show a proposal before it sends the proposal again. A commit takes milliseconds.
+const PROPOSAL_BACK_OFF_MS: i64 = 500;
+
+/// Uploads pause at this number of uncommitted objects, which is 1 GiB by default. They become orphans if the leader changes.
+const MAX_UNCOMMITTED_OBJECTS: usize = 64;
+
+/// The settings and conditions that apply to all uploads of a broker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct UploadRules {
+    /// The size of the records in a full object.
+    pub object_bytes: u64,
+    /// The longest time that a stable record waits for its upload.
+    pub interval_ms: i64,
+    /// The shortest time between two objects of a partition that are not full. Without it, a topic with a local retention
+    /// of 0 would cause a PUT and a commit for each batch.
+    pub pause_ms: i64,
+    /// How long a leader waits for a replica that may have records which the leader lacks.
+    pub gap_delay_ms: i64,
+    /// Whether the cluster has stopped all uploads.
+    pub is_stalled: bool,
+    /// Whether the volume is above the percentage for early deletion.
+    pub is_volume_filling: bool,
+}
+
+/// A leading replica at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaderFacts<'a> {
+    /// The committed state.
+    pub state: &'a TieredState,
+    /// The settings of the topic.
+    pub settings: &'a TopicSettings,
+    /// The rules of the broker.
+    pub rules: &'a UploadRules,
+    /// The first offset on the volume.
+    pub local_start: LocalStart,
+    /// The offset below which records are committed.
+    pub high_watermark: Offset,
+    /// The offset below which all transactions are decided.
+    pub last_stable_offset: Offset,
+    /// The offset below which compaction may have removed tombstones or markers.
+    pub removal_offset: Offset,
+    /// The local segments, oldest first. The last one is the active segment.
+    pub segments: &'a [SegmentSpan],
+    /// The local bytes above the tiered end.
+    pub pending_bytes: u64,
+    /// The damaged offsets of the local log, in order.
+    pub damage: &'a [Range<Offset>],
+    /// Whether the replica still waits for the footer of the head.
+    pub needs_head: bool,
+    /// Whether the last attempt to build an object failed because of the local log.
+    pub has_failed_build: bool,
+    /// The monotonic clock.
+    pub now: MonotonicTime,
+    /// The wall clock.
+    pub now_ms: Timestamp,
+}
+
+/// The place of the next object in a chain.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ChainPosition {
+    /// The generation of the chain.
+    pub generation: u32,
+    /// The end that the object continues. It may lie inside a batch, or before offsets that compaction has removed.
+    pub base: Offset,
+    /// The object that it continues, which need not be committed yet. `None` begins a chain.
+    pub previous: Option<ObjectEntry>,
+}
+
+/// The content of a planned object.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UploadKind {
+    /// Enough records wait to fill the object.
+    Full,
+    /// Fewer records are due.
+    Partial,
+    /// The records are lost, and the object only covers their offsets.
+    Gap,
+}
+
+/// An object that is due.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct UploadPlan {
+    /// Where the object begins.
+    pub position: ChainPosition,
+    /// Where the object ends, unless it is full before.
+    pub up_to: Offset,
+    /// What the object contains.
+    pub kind: UploadKind,
+}
+
+/// What a leader has to do after a visit.
+#[derive(Clone, Debug, Default)]
+pub struct LeaderSteps {
+    /// A change to send to the controller now, for the version of the visited state.
+    pub proposal: Option<TieredChange>,
+    /// The next object to build. [`TieredLeader::add_object`] takes the result.
+    pub upload: Option<UploadPlan>,
+    /// Records whose absence blocks the uploads.
+    pub missing: Option<MissingRecords>,
+    /// A question for the other replicas. [`TieredLeader::conclude`] takes the result.
+    pub inquiry: Option<Inquiry>,
+    /// The result of retention.
+    pub retention: RetentionOutcome,
+    /// Whether an upload is due and not committed.
+    pub is_overdue: bool,
+    /// Since when the oldest stable record above the tiered end has been waiting.
+    pub pending_since_ms: Option<Timestamp>,
+    /// When the leader needs its next visit if nothing changes, on the wall clock.
+    pub next_visit_ms: Option<Timestamp>,
+}
+
+impl LeaderSteps {
+    fn visit_by(&mut self, due_ms: Option<Timestamp>) {
+        self.next_visit_ms = self.next_visit_ms.into_iter().chain(due_ms).min();
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Blocked {
+    missing: MissingRecords,
+    since: MonotonicTime,
+    verdict: Verdict,
+}
+
+#[derive(Debug)]
+struct SentProposal {
+    version: i64,
+    change: TieredChange,
+    at: MonotonicTime,
+}
+
+/// The uploads, the retention and the proposals of one partition during one leader epoch.
+#[derive(Debug)]
+pub struct TieredLeader {
+    /// The wanted log start.
+    pub retention: Retention,
+    epoch: LeaderEpoch,
+    uncommitted: Uncommitted,
+    ages: Ages,
+    /// Where the next object has to begin, as of the last visit.
+    position: Option<ChainPosition>,
+    last_partial_at: Option<MonotonicTime>,
+    blocked: Option<Blocked>,
+    /// The generation that is continued although it ends below the removal offset, because no replica can replace it.
+    kept_generation: Option<u32>,
+    sent: Option<Box<SentProposal>>,
+    planted: Planted<PlantedBug>,
+}
+
+impl TieredLeader {
+    /// Creates a leader that has uploaded nothing yet.
+    pub fn new(epoch: LeaderEpoch) -> Self {
+        Self {
+            retention: Retention::default(),
+            epoch,
+            uncommitted: Uncommitted::default(),
+            ages: Ages::default(),
+            position: None,
+            last_partial_at: None,
+            blocked: None,
+            kept_generation: None,
+            sent: None,
+            planted: Planted::default(),
+        }
+    }
+
+    /// The leader epoch.
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    /// Decides the next steps. `bytes_from` estimates the bytes between an offset and the log end.
+    pub fn visit(&mut self, facts: &LeaderFacts<'_>, bytes_from: &dyn Fn(Offset) -> u64) -> LeaderSteps {
+        let mut facts = *facts;
+        if self.planted.has(PlantedBug::UploadAboveStableOffset) {
+            facts.last_stable_offset = facts.high_watermark;
+        }
+        if self.planted.has(PlantedBug::ChainContinuedBelowRemovalOffset) {
+            facts.removal_offset = 0;
+        }
+        let state = facts.state;
+        self.position = None;
+        if state.phase != TieredPhase::Active || facts.rules.is_stalled {
+            // The controller accepts no new head now.
+            self.drop_uploads();
+            self.blocked = None;
+        }
+        let settled = |phase| {
+            let log_start = LogStart(state.log_start.0.max(facts.local_start.0));
+            TieredChange::Commit(TieredState { phase, version: state.version + 1, log_start, ..*state })
+        };
+        let mut steps = LeaderSteps::default();
+        let change = match state.phase {
+            TieredPhase::Starting => Some(settled(TieredPhase::Active)),
+            TieredPhase::Stopping => Some(settled(TieredPhase::Disabled)),
+            TieredPhase::Disabled => None,
+            TieredPhase::Active => self.visit_active(&facts, bytes_from, &mut steps),
+        };
+        self.propose(change, &facts, &mut steps);
+        steps
+    }
+
+    /// Takes an object that was built for `plan`. Returns whether it still continues the chain, and so has to be stored.
+    pub fn add_object(
+        &mut self,
+        plan: &UploadPlan,
+        entry: ObjectEntry,
+        end_epoch: LeaderEpoch,
+        now: MonotonicTime,
+    ) -> bool {
+        let is_next = self.position == Some(plan.position) && entry.name.base == plan.position.base;
+        if !is_next || entry.name.leader_epoch != self.epoch {
+            return false;
+        }
+        self.position = None;
+        self.uncommitted.push(entry, end_epoch);
+        if plan.kind == UploadKind::Partial {
+            self.last_partial_at = Some(now);
+        }
+        if self.planted.has(PlantedBug::CommitBeforePut) {
+            self.mark_stored(&entry.name);
+        }
+        true
+    }
+
+    /// Reports that the PUT of an object has succeeded.
+    pub fn mark_stored(&mut self, name: &ObjectName) {
+        self.uncommitted.mark_stored(name);
+    }
+
+    /// The objects that this leader still intends to commit, oldest first. The PUT of any other object can be cancelled.
+    pub fn uncommitted(&self) -> impl DoubleEndedIterator<Item = &ObjectName> {
+        self.uncommitted.names()
+    }
+
+    /// Forgets all uncommitted objects, so that their records are uploaded again.
+    pub fn drop_uploads(&mut self) {
+        self.uncommitted = Uncommitted::default();
+        self.position = None;
+    }
+
+    /// Takes the verdict of an inquiry. Returns whether the leader now gives up these records.
+    pub fn conclude(&mut self, missing: MissingRecords, verdict: Verdict) -> bool {
+        let Some(blocked) = self.blocked.as_mut().filter(|blocked| blocked.missing == missing) else { return false };
+        blocked.verdict = verdict;
+        if verdict == Verdict::GiveUp && missing.reason == MissingReason::NeededForNewChain {
+            self.kept_generation = Some(missing.generation);
+            self.drop_uploads();
+        }
+        verdict == Verdict::GiveUp
+    }
+
+    fn visit_active(
+        &mut self,
+        facts: &LeaderFacts<'_>,
+        bytes_from: &dyn Fn(Offset) -> u64,
+        steps: &mut LeaderSteps,
+    ) -> Option<TieredChange> {
+        let LeaderFacts { state, segments, high_watermark, pending_bytes, .. } = *facts;
+        self.uncommitted.follow(state);
+        self.ages.observe(state.tiered_end(), facts.last_stable_offset, facts.now_ms);
+        steps.pending_since_ms = self.ages.waiting_since(state.tiered_end(), segments);
+        let log = RetainedLog { state, segments, high_watermark, pending_bytes };
+        steps.retention = self.retention.apply(&log, facts.settings, facts.now_ms);
+        steps.visit_by(steps.retention.due_ms);
+        if facts.settings.tiering.is_copy_disabled {
+            self.blocked = None;
+        } else {
+            self.plan_upload(facts, bytes_from, steps);
+        }
+        if let Some(next) = self.uncommitted.next_state(state, &self.retention, facts.removal_offset) {
+            return Some(TieredChange::Commit(next));
+        }
+        match self.blocked?.verdict {
+            Verdict::HandOver(broker) => Some(TieredChange::HandOver(broker)),
+            Verdict::Stall { id } => Some(TieredChange::Stall { id }),
+            Verdict::Wait | Verdict::GiveUp => None,
+        }
+    }
+
+    fn next_position(&self, facts: &LeaderFacts<'_>) -> ChainPosition {
+        let TieredState { generation, log_start, objects, .. } = *facts.state;
+        let after = |entry: ObjectEntry| ChainPosition {
+            generation: entry.name.generation,
+            base: entry.name.end,
+            previous: Some(entry),
+        };
+        if let Some(last) = self.uncommitted.last() {
+            return after(last);
+        }
+        let Some(objects) = objects else { return ChainPosition { generation, base: log_start.0, previous: None } };
+        if facts.removal_offset > objects.head.name.end && self.kept_generation != Some(generation) {
+            // The chain may hold a value whose tombstone this log has removed, so a new chain has to replace it.
+            return ChainPosition { generation: generation.saturating_add(1), base: log_start.0, previous: None };
+        }
+        after(objects.head)
+    }
+
+    fn plan_upload(&mut self, facts: &LeaderFacts<'_>, bytes_from: &dyn Fn(Offset) -> u64, steps: &mut LeaderSteps) {
+        let position = self.next_position(facts);
+        let missing = MissingRecords::at(position.base, facts);
+        let due =
+            schedule::due(position.base, self.ages.waiting_since(position.base, facts.segments), facts, bytes_from);
+        let uncommitted = self.uncommitted.count();
+        steps.is_overdue = uncommitted > 0 || missing.is_some() || matches!(due, Due::Now(..));
+        if let Due::Later(due_ms) = due {
+            steps.visit_by(due_ms);
+        }
+        if facts.rules.is_stalled || facts.needs_head {
+            self.blocked = None;
+            return;
+        }
+        self.position = Some(position);
+        // Below the removal offset no commit is possible, so there is no point in waiting for one.
+        let awaits_commit = uncommitted > 0 && position.base >= facts.removal_offset;
+        self.set_missing(missing.filter(|_| !awaits_commit), facts.now);
+        if let Some(Blocked { missing, since, verdict }) = self.blocked {
+            steps.missing = Some(missing);
+            if verdict == Verdict::GiveUp {
+                let up_to = missing.gap_end().filter(|end| *end <= facts.last_stable_offset);
+                steps.upload = up_to.map(|up_to| UploadPlan { position, up_to, kind: UploadKind::Gap });
+            } else {
+                let has_waited = facts.now.millis_since(since) >= facts.rules.gap_delay_ms;
+                steps.inquiry = Some(Inquiry { missing, has_waited });
+            }
+        }
+        // Only another attempt shows whether an unreadable log has become readable.
+        let can_read = missing.is_none_or(|missing| missing.reason == MissingReason::Unreadable);
+        if !can_read || (awaits_commit && uncommitted >= MAX_UNCOMMITTED_OBJECTS) {
+            return;
+        }
+        let Due::Now(up_to, kind) = due else { return };
+        let pause_ms = self.last_partial_at.map_or(0, |at| facts.rules.pause_ms - facts.now.millis_since(at));
+        if kind == UploadKind::Partial && (awaits_commit || pause_ms > 0) {
+            steps.visit_by((pause_ms > 0).then(|| facts.now_ms.saturating_add(pause_ms)));
+            return;
+        }
+        let damage = facts.damage.iter().map(|range| range.start).filter(|start| *start > position.base);
+        steps.upload = Some(UploadPlan { position, up_to: damage.fold(up_to, Offset::min), kind });
+    }
+
+    fn set_missing(&mut self, missing: Option<MissingRecords>, now: MonotonicTime) {
+        let known = self.blocked;
+        self.blocked = missing.map(|missing| match known {
+            Some(known) if known.missing == missing => known,
+            // The log start has risen. That calls for a new inquiry, but the leader has already waited for these records.
+            Some(known) if (known.missing.generation, known.missing.reason) == (missing.generation, missing.reason) => {
+                Blocked { missing, since: known.since, verdict: Verdict::Wait }
+            }
+            _ => Blocked { missing, since: now, verdict: Verdict::Wait },
+        });
+    }
+
+    /// Sends a new change at once, and repeats it until the metadata makes it unnecessary.
+    fn propose(&mut self, change: Option<TieredChange>, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) {
+        let Some(change) = change else {
+            self.sent = None;
+            return;
+        };
+        let version = facts.state.version;
+        let sent = self.sent.as_ref().filter(|sent| sent.version == version);
+        if sent.is_some() && self.planted.has(PlantedBug::ProposalNotRepeated) {
+            return;
+        }
+        let same = sent.filter(|sent| sent.change == change);
+        let mut wait_ms = same.map_or(0, |sent| PROPOSAL_BACK_OFF_MS - facts.now.millis_since(sent.at));
+        if wait_ms <= 0 {
+            steps.proposal = Some(change.clone());
+            self.sent = Some(Box::new(SentProposal { version, change, at: facts.now }));
+            wait_ms = PROPOSAL_BACK_OFF_MS;
+        }
+        steps.visit_by(Some(facts.now_ms.saturating_add(wait_ms)));
+    }
+}

@@ -1,0 +1,191 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Turns the batches of a planned upload into an object, whose footer has the state of the log at the object's end.
+
+use bytes::Bytes;
+use odradek_log::{AbortedTransaction, LeaderEpochs, ProducerSnapshot};
+use odradek_model::{LeaderEpoch, LogStart, ObjectName, Offset, Planted, Timestamp, TopicIdPartition};
+use odradek_records::Batches;
+
+use super::ChainPosition;
+use crate::{Footer, FooterState, FormatError, ObjectBuilder, ObjectList, PlantedBug};
+
+/// Why batches cannot be uploaded.
+#[derive(Debug, thiserror::Error)]
+pub enum DraftError {
+    /// A batch is corrupt, or a reader would reject the object.
+    #[error(transparent)]
+    Format(#[from] FormatError),
+    /// A batch contradicts the log's leader epochs. No checksum covers either, so one of them is damaged.
+    #[error("the batch at offset {offset} has leader epoch {found}, but the log's leader epochs say {expected}")]
+    Epoch {
+        /// The base offset of the batch.
+        offset: Offset,
+        /// The epoch in the batch.
+        found: LeaderEpoch,
+        /// The epoch that the log has for this offset.
+        expected: LeaderEpoch,
+    },
+}
+
+/// Everything that is known about an object before its batches are read.
+#[derive(Debug)]
+pub struct DraftParts {
+    /// The partition.
+    pub key: TopicIdPartition,
+    /// The name of its topic.
+    pub topic_name: String,
+    /// Where the object begins.
+    pub position: ChainPosition,
+    /// The epoch of the uploading leader.
+    pub leader_epoch: LeaderEpoch,
+    /// A random number, from which the object's id is derived.
+    pub random: u64,
+    /// The committed log start.
+    pub log_start: LogStart,
+    /// The leader epochs of the log.
+    pub epochs: LeaderEpochs,
+    /// The producers before the first batch, or at the end of a gap.
+    pub producers: ProducerSnapshot,
+    /// `producer.id.expiration.ms`.
+    pub producer_expiration_ms: i64,
+    /// The wall clock.
+    pub now_ms: Timestamp,
+}
+
+/// An object to which batches are still being added.
+#[derive(Debug)]
+pub struct ObjectDraft {
+    parts: DraftParts,
+    builder: ObjectBuilder,
+    /// The end offset and the leader epoch of the last batch.
+    last_batch: Option<(Offset, LeaderEpoch)>,
+    planted: Planted<PlantedBug>,
+}
+
+impl ObjectDraft {
+    /// Begins an object in an empty builder.
+    pub fn new(parts: DraftParts, builder: ObjectBuilder) -> Self {
+        Self { parts, builder, last_batch: None, planted: Planted::default() }
+    }
+
+    /// The size of the batches so far.
+    pub fn record_bytes(&self) -> usize {
+        self.builder.record_bytes()
+    }
+
+    /// Adds whole batches.
+    ///
+    /// # Errors
+    /// Fails if a batch is corrupt, out of order, or has the wrong leader epoch. The draft must then be dropped.
+    pub fn push(&mut self, batches: &[u8]) -> Result<(), DraftError> {
+        self.builder.push(batches)?;
+        for header in Batches::new(batches).map_while(Result::ok).map(|batch| batch.header) {
+            let found = header.partition_leader_epoch;
+            if let Some(expected) = self.parts.epochs.epoch_at(header.last_offset()).filter(|epoch| *epoch != found) {
+                return Err(DraftError::Epoch { offset: header.base_offset, found, expected });
+            }
+            if self.last_batch.is_none() && self.planted.has(PlantedBug::BaseFromFirstBatch) {
+                self.parts.position.base = header.base_offset;
+            }
+            self.last_batch = Some((header.next_offset(), found));
+        }
+        self.parts.producers.apply(batches, self.parts.now_ms);
+        Ok(())
+    }
+
+    /// Ends the object at `end`. `earlier` is the list of the object that it continues, and `aborted` contains all aborted
+    /// transactions that overlap its offsets, even those whose markers come later.
+    ///
+    /// # Errors
+    /// Fails if a reader would reject the object.
+    pub fn finish(
+        self,
+        end: Offset,
+        earlier: &ObjectList,
+        mut aborted: Vec<AbortedTransaction>,
+    ) -> Result<(Bytes, Footer), DraftError> {
+        let Self { mut parts, builder, last_batch, planted } = self;
+        if planted.has(PlantedBug::AbortedMissingFromFooter) {
+            aborted.retain(|transaction| transaction.last_offset < end);
+        }
+        parts.producers.expire(parts.now_ms, parts.producer_expiration_ms);
+        let name = ObjectName {
+            generation: parts.position.generation,
+            base: parts.position.base,
+            end,
+            leader_epoch: parts.leader_epoch,
+            id: parts.random.max(1),
+            previous: parts.position.previous.map_or(0, |previous| previous.name.id),
+        };
+        let state = FooterState {
+            topic_name: parts.topic_name,
+            log_start: parts.log_start,
+            // Replicas need not agree on the epoch of an offset without a batch.
+            end_epoch: last_batch.filter(|(batch_end, _)| *batch_end == end).map_or(-1, |(_, epoch)| epoch),
+            producers: parts.producers.encode().into(),
+            epochs: parts.epochs.entries().iter().copied().filter(|entry| entry.start_offset < end).collect(),
+            aborted,
+        };
+        Ok(builder.finish(parts.key, name, earlier, state, parts.now_ms)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use odradek_log::EpochEntry;
+    use odradek_model::TopicId;
+    use odradek_records::{BatchBuilder, BatchOptions};
+
+    use super::*;
+    use crate::decode_object;
+
+    const KEY: TopicIdPartition = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
+
+    /// Offsets 10 to 12, from an idempotent producer.
+    fn batch(partition_leader_epoch: LeaderEpoch) -> Bytes {
+        let options = BatchOptions { base_offset: 10, partition_leader_epoch, ..BatchOptions::default() };
+        let mut builder =
+            BatchBuilder::new(BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..options });
+        for _ in 0..3 {
+            builder.append(1_000, None, Some(b"value".as_slice()), &[]);
+        }
+        builder.build()
+    }
+
+    /// The log start lies inside the batch.
+    fn draft() -> ObjectDraft {
+        let epochs = vec![EpochEntry { epoch: 2, start_offset: 11 }, EpochEntry { epoch: 3, start_offset: 13 }];
+        let parts = DraftParts {
+            key: KEY,
+            topic_name: "orders".to_owned(),
+            position: ChainPosition { generation: 1, base: 11, previous: None },
+            leader_epoch: 3,
+            random: 0,
+            log_start: LogStart(11),
+            epochs: LeaderEpochs::new(epochs),
+            producers: ProducerSnapshot::default(),
+            producer_expiration_ms: 60_000,
+            now_ms: 1_000,
+        };
+        ObjectDraft::new(parts, ObjectBuilder::new(1_024, 0))
+    }
+
+    #[test]
+    fn the_footer_has_the_state_at_the_end_of_the_object() {
+        for (end, end_epoch, epochs) in [(13, 2, 1), (20, -1, 2)] {
+            let mut draft = draft();
+            draft.push(&batch(2)).unwrap();
+            let (object, built) = draft.finish(end, &ObjectList::new(4), Vec::new()).unwrap();
+            let (batches, Footer { entry, state, .. }) = decode_object(KEY, &built.entry.name, &object).unwrap();
+            assert_eq!(batches, batch(2));
+            assert_eq!((entry.name.base, entry.name.end, entry.name.id), (11, end, 1));
+            assert_eq!((state.end_epoch, state.epochs.len()), (end_epoch, epochs));
+            assert_ne!(state.producers, ProducerSnapshot::default().encode());
+        }
+    }
+
+    #[test]
+    fn a_batch_with_another_epoch_than_the_log_is_not_uploaded() {
+        assert!(matches!(draft().push(&batch(6)), Err(DraftError::Epoch { offset: 10, found: 6, expected: 2 })));
+    }
+}

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The objects that a leader has built but not committed, and the state that would commit them.
+
+use odradek_model::{LeaderEpoch, LogStart, ObjectEntry, ObjectName, Offset, TieredObjects, TieredState, Timestamp};
+
+use crate::retention::{Retention, retention_timestamp};
+
+#[derive(Debug)]
+struct Upload {
+    entry: ObjectEntry,
+    end_epoch: LeaderEpoch,
+    is_stored: bool,
+}
+
+/// Objects of which each continues the one before it. The leader limits their number, except below the removal offset. There
+/// the size of the local log is the bound: about 6 KiB of memory for each GiB.
+#[derive(Debug, Default)]
+pub(super) struct Uncommitted(Vec<Upload>);
+
+impl Uncommitted {
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn last(&self) -> Option<ObjectEntry> {
+        self.0.last().map(|upload| upload.entry)
+    }
+
+    pub(super) fn names(&self) -> impl DoubleEndedIterator<Item = &ObjectName> {
+        self.0.iter().map(|upload| &upload.entry.name)
+    }
+
+    pub(super) fn push(&mut self, entry: ObjectEntry, end_epoch: LeaderEpoch) {
+        self.0.push(Upload { entry, end_epoch, is_stored: false });
+    }
+
+    pub(super) fn mark_stored(&mut self, name: &ObjectName) {
+        if let Some(upload) = self.0.iter_mut().rfind(|upload| upload.entry.name == *name) {
+            upload.is_stored = true;
+        }
+    }
+
+    /// Removes the objects that `state` has committed or deleted, and all others unless they can still be committed.
+    pub(super) fn follow(&mut self, state: &TieredState) {
+        let head = state.objects.map(|objects| objects.head.name);
+        let is_done = |name: ObjectName| Some(name) == head || name.end <= state.log_start.0;
+        if let Some(last_done) = self.0.iter().rposition(|upload| is_done(upload.entry.name)) {
+            self.0.drain(..=last_done);
+        }
+        let fits = |first: &ObjectName| match (first.generation.checked_sub(state.generation), head) {
+            (Some(0), Some(head)) => first.previous == head.id && first.base == head.end,
+            // The log start may have moved into the object. Otherwise frequent deletions could prevent every commit.
+            (Some(0 | 1), _) => first.base <= state.log_start.0,
+            _ => false,
+        };
+        if !self.0.first().is_some_and(|first| fits(&first.entry.name)) {
+            self.0 = Vec::new();
+        }
+    }
+
+    /// The state with the wanted log start, and with all objects that are stored without a hole before them. Returns `None`
+    /// if that changes nothing.
+    pub(super) fn next_state(
+        &self,
+        state: &TieredState,
+        retention: &Retention,
+        removal_offset: Offset,
+    ) -> Option<TieredState> {
+        let mut next = state.starting_at(LogStart(retention.start()));
+        let start = next.log_start.0;
+        // If the entry at the new start is unknown, the old one stays until the list has been read.
+        next.objects = next.objects.map(|objects| TieredObjects {
+            oldest: retention.entry_at(&objects, start).unwrap_or(objects.oldest),
+            ..objects
+        });
+        let stored = &self.0[..self.0.iter().take_while(|upload| upload.is_stored).count()];
+        let live = &stored[stored.partition_point(|upload| upload.entry.name.end <= start)..];
+        // A head below the removal offset could be continued by a log whose compaction has kept other records.
+        if let (Some(first), Some(last)) = (live.first(), live.last())
+            && last.entry.name.end >= removal_offset.max(state.tiered_end())
+        {
+            next.generation = last.entry.name.generation;
+            let earlier = next.objects.filter(|_| next.generation == state.generation);
+            let timestamps = live.iter().map(|upload| retention_timestamp(&upload.entry));
+            next.objects = Some(TieredObjects {
+                head: last.entry,
+                oldest: earlier.map_or(first.entry, |earlier| earlier.oldest),
+                end_epoch: last.end_epoch,
+                max_timestamp: timestamps.fold(earlier.map_or(-1, |earlier| earlier.max_timestamp), Timestamp::max),
+                is_adopted: false,
+            });
+        }
+        (next != *state).then_some(TieredState { version: state.version + 1, ..next })
+    }
+}
