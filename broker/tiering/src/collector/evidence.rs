@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The part of a metadata snapshot by which the collector judges objects.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use odradek_metadata::Image;
+use odradek_model::{LeaderEpoch, ObjectName, SnapshotName, TieredState, Timestamp, TopicId, TopicIdPartition};
+
+use crate::keys::ParsedKey;
+
+/// The tiered partitions and the deleted topics of one snapshot. Keeping the whole image instead would keep old versions
+/// of all other metadata in memory.
+#[derive(Debug)]
+pub struct Evidence {
+    /// The name of the snapshot.
+    pub snapshot: SnapshotName,
+    pub(super) partitions: BTreeMap<TopicIdPartition, (Arc<TieredState>, LeaderEpoch)>,
+    /// The time of each deletion.
+    pub(super) deleted_topics: BTreeMap<TopicId, Timestamp>,
+}
+
+/// Whether neither this state of a partition nor any later one needs the object.
+pub fn is_expired(state: &TieredState, name: &ObjectName) -> bool {
+    name.generation < state.generation || name.end <= state.log_start.0
+}
+
+impl Evidence {
+    /// Extracts the evidence from the committed image that was uploaded under this name.
+    pub fn new(image: &Image, snapshot: SnapshotName) -> Self {
+        let mut partitions = BTreeMap::new();
+        for topic in image.topics() {
+            for ((key, state), partition) in topic.tiered_partitions().zip(&topic.partitions) {
+                partitions.insert(key, (Arc::clone(state), partition.leader_epoch));
+            }
+        }
+        let deleted_topics = image.deleted_tiered_topics().map(|(id, topic)| (id, topic.deleted_ms)).collect();
+        Self { snapshot, partitions, deleted_topics }
+    }
+
+    /// The state of a partition in the snapshot.
+    pub fn state(&self, key: TopicIdPartition) -> Option<&TieredState> {
+        self.partitions.get(&key).map(|(state, _)| &**state)
+    }
+
+    /// The leader epoch of a tiered partition in the snapshot.
+    pub fn leader_epoch(&self, key: TopicIdPartition) -> Option<LeaderEpoch> {
+        self.partitions.get(&key).map(|(_, leader_epoch)| *leader_epoch)
+    }
+
+    /// Whether the key alone proves that an object or a snapshot may be deleted.
+    pub fn is_expired(&self, key: &ParsedKey) -> bool {
+        match key {
+            ParsedKey::Object(key, name) => match self.state(*key) {
+                Some(state) => is_expired(state, name),
+                None => self.deleted_topics.contains_key(&key.topic),
+            },
+            ParsedKey::Snapshot(name) => name.number < self.snapshot.number,
+            ParsedKey::Probe | ParsedKey::Unknown => false,
+        }
+    }
+
+    /// Whether the listing of a partition can end at this key, because the chain has no expired objects after it.
+    pub fn ends_expired_objects(&self, key: &ParsedKey) -> bool {
+        let ParsedKey::Object(key, name) = key else { return false };
+        self.state(*key).is_some_and(|state| (name.generation, name.base) >= (state.generation, state.log_start.0))
+    }
+}

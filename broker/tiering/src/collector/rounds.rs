@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decides what each round of deletions has to list, so that idle partitions cost no requests between two full listings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use odradek_metadata::Image;
+use odradek_model::{LogStart, MonotonicTime, TieredState, TopicId, TopicIdPartition};
+
+use super::evidence::Evidence;
+use crate::keys::{SNAPSHOT_PREFIX, partition_prefix, topic_prefix};
+
+/// What a round lists.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RoundPlan {
+    /// The whole bucket, with a search for orphans and missing objects.
+    Full,
+    /// Only these prefixes, in which keys may have expired since the last complete round.
+    Expired(Vec<String>),
+}
+
+/// What the last complete round has covered. A round that fails changes nothing here, so the next one repeats its work.
+#[derive(Debug, Default)]
+pub struct Rounds {
+    last_full: Option<MonotonicTime>,
+    partitions: BTreeMap<TopicIdPartition, Collected>,
+    deleted_topics: BTreeSet<TopicId>,
+}
+
+/// The state up to which a partition's expired objects are deleted.
+#[derive(Clone, Copy, Debug)]
+struct Collected {
+    start: (u32, LogStart),
+    bytes_before: u64,
+    remote_bytes: u64,
+}
+
+/// The generation and the log start of a partition in which nothing has ever expired.
+const FIRST_START: (u32, LogStart) = (1, LogStart(0));
+
+impl Collected {
+    fn new(state: &TieredState) -> Self {
+        Self {
+            start: (state.generation, state.log_start),
+            bytes_before: state.objects.map_or(0, |objects| objects.oldest.bytes_before),
+            remote_bytes: state.remote_bytes(),
+        }
+    }
+}
+
+impl Rounds {
+    /// Begins with a full round. Until then, the lag of deletions counts from this image.
+    pub fn new(image: &Image) -> Self {
+        let states = image.topics().flat_map(|topic| topic.tiered_partitions());
+        Self { partitions: states.map(|(key, state)| (key, Collected::new(state))).collect(), ..Self::default() }
+    }
+
+    /// Plans the round that judges by `evidence`.
+    pub fn plan(&self, evidence: &Evidence, now: MonotonicTime, full_interval_ms: i64) -> RoundPlan {
+        if self.last_full.is_none_or(|last| now.millis_since(last) >= full_interval_ms) {
+            return RoundPlan::Full;
+        }
+        let mut prefixes = vec![SNAPSHOT_PREFIX.to_owned()];
+        let deleted = evidence.deleted_topics.keys().filter(|id| !self.deleted_topics.contains(*id));
+        prefixes.extend(deleted.copied().map(topic_prefix));
+        for (key, (state, _)) in &evidence.partitions {
+            if self.partitions.get(key).map_or(FIRST_START, |collected| collected.start)
+                != (state.generation, state.log_start)
+            {
+                prefixes.push(partition_prefix(*key));
+            }
+        }
+        RoundPlan::Expired(prefixes)
+    }
+
+    /// Records that the round which began at `started` has done all of its work.
+    pub fn complete(&mut self, evidence: &Evidence, plan: &RoundPlan, started: MonotonicTime) {
+        if *plan == RoundPlan::Full {
+            self.last_full = Some(started);
+        }
+        self.partitions = evidence.partitions.iter().map(|(key, (state, _))| (*key, Collected::new(state))).collect();
+        self.deleted_topics = evidence.deleted_topics.keys().copied().collect();
+    }
+
+    /// An estimate of the bytes that have expired by the current image, but are not deleted yet. It leaves out partitions
+    /// that are newer than the last round.
+    pub fn delete_lag_bytes(&self, image: &Image) -> u64 {
+        let lags = self.partitions.iter().map(|(key, collected)| {
+            let state = image.tiered(*key).filter(|state| state.generation == collected.start.0);
+            let expired =
+                state.and_then(|state| state.objects?.oldest.bytes_before.checked_sub(collected.bytes_before));
+            expired.unwrap_or(collected.remote_bytes)
+        });
+        lags.fold(0, u64::saturating_add)
+    }
+}

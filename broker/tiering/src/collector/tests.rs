@@ -1,0 +1,220 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The collector's decisions about listings, and the format of its snapshots.
+
+use bytes::Bytes;
+use odradek_metadata::records::{DeletedTieredTopicRecord, PartitionRecord, TieredPartitionRecord, TopicRecord};
+use odradek_metadata::{Image, Record};
+use odradek_model::{
+    LogStart, MonotonicTime, ObjectEntry, ObjectName, Offset, SnapshotName, TieredObjects, TieredPhase, TieredState,
+    TopicId, TopicIdPartition,
+};
+use odradek_records::{BatchBuilder, BatchOptions};
+use uuid::Uuid;
+
+use super::*;
+use crate::keys::{ParsedKey, SNAPSHOT_PREFIX, partition_prefix};
+
+const KEY: TopicIdPartition = TopicIdPartition { topic: TopicId(Uuid::from_bytes([1; 16])), partition: 0 };
+const DELETED: TopicIdPartition = TopicIdPartition { topic: TopicId(Uuid::from_bytes([2; 16])), partition: 0 };
+const SNAPSHOT: SnapshotName = SnapshotName { number: 5, id: 6 };
+const SIZE: u64 = 200;
+
+/// The object of the chain that holds ten offsets from `base` on.
+fn live(base: Offset) -> ObjectName {
+    ObjectName { generation: 2, base, end: base + 10, leader_epoch: 3, id: base as u64 + 10, previous: base as u64 }
+}
+
+fn orphan(base: Offset, end: Offset) -> ObjectName {
+    ObjectName { end, id: 1000, ..live(base) }
+}
+
+/// A partition in leader epoch 3 whose chain ends at 50, and a topic that was deleted at the time 100.
+fn image(log_start: Offset) -> Image {
+    let entry = |base: Offset| ObjectEntry {
+        name: live(base),
+        size: SIZE,
+        record_bytes: 100,
+        bytes_before: base as u64 * 10,
+        ..ObjectEntry::default()
+    };
+    let objects =
+        Some(TieredObjects { head: entry(40), oldest: entry(log_start / 10 * 10), ..TieredObjects::default() });
+    let state =
+        TieredState { phase: TieredPhase::Active, generation: 2, version: 1, log_start: LogStart(log_start), objects };
+    let id = |byte: u8| Bytes::from(vec![byte; 16]);
+    let records: [Record; 4] = [
+        TopicRecord { id: id(1), name: "t".into(), ..TopicRecord::default() }.into(),
+        PartitionRecord {
+            topic_id: id(1),
+            replicas: vec![0],
+            isr: vec![0],
+            leader_epoch: 3,
+            ..PartitionRecord::default()
+        }
+        .into(),
+        TieredPartitionRecord::new(KEY, &state).into(),
+        DeletedTieredTopicRecord { topic_id: id(2), name: "old".into(), deleted_ms: Some(100), account: None }.into(),
+    ];
+    Image::from_records(records, 70, 8, 9).expect("valid records")
+}
+
+/// The steps for a listing of these objects, with the log start 15.
+fn scan(bases: &[Offset], others: &[ObjectName]) -> Vec<ScanStep> {
+    let mut names: Vec<_> = bases.iter().copied().map(live).chain(others.iter().copied()).collect();
+    names.sort_unstable();
+    let evidence = Evidence::new(&image(15), SNAPSHOT);
+    let mut scan = FullScan::new(&evidence);
+    let mut steps: Vec<_> = names.into_iter().flat_map(|name| scan.visit(KEY, name, SIZE)).collect();
+    steps.extend(scan.missing_heads().into_iter().map(|(_, head)| ScanStep::Report(head, Problem::Missing)));
+    steps
+}
+
+fn examine(name: ObjectName) -> ScanStep {
+    ScanStep::Examine { name, size: SIZE }
+}
+
+#[test]
+fn a_snapshot_keeps_the_image_and_shows_any_damage() {
+    let bytes = encode_snapshot(&image(15), SNAPSHOT, 7);
+    let decoded = decode_snapshot(&bytes).expect("intact");
+    assert_eq!(decoded.to_records(), image(15).to_records());
+    assert_eq!((decoded.end_offset(), decoded.epoch(), decoded.highest_broker_epoch()), (70, 8, 9));
+    for at in 0..bytes.len() {
+        let mut flipped = bytes.to_vec();
+        flipped[at] ^= 1;
+        assert!(decode_snapshot(&flipped).is_err() && decode_snapshot(&bytes[..at]).is_err(), "byte {at}");
+    }
+    let mut newer = [&bytes[..], &[99, 0]].concat();
+    let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &newer[8..]) as u32;
+    newer[4..8].copy_from_slice(&crc.to_be_bytes());
+    assert!(decode_snapshot(&newer).is_err_and(|reason| reason.contains("kind 99")));
+}
+
+#[test]
+fn only_proof_lets_a_key_expire() {
+    let evidence = Evidence::new(&image(15), SNAPSHOT);
+    for (key, expected) in [
+        (ParsedKey::Object(KEY, orphan(0, 15)), true),
+        (ParsedKey::Object(KEY, orphan(0, 16)), false),
+        (ParsedKey::Object(KEY, ObjectName { generation: 1, ..live(90) }), true),
+        (ParsedKey::Object(KEY, ObjectName { generation: 3, ..live(10) }), false),
+        (ParsedKey::Object(DELETED, live(90)), true),
+        (ParsedKey::Object(TopicIdPartition { partition: 1, ..KEY }, live(0)), false),
+        (ParsedKey::Object(TopicIdPartition { topic: TopicId::ZERO, ..KEY }, live(0)), false),
+        (ParsedKey::Snapshot(SnapshotName { number: 4, id: 9 }), true),
+        (ParsedKey::Snapshot(SNAPSHOT), false),
+        (ParsedKey::Probe, false),
+        (ParsedKey::Unknown, false),
+    ] {
+        assert_eq!(evidence.is_expired(&key), expected, "{key:?}");
+    }
+}
+
+#[test]
+fn an_intact_chain_and_uploads_that_may_still_be_committed_need_no_reads() {
+    let next_generation = ObjectName { generation: 3, ..live(20) };
+    assert!(scan(&[0, 10, 20, 30, 40, 50], &[orphan(40, 51), next_generation]).is_empty());
+    let abandoned = ObjectName { leader_epoch: 2, ..next_generation };
+    assert_eq!(scan(&[10, 20, 30, 40], &[abandoned]), [examine(abandoned)]);
+}
+
+#[test]
+fn every_orphan_within_the_chain_is_examined_once() {
+    for end in 16..=50 {
+        for base in 0..end {
+            for id in [1, 1000] {
+                let orphan = ObjectName { id, ..orphan(base, end) };
+                let steps = scan(&[10, 20, 30, 40], &[orphan]);
+                assert_eq!(steps.iter().filter(|step| **step == examine(orphan)).count(), 1, "{orphan:?}");
+                assert!(steps.iter().all(|step| matches!(step, ScanStep::Examine { .. })), "{steps:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn missing_objects_are_noticed_even_if_an_orphan_has_their_offsets() {
+    assert_eq!(scan(&[20, 40], &[]), [ScanStep::ReportHole(15), ScanStep::ReportHole(30)]);
+    assert_eq!(scan(&[10, 20, 30], &[]), [ScanStep::Report(live(40), Problem::Missing)]);
+    assert_eq!(scan(&[], &[]), [ScanStep::Report(live(40), Problem::Missing)]);
+    assert_eq!(scan(&[10, 30, 40], &[orphan(20, 30)]), [examine(orphan(20, 30)), examine(live(30))]);
+    assert_eq!(scan(&[10, 20, 30], &[orphan(40, 50)]), [examine(orphan(40, 50))]);
+    let evidence = Evidence::new(&image(45), SNAPSHOT);
+    assert_eq!(FullScan::new(&evidence).visit(KEY, live(40), 7), [ScanStep::Report(live(40), Problem::WrongSize)]);
+}
+
+#[test]
+fn a_deleted_topic_is_forgotten_only_when_it_is_old_and_its_prefix_is_empty() {
+    let evidence = Evidence::new(&image(15), SNAPSHOT);
+    let mut scan = FullScan::new(&evidence);
+    assert_eq!((scan.emptied_topics(99), scan.emptied_topics(100)), (vec![], vec![DELETED.topic]));
+    scan.visit(DELETED, live(0), SIZE);
+    assert!(scan.emptied_topics(100).is_empty());
+}
+
+#[test]
+fn between_full_rounds_only_changed_partitions_are_listed() {
+    let [before, after] = [15, 35].map(|start| Evidence::new(&image(start), SNAPSHOT));
+    let mut rounds = Rounds::new(&image(15));
+    assert_eq!(rounds.plan(&before, MonotonicTime(0), 100), RoundPlan::Full);
+    rounds.complete(&before, &RoundPlan::Full, MonotonicTime(0));
+    assert_eq!(rounds.plan(&before, MonotonicTime(99), 100), RoundPlan::Expired(vec![SNAPSHOT_PREFIX.to_owned()]));
+    let plan = rounds.plan(&after, MonotonicTime(99), 100);
+    assert_eq!(plan, RoundPlan::Expired(vec![SNAPSHOT_PREFIX.to_owned(), partition_prefix(KEY)]));
+    assert_eq!([image(15), image(35), Image::empty()].map(|image| rounds.delete_lag_bytes(&image)), [0, 200, 400]);
+    rounds.complete(&after, &plan, MonotonicTime(99));
+    assert_eq!(rounds.plan(&after, MonotonicTime(100), 100), RoundPlan::Full);
+}
+
+#[test]
+fn an_orphan_is_reported_until_the_log_start_passes_it() {
+    let mut findings = Findings::default();
+    findings.add(KEY, orphan(20, 25), Problem::KeptOrphan);
+    for key in [KEY, DELETED, TopicIdPartition { partition: 1, ..KEY }] {
+        findings.add_if_unknown(&image(15), key);
+    }
+    for (log_start, kept) in [(24, 1), (25, 0)] {
+        findings.drop_obsolete(&image(log_start));
+        assert_eq!((findings.kept_objects(), findings.unknown_prefixes()), (kept, 1));
+        assert_eq!(findings.sentences(&image(log_start), 10).len() as u64, kept + 1);
+    }
+}
+
+#[test]
+fn duplicates_end_at_the_first_batch_that_the_chain_lacks() {
+    let batches = |records: &[(Offset, &str)]| {
+        let mut bytes: Vec<u8> = Vec::new();
+        for &(base_offset, value) in records {
+            let mut builder = BatchBuilder::new(BatchOptions { base_offset, ..BatchOptions::default() });
+            builder.append(0, None, Some(value.as_bytes()), &[]);
+            bytes.extend_from_slice(&builder.build());
+        }
+        bytes
+    };
+    let chain = batches(&[(0, "a"), (1, "b"), (2, "c")]);
+    assert_eq!(duplicated_until(&batches(&[(0, "a"), (2, "c"), (3, "d")]), &chain), Some(3));
+    assert_eq!(duplicated_until(&batches(&[(0, "a"), (1, "x"), (2, "c")]), &chain), Some(1));
+    assert_eq!(duplicated_until(&batches(&[(1, "a")]), &chain), None);
+    assert_eq!(duplicated_until(&chain, &[]), None);
+}
+
+#[test]
+fn the_longest_chain_comes_first_and_a_hole_ends_a_chain() {
+    let newer_epoch = ObjectName { leader_epoch: 9, ..orphan(10, 15) };
+    let unfinished = ObjectName { generation: 3, ..orphan(0, 25) };
+    let mut finder = ChainFinder::default();
+    for name in [live(0), newer_epoch, live(10), live(20), live(40), unfinished] {
+        finder.visit(name, SIZE).expect("few chains");
+    }
+    let found: Vec<_> = finder.ending_above(10).iter().map(|chain| (chain.base, chain.head)).collect();
+    assert_eq!(found, [(40, live(40)), (0, live(20)), (0, unfinished)]);
+}
+
+#[test]
+fn the_search_for_chains_is_bounded_by_their_number_but_not_by_their_length() {
+    let visit_all = |step: Offset| {
+        let mut finder = ChainFinder::default();
+        (0..30_000).try_for_each(|index| finder.visit(live(index * step), SIZE))
+    };
+    assert_eq!((visit_all(10), visit_all(20)), (Ok(()), Err(TooManyChains)));
+}
