@@ -12,6 +12,7 @@
 
 mod blocks;
 mod codec;
+pub mod collector;
 mod error;
 mod footer;
 mod index;
@@ -20,8 +21,10 @@ mod list;
 mod object;
 mod planted;
 pub mod reads;
+pub mod retention;
 #[cfg(test)]
 mod tests;
+pub mod upload;
 
 pub use blocks::{Blocks, RemoteBatches, SearchOutcome};
 pub use error::{FormatError, RemoteError};
