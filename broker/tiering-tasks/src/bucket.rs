@@ -1,0 +1,251 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The cluster's part of the object store. This is the only module that calls the store.
+//!
+//! Each call is one attempt with a deadline, and is counted for the metrics. Callers back off and retry.
+
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use odradek_metadata::BrokerSettings;
+use odradek_model::{ClusterId, MonotonicTime};
+use odradek_objects::{
+    MAX_DELETE_KEYS, MAX_PAGE_ITEMS, MAX_READ_BYTES, ObjectStore, Operation, StoreErrorKind, StoreFuture,
+};
+use odradek_platform::clock::Clock;
+use odradek_platform::threads::{ThreadPool, finished};
+pub use odradek_tiering::RemoteError;
+use parking_lot::Mutex;
+
+/// A status lists no more unreadable objects than a person will read.
+const MAX_REPORTS: usize = 10;
+/// How long an unreadable object stays in the status after it was last reported.
+const REPORT_EXPIRY_MS: i64 = 15 * 60_000;
+/// Clients retry all the time, so one object is logged and counted at most once in this time.
+const REPORT_INTERVAL_MS: i64 = 60_000;
+/// One thread may be decompressing a batch for a search, while the other verifies checksums.
+const THREADS: usize = 2;
+
+/// An object in a listing.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ListedKey {
+    /// The key, without the cluster id.
+    pub key: String,
+    /// The size of the object in bytes.
+    pub size: u64,
+}
+
+/// The requests of one kind since the broker has started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RequestCounts {
+    /// The requests that were started.
+    pub requests: u64,
+    /// The requests that have failed or timed out.
+    pub errors: u64,
+    /// The bytes of objects that successful requests have transferred.
+    pub bytes: u64,
+}
+
+/// What a broker has asked of the store, and which objects it could not read.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct BucketStats {
+    /// Uploads.
+    pub put: RequestCounts,
+    /// Reads.
+    pub get: RequestCounts,
+    /// Pages of listings.
+    pub list: RequestCounts,
+    /// Deletions, each of up to 1,000 objects.
+    pub delete: RequestCounts,
+    /// How often a live object was found missing or damaged. It keeps rising for as long as readers need such an object.
+    pub unreadable_total: u64,
+    /// One sentence each for up to ten such objects of the last 15 minutes.
+    pub unreadable: Vec<String>,
+}
+
+impl BucketStats {
+    fn counts_mut(&mut self, operation: Operation) -> &mut RequestCounts {
+        match operation {
+            Operation::Put | Operation::Copy => &mut self.put,
+            Operation::Get => &mut self.get,
+            Operation::List => &mut self.list,
+            Operation::Delete => &mut self.delete,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Report {
+    key: String,
+    sentence: String,
+    at: MonotonicTime,
+}
+
+/// The objects of one cluster. Keys are relative to the prefix `CLUSTER_ID/`, except in errors.
+#[derive(Debug)]
+pub struct Bucket {
+    store: Arc<dyn ObjectStore>,
+    prefix: String,
+    timeout: Duration,
+    clock: Arc<dyn Clock>,
+    stats: Mutex<BucketStats>,
+    /// The unreadable objects, oldest report first.
+    reports: Mutex<VecDeque<Report>>,
+    pool: OnceLock<ThreadPool>,
+}
+
+impl Bucket {
+    /// Sends no request, and starts no thread.
+    pub fn new(
+        store: Arc<dyn ObjectStore>,
+        cluster: &ClusterId,
+        settings: &BrokerSettings,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            store,
+            prefix: format!("{cluster}/"),
+            timeout: settings.time("remote.log.request.timeout.ms"),
+            clock,
+            stats: Mutex::default(),
+            reports: Mutex::default(),
+            pool: OnceLock::new(),
+        }
+    }
+
+    /// Uploads an object.
+    ///
+    /// # Errors
+    /// Fails if the store is unavailable. The object may still appear at any later time.
+    pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), RemoteError> {
+        let (key, length) = (self.full_key(key), bytes.len() as u64);
+        self.call(Operation::Put, &key, self.store.put(&key, vec![bytes])).await?;
+        self.stats.lock().put.bytes += length;
+        Ok(())
+    }
+
+    /// Reads exactly this range of an object. An empty range needs no request.
+    ///
+    /// # Errors
+    /// Fails if the store is unavailable, if the object is missing, or if it does not contain the range.
+    pub async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, RemoteError> {
+        let length = match range.end.checked_sub(range.start) {
+            Some(0) => return Ok(Bytes::new()),
+            Some(length @ 1..=MAX_READ_BYTES) => length,
+            _ => return Err(self.damaged(key, format!("the range {range:?} is invalid"))),
+        };
+        let full_key = self.full_key(key);
+        let bytes = self.call(Operation::Get, &full_key, self.store.get_range(&full_key, range)).await?;
+        if bytes.len() as u64 != length {
+            self.stats.lock().get.errors += 1;
+            return Err(self.damaged(key, format!("the store returned {} bytes instead of {length}", bytes.len())));
+        }
+        self.stats.lock().get.bytes += length;
+        Ok(bytes)
+    }
+
+    /// Lists the next keys below `prefix` that sort after `after`, in ascending order. Only an empty page ends a listing.
+    ///
+    /// # Errors
+    /// Fails if the store is unavailable, or if it returns other keys than requested.
+    pub async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Vec<ListedKey>, RemoteError> {
+        let (prefix, after) = (self.full_key(prefix), after.map(|key| self.full_key(key)));
+        let page =
+            self.call(Operation::List, &prefix, self.store.list(&prefix, after.as_deref(), MAX_PAGE_ITEMS)).await?;
+        // Callers would otherwise miss objects, or never reach the end.
+        let keys = page.items.iter().map(|item| &item.key);
+        let is_valid = keys.clone().all(|key| key.starts_with(&prefix))
+            && after.iter().chain(keys).is_sorted_by(|earlier, later| earlier < later)
+            && !(page.has_more && page.items.is_empty());
+        if !is_valid {
+            self.stats.lock().list.errors += 1;
+            let message =
+                format!("cannot list {prefix}: the store does not return the requested keys in ascending order");
+            return Err(RemoteError::Unavailable(message));
+        }
+        let items = page.items.iter();
+        Ok(items.map(|item| ListedKey { key: item.key[self.prefix.len()..].to_owned(), size: item.size }).collect())
+    }
+
+    /// Deletes any number of objects. A missing object is no error.
+    ///
+    /// # Errors
+    /// Fails if the store is unavailable. Any of the objects may have been deleted.
+    pub async fn delete(&self, keys: &[String]) -> Result<(), RemoteError> {
+        for keys in keys.chunks(MAX_DELETE_KEYS) {
+            let keys: Vec<_> = keys.iter().map(|key| self.full_key(key)).collect();
+            self.call(Operation::Delete, &keys[0], self.store.delete(&keys)).await?;
+        }
+        Ok(())
+    }
+
+    /// Logs that a live object is missing or damaged, and raises the alert. Ignores [`RemoteError::Unavailable`].
+    pub fn report_unreadable(&self, error: &RemoteError) {
+        let (RemoteError::Missing { key } | RemoteError::Damaged { key, .. }) = error else { return };
+        let now = self.clock.monotonic();
+        let is_recent = |report: &Report| now.millis_since(report.at) < REPORT_INTERVAL_MS;
+        let mut reports = self.reports.lock();
+        if reports.iter().any(|report| report.key == *key && is_recent(report)) {
+            return;
+        }
+        self.stats.lock().unreadable_total += 1;
+        reports.retain(|report| report.key != *key);
+        if reports.len() == MAX_REPORTS {
+            // The loss of a whole bucket must not flood the log.
+            if is_recent(&reports[0]) {
+                return;
+            }
+            reports.pop_front();
+        }
+        let sentence = format!("The {error}. Restore the object, or delete the partition's records up to its end.");
+        reports.push_back(Report { key: key.clone(), sentence, at: now });
+        drop(reports);
+        tracing::error!(%error, "cannot read a tiered object; restore it, or delete the records up to its end");
+    }
+
+    /// The counts of requests, and the unreadable objects.
+    pub fn stats(&self) -> BucketStats {
+        let now = self.clock.monotonic();
+        let reports = self.reports.lock();
+        let recent = reports.iter().filter(|report| now.millis_since(report.at) < REPORT_EXPIRY_MS);
+        BucketStats { unreadable: recent.map(|report| report.sentence.clone()).collect(), ..*self.stats.lock() }
+    }
+
+    /// The key as the store and errors name it.
+    pub(crate) fn full_key(&self, key: &str) -> String {
+        format!("{}{key}", self.prefix)
+    }
+
+    pub(crate) fn damaged(&self, key: &str, reason: impl Display) -> RemoteError {
+        RemoteError::Damaged { key: self.full_key(key), reason: reason.to_string() }
+    }
+
+    /// Verifies or decompresses what was read, on a thread that runs no tasks.
+    pub(crate) async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        finished(self.pool.get_or_init(|| ThreadPool::new("tiered-reads", THREADS)).run(work)).await
+    }
+
+    async fn call<T>(&self, operation: Operation, key: &str, request: StoreFuture<'_, T>) -> Result<T, RemoteError> {
+        self.stats.lock().counts_mut(operation).requests += 1;
+        let error = match tokio::time::timeout(self.timeout, request).await {
+            Ok(Ok(response)) => return Ok(response),
+            Ok(Err(error)) => match (operation, error.kind) {
+                (Operation::Get, StoreErrorKind::NotFound) => RemoteError::Missing { key: key.to_owned() },
+                (Operation::Get, StoreErrorKind::TooShort | StoreErrorKind::TooLarge) => {
+                    RemoteError::Damaged { key: key.to_owned(), reason: error.reason }
+                }
+                _ => RemoteError::Unavailable(error.to_string()),
+            },
+            Err(_) => RemoteError::Unavailable(format!(
+                "cannot {} {key}: the store did not respond within {} ms (remote.log.request.timeout.ms)",
+                operation.name(),
+                self.timeout.as_millis()
+            )),
+        };
+        self.stats.lock().counts_mut(operation).errors += 1;
+        Err(error)
+    }
+}

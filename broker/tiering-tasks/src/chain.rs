@@ -1,0 +1,258 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Reads footers, lists and batches of a partition's objects, without a cache. The caller bounds the concurrency.
+//!
+//! The caller also reports the errors that it gets to [`Bucket::report_unreadable`], since only it knows whether the object
+//! is live. This module only reports the unreadable lists that it has worked around.
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odradek_model::{ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
+use odradek_tiering::reads::{Load, LoadPart, Loaded};
+use odradek_tiering::{
+    Blocks, FOOTER_READ_BYTES, Footer, FooterHeader, FormatError, NearestList, ObjectIndex, ObjectList,
+};
+
+use crate::bucket::{Bucket, RemoteError};
+
+/// Up to this size, decoding is too short to be worth a switch to another thread. Every list is smaller.
+const MAX_INLINE_BYTES: usize = 128 << 10;
+/// A lookup passes at most this number of consecutive unreadable lists, which bounds its requests to about a hundred.
+const MAX_LOST_LISTS: usize = 16;
+/// Only uploads that were never committed sort between an object and its predecessor, and they are rare. After this
+/// number of other keys, the predecessor counts as missing.
+const MAX_KEYS_AFTER_PREDECESSOR: usize = 10_000;
+
+/// Reads the whole footer of an object of `size` bytes.
+///
+/// # Errors
+/// Fails if the store is unavailable, if the object is missing, or if its footer is damaged.
+pub async fn read_footer(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    name: ObjectName,
+    size: u64,
+) -> Result<Footer, RemoteError> {
+    let mut object = ObjectReader::new(bucket, key, name);
+    let header = object.read_trailer(size).await?;
+    object.decode(header.footer_range(), move |bytes| header.decode_footer(&bytes)).await
+}
+
+/// The list that the next object continues. It is empty, with the largest group size, if the state has no objects.
+///
+/// If the head's list is unreadable, it is rebuilt from the predecessor's list. If that fails too, the result names only
+/// the head, so that lost objects never stop uploads.
+///
+/// # Errors
+/// Fails if the store is unavailable.
+pub async fn read_list(bucket: &Bucket, key: TopicIdPartition, state: &TieredState) -> Result<ObjectList, RemoteError> {
+    let Some(objects) = &state.objects else { return Ok(ObjectList::new(usize::MAX)) };
+    match read_nearest_list(bucket, key, &objects.head, state.log_start.0).await {
+        Ok(NearestList { mut list, .. }) => {
+            if list.last() == Some(&objects.head) || list.push(objects.head).is_ok() {
+                return Ok(list);
+            }
+        }
+        Err(error @ RemoteError::Unavailable(_)) => return Err(error),
+        Err(error) => bucket.report_unreadable(&error),
+    }
+    Ok(ObjectList::from_metadata(objects))
+}
+
+/// Between 1 and 256 consecutive objects, from the one that contains `offset`, or the log start if that is higher. The
+/// result is empty only from the tiered end on.
+///
+/// # Errors
+/// Fails if the store is unavailable, or if no readable list leads to the offset.
+pub async fn entries_from(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &TieredState,
+    offset: Offset,
+) -> Result<Vec<ObjectEntry>, RemoteError> {
+    let offset = offset.max(state.log_start.0);
+    let Some(mut owner) = state.objects.map(|objects| objects.head).filter(|head| offset < head.name.end) else {
+        return Ok(Vec::new());
+    };
+    while offset < owner.name.base {
+        let NearestList { list, error } = read_nearest_list(bucket, key, &owner, offset).await?;
+        owner = list.find(offset).ok_or(error)?.last;
+        if owner.name.base <= offset {
+            return Ok(list.entries_from(offset));
+        }
+    }
+    Ok(vec![owner])
+}
+
+/// Verified batches of an object, from the first one that ends above `offset`: at most `max_bytes`, but at least one batch.
+/// The result is empty only if the object has no such batch.
+///
+/// # Errors
+/// Fails if the store is unavailable, or if the object is missing or damaged.
+pub async fn read_batches(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    name: ObjectName,
+    size: u64,
+    offset: Offset,
+    max_bytes: usize,
+) -> Result<Bytes, RemoteError> {
+    let mut object = ObjectReader::new(bucket, key, name);
+    let header = object.read_trailer(size).await?;
+    let index = object.read_index(Arc::new(header)).await?;
+    let Some(numbers) = index.select(offset, max_bytes) else { return Ok(Bytes::new()) };
+    Ok(object.read_blocks(index, numbers).await?.read(offset..name.end, max_bytes, true).records)
+}
+
+/// Runs one load of the read cache.
+pub(crate) async fn run_load(bucket: &Bucket, load: &Load) -> Result<Loaded, RemoteError> {
+    let key = load.partition();
+    let mut object = ObjectReader::new(bucket, key, load.entry.name);
+    Ok(match load.part.clone() {
+        LoadPart::List => Loaded::List(Arc::new(read_nearest_list(bucket, key, &load.entry, load.log_start).await?)),
+        LoadPart::Index => {
+            let header = Arc::new(object.read_header(&load.entry).await?);
+            if object.buffered(&header.index_range()).is_none() {
+                return Ok(Loaded::Header(header));
+            }
+            Loaded::Index(object.read_index(header).await?)
+        }
+        LoadPart::LargeIndex(header) => Loaded::Index(object.read_index(header).await?),
+        LoadPart::Blocks(index, numbers) => Loaded::Blocks(Arc::new(object.read_blocks(index, numbers).await?)),
+    })
+}
+
+/// Reads the list of `owner`, or else of its nearest predecessor with a readable list that ends above `floor`.
+async fn read_nearest_list(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    owner: &ObjectEntry,
+    floor: Offset,
+) -> Result<NearestList, RemoteError> {
+    let mut object = ObjectReader::new(bucket, key, owner.name);
+    let mut header = object.read_header(owner).await;
+    let mut lost = Vec::new();
+    let list = loop {
+        let list = match header {
+            Ok(header) => object.decode(header.list_range(), move |bytes| header.decode_list(&bytes)).await,
+            Err(error) => Err(error),
+        };
+        let name = object.name;
+        match list {
+            Ok(list) => break list,
+            Err(error @ RemoteError::Unavailable(_)) => return Err(error),
+            Err(error) if name.previous == 0 || name.base <= floor || lost.len() == MAX_LOST_LISTS => {
+                return Err(error);
+            }
+            Err(error) => {
+                let Some((previous, size)) = find_predecessor(bucket, key, &name).await? else { return Err(error) };
+                lost.push(error);
+                object = ObjectReader::new(bucket, key, previous);
+                header = object.read_trailer(size).await;
+            }
+        }
+    };
+    for error in &lost {
+        bucket.report_unreadable(error);
+    }
+    let error = lost.pop().unwrap_or_else(|| bucket.damaged(&object.key, "the list does not reach the log start"));
+    Ok(NearestList { list, error })
+}
+
+/// Finds the name and the size of the object that `name` continues. Listings only run forwards, and a partition may have a
+/// million objects, so this lists ever longer ranges of offsets before `name`.
+async fn find_predecessor(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    name: &ObjectName,
+) -> Result<Option<(ObjectName, u64)>, RemoteError> {
+    let key_before = |base| object_key(key, &ObjectName { generation: name.generation, base, ..ObjectName::default() });
+    let prefix = partition_prefix(key);
+    let (mut end, mut span, mut other_keys) = (name.base, 256_i64, 0);
+    while end > 0 && other_keys < MAX_KEYS_AFTER_PREDECESSOR {
+        let start = (end - span).max(0);
+        let (mut after, last) = (key_before(start), key_before(end));
+        while after < last {
+            let mut page = bucket.list(&prefix, Some(&after)).await?;
+            for listed in page.iter().take_while(|listed| listed.key < last) {
+                if let ParsedKey::Object(_, found) = parse_key(&listed.key)
+                    && (found.id, found.end) == (name.previous, name.base)
+                {
+                    return Ok(Some((found, listed.size)));
+                }
+                other_keys += 1;
+            }
+            let Some(listed) = page.pop() else { break };
+            after = listed.key;
+        }
+        (end, span) = (start, span.saturating_mul(16));
+    }
+    Ok(None)
+}
+
+/// Reads parts of one object, and keeps the first response, which usually contains the other parts too.
+struct ObjectReader<'a> {
+    bucket: &'a Bucket,
+    partition: TopicIdPartition,
+    name: ObjectName,
+    key: String,
+    buffer_position: u64,
+    buffer: Bytes,
+}
+
+impl<'a> ObjectReader<'a> {
+    fn new(bucket: &'a Bucket, partition: TopicIdPartition, name: ObjectName) -> Self {
+        Self { bucket, partition, name, key: object_key(partition, &name), buffer_position: 0, buffer: Bytes::new() }
+    }
+
+    async fn read_header(&mut self, entry: &ObjectEntry) -> Result<FooterHeader, RemoteError> {
+        self.fill(entry.record_bytes..entry.size.min(entry.record_bytes.saturating_add(FOOTER_READ_BYTES))).await?;
+        self.name_error(FooterHeader::from_start(self.partition, entry, &self.buffer))
+    }
+
+    async fn read_trailer(&mut self, size: u64) -> Result<FooterHeader, RemoteError> {
+        self.fill(size.saturating_sub(FOOTER_READ_BYTES)..size).await?;
+        self.name_error(FooterHeader::from_end(self.partition, &self.name, size, &self.buffer))
+    }
+
+    async fn read_index(&self, header: Arc<FooterHeader>) -> Result<Arc<ObjectIndex>, RemoteError> {
+        self.decode(header.index_range(), move |bytes| header.decode_index(&bytes).map(Arc::new)).await
+    }
+
+    async fn read_blocks(&self, index: Arc<ObjectIndex>, numbers: Range<usize>) -> Result<Blocks, RemoteError> {
+        self.decode(index.positions(&numbers), move |bytes| Blocks::verify(index, numbers, bytes)).await
+    }
+
+    async fn fill(&mut self, range: Range<u64>) -> Result<(), RemoteError> {
+        (self.buffer_position, self.buffer) = (range.start, self.bucket.get(&self.key, range).await?);
+        Ok(())
+    }
+
+    fn buffered(&self, range: &Range<u64>) -> Option<Bytes> {
+        let start = range.start.checked_sub(self.buffer_position)? as usize;
+        let end = (range.end - self.buffer_position) as usize;
+        (end <= self.buffer.len()).then(|| self.buffer.slice(start..end))
+    }
+
+    async fn decode<T: Send + 'static>(
+        &self,
+        range: Range<u64>,
+        decode: impl FnOnce(Bytes) -> Result<T, FormatError> + Send + 'static,
+    ) -> Result<T, RemoteError> {
+        let bytes = match self.buffered(&range) {
+            Some(bytes) => bytes,
+            None => self.bucket.get(&self.key, range).await?,
+        };
+        let is_small = bytes.len() <= MAX_INLINE_BYTES;
+        self.name_error(if is_small { decode(bytes) } else { self.bucket.compute(move || decode(bytes)).await })
+    }
+
+    fn name_error<T>(&self, result: Result<T, FormatError>) -> Result<T, RemoteError> {
+        result.map_err(|error| self.bucket.damaged(&self.key, error))
+    }
+}
