@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Ends a stall, once a person has approved it, by moving each partition forward to the newest records in the bucket.
+//!
+//! Each step can be repeated, so the next controller simply starts over. An object that cannot be read is never skipped:
+//! the adoption waits, and the status names the object, until it is readable or a person has removed it.
+use odradek_metadata::{AdoptedPartition, AlterBucket, Image};
+use odradek_model::{ADOPT_STALL_ID, LogStart, TieredObjects, TieredPhase, TieredState, TopicIdPartition};
+use odradek_platform::threads::on_blocking_thread;
+use odradek_tiering::Footer;
+use odradek_tiering::collector::{ChainFinder, Evidence, decode_snapshot, is_expired, max_snapshot_bytes};
+use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, snapshot_key};
+use tracing::{info, warn};
+
+use super::requests::{BackOff, Listing, execute, with_retries};
+use super::snapshots::list_and_check;
+use super::{CollectorError, CollectorParts, ObjectCollector};
+use crate::bucket::RemoteError;
+use crate::chain;
+
+/// The progress of an adoption.
+struct Adoption {
+    /// The content of the newest unknown snapshot, if the bucket contains one.
+    lost: Option<Evidence>,
+    /// The highest number of a snapshot in the bucket when the adoption began.
+    adopted_through: u64,
+    remaining: Vec<TopicIdPartition>,
+}
+
+/// Waits for the approval of the stall, and returns when the stall has ended.
+pub(super) async fn run(collector: &ObjectCollector, stall_id: i64) {
+    let parts = &collector.parts;
+    let mut applied = parts.metadata.applied();
+    let mut back_off = BackOff::new(&parts.settings);
+    let mut adoption = None;
+    loop {
+        while parts.settings.current_number(&parts.metadata.image(), parts.id, ADOPT_STALL_ID) != stall_id {
+            adoption = None;
+            // The cache owns the sender, so this wait cannot fail.
+            let _ = applied.changed().await;
+        }
+        let outcome = take_step(parts, stall_id, &mut adoption).await.map_err(|error| match error {
+            CollectorError::Remote(damage @ RemoteError::Damaged { .. }) => {
+                CollectorError::Other(format!("{damage}; restore it, or move it out of the bucket to go on without it"))
+            }
+            other => other,
+        });
+        match collector.record_outcome("adopt the bucket", outcome) {
+            Some(true) => return,
+            Some(false) => back_off = BackOff::new(&parts.settings),
+            None => back_off.wait().await,
+        }
+    }
+}
+
+/// Begins the adoption, adopts one partition, or ends the stall. Returns whether the stall has ended.
+async fn take_step(
+    parts: &CollectorParts,
+    stall_id: i64,
+    progress: &mut Option<Adoption>,
+) -> Result<bool, CollectorError> {
+    let Some(adoption) = progress.as_mut() else {
+        *progress = Some(begin(parts).await?);
+        info!(stall_id, "adoption of the bucket was approved; searching for newer records");
+        return Ok(false);
+    };
+    let Some(&key) = adoption.remaining.last() else {
+        execute(parts, AlterBucket::EndStall { stall_id, adopted_through: adoption.adopted_through }).await?;
+        return Ok(true);
+    };
+    let state = parts.metadata.image().tiered(key).filter(|state| state.phase == TieredPhase::Active).cloned();
+    if let Some(state) = state {
+        let found = search(parts, key, &state, adoption.lost.as_ref()).await?;
+        if found.objects.is_some() || found.log_start > state.log_start {
+            let (log_start, tiered_end) = (found.log_start.0, found.objects.map(|objects| objects.head.name.end));
+            let outcome = execute(parts, AlterBucket::Adopt { stall_id, partition: Box::new(found) }).await;
+            outcome.map_err(|error| CollectorError::Other(format!("{}: {error}", partition_prefix(key))))?;
+            info!(topic_id = %key.topic, partition = key.partition, log_start, tiered_end, "partition adopted");
+        }
+    }
+    adoption.remaining.pop();
+    Ok(false)
+}
+
+async fn begin(parts: &CollectorParts) -> Result<Adoption, CollectorError> {
+    let adopted_through = list_and_check(parts, None).await?.highest_number;
+    let lost = read_unknown_snapshot(parts).await?;
+    Ok(Adoption { lost, adopted_through, remaining: tiered_partitions(&parts.metadata.image()) })
+}
+
+fn tiered_partitions(image: &Image) -> Vec<TopicIdPartition> {
+    image.topics().flat_map(|topic| topic.tiered_partitions()).map(|(key, _)| key).collect()
+}
+
+async fn read_unknown_snapshot(parts: &CollectorParts) -> Result<Option<Evidence>, CollectorError> {
+    let Some(name) = parts.metadata.image().bucket().newest_unknown else { return Ok(None) };
+    let key = snapshot_key(name);
+    let Some(size) = list_and_check(parts, Some(name)).await?.wanted_size else {
+        warn!(%key, "unknown snapshot was removed from the bucket; adopting only the log starts that objects contain");
+        return Ok(None);
+    };
+    let decoded = if size > max_snapshot_bytes(&parts.metadata.image(), parts.id) {
+        Err(format!("its {size} bytes are too many for the broker's memory limit"))
+    } else {
+        let bytes = parts.bucket.get(&key, 0..size).await?;
+        on_blocking_thread(move || decode_snapshot(&bytes).map(|image| Evidence::new(&image, name))).await
+    };
+    decoded.map(Some).map_err(|reason| CollectorError::Remote(RemoteError::Damaged { key, reason }))
+}
+
+/// Finds the log start and the best complete chain of a partition.
+async fn search(
+    parts: &CollectorParts,
+    key: TopicIdPartition,
+    state: &TieredState,
+    lost: Option<&Evidence>,
+) -> Result<AdoptedPartition, CollectorError> {
+    let state = lost.and_then(|lost| lost.state(key)).map_or(*state, |lost| state.starting_at(lost.log_start));
+    let mut highest_epoch = lost.and_then(|lost| lost.leader_epoch(key)).unwrap_or(0);
+    let mut finder = ChainFinder::default();
+    let prefix = partition_prefix(key);
+    let mut listing = Listing::new(parts, &prefix);
+    while let Some(page) = listing.next_page().await? {
+        for listed in page {
+            let ParsedKey::Object(_, name) = parse_key(&listed.key) else { continue };
+            highest_epoch = highest_epoch.max(name.leader_epoch);
+            if !is_expired(&state, &name) {
+                finder.visit(name, listed.size).map_err(|error| CollectorError::Other(format!("{prefix}: {error}")))?;
+            }
+        }
+    }
+    let without_chain = AdoptedPartition {
+        key,
+        generation: state.generation,
+        log_start: state.log_start,
+        objects: None,
+        highest_epoch,
+    };
+    for listed in finder.ending_above(state.tiered_end()) {
+        let footer =
+            with_retries(parts, || chain::read_footer(&parts.bucket, key, listed.head, listed.head_size)).await?;
+        let log_start = state.log_start.max(footer.state.log_start);
+        if (listed.base..listed.head.end).contains(&log_start.0) {
+            let objects = Some(summarize(parts, key, &footer, log_start).await?);
+            return Ok(AdoptedPartition { log_start, objects, ..without_chain });
+        }
+        let (from, to) = (listed.base, listed.head.end);
+        warn!(%prefix, from, to, "objects do not connect to the log start; keeping them without adopting them");
+    }
+    Ok(without_chain)
+}
+
+/// Walks through the head's list, to find the oldest object and the largest timestamp.
+async fn summarize(
+    parts: &CollectorParts,
+    key: TopicIdPartition,
+    footer: &Footer,
+    log_start: LogStart,
+) -> Result<TieredObjects, RemoteError> {
+    let head = footer.entry;
+    // The default for the oldest object ends at 0, so readers take it for stale.
+    let mut objects = TieredObjects { head, end_epoch: footer.state.end_epoch, ..TieredObjects::default() };
+    let state = TieredState {
+        phase: TieredPhase::Active,
+        generation: head.name.generation,
+        version: 0,
+        log_start,
+        objects: Some(objects),
+    };
+    let mut offset = log_start.0;
+    while offset < head.name.end {
+        let entries = with_retries(parts, || chain::entries_from(&parts.bucket, key, &state, offset)).await?;
+        let Some(last) = entries.last().filter(|last| last.name.end > offset) else {
+            let reason = format!("its list contains no object for offset {offset}");
+            return Err(RemoteError::Damaged { key: object_key(key, &head.name), reason });
+        };
+        if offset == log_start.0 {
+            objects.oldest = entries[0];
+        }
+        for entry in &entries {
+            let timestamp = if entry.max_timestamp < 0 { entry.created_ms } else { entry.max_timestamp };
+            objects.max_timestamp = objects.max_timestamp.max(timestamp);
+        }
+        offset = last.name.end;
+    }
+    Ok(objects)
+}

@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The rounds in which the collector lists the bucket and deletes what a snapshot proves to be unneeded.
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_metadata::{AlterBucket, MAX_FORGOTTEN_TOPICS};
+use odradek_model::{ObjectName, TopicIdPartition};
+use odradek_tiering::PlantedBug;
+use odradek_tiering::collector::{Evidence, Findings, FullScan, Problem, RoundPlan, ScanStep, is_expired};
+use odradek_tiering::keys::{ParsedKey, object_key, parse_key, snapshot_key};
+use tokio::sync::watch;
+use tracing::{debug, warn};
+
+use super::orphans::{LiveChain, Verdict};
+use super::requests::{Listing, execute, with_retries};
+use super::snapshots::{Uploaded, list_and_check};
+use super::{CollectorError, ObjectCollector, Term};
+use crate::bucket::{ListedKey, RemoteError};
+
+const FULL_LISTING_INTERVAL: &str = "remote.log.full.listing.interval.ms";
+
+/// Takes the newest snapshot, waits until it is old enough, runs a round, and starts over.
+pub(super) async fn run(collector: &ObjectCollector, term: Term, mut newest: watch::Receiver<Option<Arc<Uploaded>>>) {
+    let parts = &collector.parts;
+    while newest.changed().await.is_ok() {
+        let snapshot = newest.borrow_and_update().clone();
+        let Some(snapshot) = snapshot else { continue };
+        let age = Duration::from_millis(parts.clock.monotonic().millis_since(snapshot.at) as u64);
+        tokio::time::sleep(parts.settings.time("remote.log.delete.delay.ms").saturating_sub(age)).await;
+        let outcome = run_round(collector, term, &snapshot).await;
+        collector.record_outcome("delete unneeded objects", outcome);
+        collector.refresh_status();
+    }
+}
+
+async fn run_round(collector: &ObjectCollector, term: Term, snapshot: &Uploaded) -> Result<(), CollectorError> {
+    let (parts, name) = (&collector.parts, snapshot.evidence.snapshot);
+    if list_and_check(parts, Some(name)).await?.wanted_size != Some(snapshot.size) {
+        let key = snapshot_key(name);
+        return Err(CollectorError::Other(format!(
+            "{key} was removed or changed; check what else writes to the bucket"
+        )));
+    }
+    let live =
+        collector.planted.has(PlantedBug::CollectsByLiveMetadata).then(|| Evidence::new(&parts.metadata.image(), name));
+    let evidence = live.as_ref().unwrap_or(&snapshot.evidence);
+    let started = parts.clock.monotonic();
+    let plan = collector.progress.lock().rounds.plan(evidence, started, parts.settings.number(FULL_LISTING_INTERVAL));
+    let mut round = Round { collector, term, evidence, findings: Findings::default(), failure: None };
+    let listed = match &plan {
+        RoundPlan::Full => round.scan_bucket().await,
+        RoundPlan::Expired(prefixes) => round.scan_prefixes(prefixes).await,
+    };
+    let Round { mut findings, failure, .. } = round;
+    let outcome = listed.and(failure.map_or(Ok(()), |error| Err(CollectorError::Remote(error))));
+    let image = parts.metadata.image();
+    findings.drop_obsolete(&image);
+    if let Some(first) = findings.sentences(&image, 1).pop() {
+        warn!(%first, "listing of the bucket found objects that need attention");
+    }
+    let mut progress = collector.progress.lock();
+    if plan != RoundPlan::Full || outcome.is_err() {
+        findings.keep(std::mem::take(&mut progress.findings));
+    }
+    progress.findings = findings;
+    outcome.map(|()| progress.rounds.complete(evidence, &plan, started))
+}
+
+struct Round<'a> {
+    collector: &'a ObjectCollector,
+    term: Term,
+    evidence: &'a Evidence,
+    findings: Findings,
+    /// A failed read or deletion. The round goes on, so that one locked object does not keep all later ones in the bucket.
+    failure: Option<RemoteError>,
+}
+
+impl Round<'_> {
+    async fn scan_prefixes(&mut self, prefixes: &[String]) -> Result<(), CollectorError> {
+        for prefix in prefixes {
+            let mut listing = Listing::new(&self.collector.parts, prefix);
+            while let Some(page) = listing.next_page().await? {
+                self.delete_expired(&page).await?;
+                if page.last().is_some_and(|last| self.evidence.ends_expired_objects(&parse_key(&last.key))) {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn scan_bucket(&mut self) -> Result<(), CollectorError> {
+        let parts = &self.collector.parts;
+        let deleted_by_ms = parts.clock.now_ms().saturating_sub(parts.settings.number(FULL_LISTING_INTERVAL));
+        let mut scan = FullScan::new(self.evidence);
+        let mut listing = Listing::new(parts, "");
+        while let Some(page) = listing.next_page().await? {
+            self.delete_expired(&page).await?;
+            for listed in page {
+                match parse_key(&listed.key) {
+                    ParsedKey::Object(key, name) => {
+                        self.findings.add_if_unknown(&parts.metadata.image(), key);
+                        for step in scan.visit(key, name, listed.size) {
+                            self.take_step(key, step).await?;
+                        }
+                    }
+                    ParsedKey::Unknown => self.findings.add_unknown_key(&listed.key),
+                    ParsedKey::Snapshot(_) | ParsedKey::Probe => {}
+                }
+            }
+        }
+        for (key, head) in scan.missing_heads() {
+            self.report(key, head, Problem::Missing);
+        }
+        for topics in scan.emptied_topics(deleted_by_ms).chunks(MAX_FORGOTTEN_TOPICS) {
+            let command = AlterBucket::ForgetTopics(topics.iter().copied().collect());
+            execute(parts, command).await?;
+        }
+        Ok(())
+    }
+
+    async fn take_step(&mut self, key: TopicIdPartition, step: ScanStep) -> Result<(), CollectorError> {
+        let state = self.evidence.state(key).expect("the scan returns steps only for the partitions of its evidence");
+        let chain = LiveChain { collector: self.collector, key, state };
+        match step {
+            ScanStep::Report(name, problem) => self.report(key, name, problem),
+            ScanStep::ReportHole(offset) => match chain.entry_at(offset).await {
+                Ok(entry) => self.report(key, entry.name, Problem::Missing),
+                Err(error) => self.read_failed(key, &state.objects.unwrap_or_default().head.name, error),
+            },
+            ScanStep::Examine { name, size } => match chain.examine(name, size).await {
+                Ok(Verdict::Live { size: uploaded }) if uploaded != size => self.report(key, name, Problem::WrongSize),
+                Ok(Verdict::Live { .. } | Verdict::Gone) => {}
+                Ok(Verdict::Duplicate) => self.delete(&[object_key(key, &name)]).await?,
+                Ok(Verdict::Unproven) => self.report(key, name, Problem::KeptOrphan),
+                Ok(Verdict::ChainUnreadable(live, error)) => {
+                    self.report(key, name, Problem::KeptOrphan);
+                    self.read_failed(key, &live, error);
+                }
+                Err(error) => self.read_failed(key, &name, error),
+            },
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, key: TopicIdPartition, name: ObjectName, problem: Problem) {
+        self.findings.add(key, name, problem);
+        let object = object_key(key, &name);
+        let error = match problem {
+            Problem::KeptOrphan => return,
+            Problem::Missing => RemoteError::Missing { key: object },
+            Problem::WrongSize => RemoteError::Damaged { key: object, reason: "its size has changed".to_owned() },
+        };
+        self.read_failed(key, &name, error);
+    }
+
+    /// Raises the alert for a missing or damaged object, unless the offsets of `name` have been deleted since the snapshot.
+    fn read_failed(&mut self, key: TopicIdPartition, name: &ObjectName, error: RemoteError) {
+        let parts = &self.collector.parts;
+        if matches!(error, RemoteError::Unavailable(_)) {
+            self.failure = Some(error);
+        } else if parts.metadata.image().tiered(key).is_some_and(|state| !is_expired(state, name)) {
+            parts.bucket.report_unreadable(&error);
+        }
+    }
+
+    async fn delete_expired(&mut self, page: &[ListedKey]) -> Result<(), CollectorError> {
+        let mut keys = Vec::new();
+        for listed in page {
+            if self.evidence.is_expired(&parse_key(&listed.key)) {
+                keys.push(listed.key.clone());
+            }
+        }
+        if keys.is_empty() { Ok(()) } else { self.delete(&keys).await }
+    }
+
+    async fn delete(&mut self, keys: &[String]) -> Result<(), CollectorError> {
+        self.collector.check_term(self.term)?;
+        let parts = &self.collector.parts;
+        match with_retries(parts, || parts.bucket.delete(keys)).await {
+            Ok(()) => debug!(count = keys.len(), first = ?keys.first(), "objects deleted"),
+            Err(error) => self.failure = Some(error),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Reads an object that may be an orphan, and compares it with the chain.
+use bytes::Bytes;
+use odradek_model::{ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_records::BatchHeader;
+use odradek_tiering::PlantedBug;
+use odradek_tiering::collector::duplicated_until;
+use odradek_tiering::keys::object_key;
+
+use super::ObjectCollector;
+use super::requests::with_retries;
+use crate::bucket::RemoteError;
+use crate::chain;
+
+/// The bytes that are read from each of the two objects at a time.
+const READ_BYTES: usize = 1 << 20;
+
+/// What a listed object has turned out to be.
+pub(super) enum Verdict {
+    /// The object belongs to the chain, and was uploaded with this size.
+    Live { size: u64 },
+    /// The object is an orphan, and the chain contains each of its batches above the log start.
+    Duplicate,
+    /// The object is an orphan that is damaged or contains other batches.
+    Unproven,
+    /// The object is an orphan that has been deleted since the listing.
+    Gone,
+    /// The object is an orphan, and this object of the chain, which should contain its batches, cannot be read.
+    ChainUnreadable(ObjectName, RemoteError),
+}
+
+/// The chain of one partition, as a snapshot describes it.
+pub(super) struct LiveChain<'a> {
+    pub(super) collector: &'a ObjectCollector,
+    pub(super) key: TopicIdPartition,
+    pub(super) state: &'a TieredState,
+}
+
+impl LiveChain<'_> {
+    /// The object that contains an offset between the log start and the tiered end.
+    pub(super) async fn entry_at(&self, offset: Offset) -> Result<ObjectEntry, RemoteError> {
+        let parts = &self.collector.parts;
+        let entries = with_retries(parts, || chain::entries_from(&parts.bucket, self.key, self.state, offset)).await?;
+        let found = entries.first().filter(|entry| (entry.name.base..entry.name.end).contains(&offset));
+        found.copied().ok_or_else(|| RemoteError::Damaged {
+            key: object_key(self.key, &self.state.objects.unwrap_or_default().head.name),
+            reason: format!("its list contains no object for offset {offset}"),
+        })
+    }
+
+    /// Judges an object that ends between the log start and the tiered end. Fails if the store is unavailable, or if the
+    /// head's list cannot be read.
+    pub(super) async fn examine(&self, name: ObjectName, size: u64) -> Result<Verdict, RemoteError> {
+        let planted = self.collector.planted;
+        let mut offset = name.base.max(self.state.log_start.0);
+        let mut live = match self.entry_at(offset).await {
+            Err(_) if planted.has(PlantedBug::CollectsByUnreadableList) => return Ok(Verdict::Duplicate),
+            entry => entry?,
+        };
+        if live.name == name {
+            return Ok(Verdict::Live { size: live.size });
+        }
+        if planted.has(PlantedBug::CollectsUnprovenOrphan) {
+            return Ok(Verdict::Duplicate);
+        }
+        while offset < name.end {
+            let batches = match self.read(name, size, offset).await {
+                Ok(batches) if batches.is_empty() => break,
+                Ok(batches) => batches,
+                Err(RemoteError::Missing { .. }) => return Ok(Verdict::Gone),
+                Err(RemoteError::Damaged { .. }) => return Ok(Verdict::Unproven),
+                Err(error @ RemoteError::Unavailable(_)) => return Err(error),
+            };
+            let Ok(first) = BatchHeader::parse(&batches) else { return Ok(Verdict::Unproven) };
+            offset = offset.max(first.base_offset);
+            if offset >= live.name.end {
+                live = self.entry_at(offset).await?;
+            }
+            let live_batches = match self.read(live.name, live.size, offset).await {
+                Ok(batches) => batches,
+                Err(error @ RemoteError::Unavailable(_)) => return Err(error),
+                Err(error) => return Ok(Verdict::ChainUnreadable(live.name, error)),
+            };
+            match duplicated_until(&batches, &live_batches) {
+                // A list that contradicts itself must not make an object the proof of its own deletion.
+                Some(next) if next > offset && live.name != name => offset = next,
+                _ => return Ok(Verdict::Unproven),
+            }
+        }
+        Ok(Verdict::Duplicate)
+    }
+
+    async fn read(&self, name: ObjectName, size: u64, offset: Offset) -> Result<Bytes, RemoteError> {
+        let parts = &self.collector.parts;
+        with_retries(parts, || chain::read_batches(&parts.bucket, self.key, name, size, offset, READ_BYTES)).await
+    }
+}

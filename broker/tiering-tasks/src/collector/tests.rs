@@ -1,0 +1,317 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The collector with a bucket in memory and the controller's real decisions, on a paused clock.
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use odradek_metadata::records::{BrokerSettingRecord, PartitionRecord, TieredPartitionRecord, TopicRecord};
+use odradek_metadata::{
+    ControllerCommand, ControllerReply, ControllerSettings, DeleteTopics, Image, Record, TopicReference, bootstrap,
+    decide,
+};
+use odradek_model::{
+    ClusterId, LogStart, ObjectName, Offset, TieredObjects, TieredPhase, TieredState, Timestamp, TopicId,
+    TopicIdPartition,
+};
+use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
+use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NodeEvent, channel};
+use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_tiering::keys::object_key;
+use odradek_tiering::{Footer, FooterState, ObjectBuilder, ObjectList};
+use tokio::time::{Instant, timeout};
+
+use super::*;
+
+/// `remote.log.delete.delay.ms`, in seconds.
+const DELAY: u64 = 100;
+/// `remote.log.full.listing.interval.ms`, in seconds.
+const FULL_INTERVAL: u64 = 1000;
+
+#[derive(Debug)]
+struct Platform {
+    origin: Instant,
+    numbers: AtomicU64,
+}
+
+impl Clock for Platform {
+    fn now_ms(&self) -> Timestamp {
+        self.origin.elapsed().as_millis() as Timestamp
+    }
+
+    fn monotonic(&self) -> MonotonicTime {
+        MonotonicTime(self.now_ms())
+    }
+}
+
+impl Random for Platform {
+    fn bytes(&self) -> [u8; 16] {
+        u128::from(self.numbers.fetch_add(1, Ordering::Relaxed)).to_le_bytes()
+    }
+}
+
+struct Test {
+    store: MemoryStore,
+    image: Image,
+    inbox: ControllerInbox,
+    collector: Arc<ObjectCollector>,
+    task: Pin<Box<dyn Future<Output = ()> + Send>>,
+    key: TopicIdPartition,
+    /// Four objects with ten offsets each.
+    chain: Vec<Footer>,
+}
+
+impl Test {
+    /// An active controller whose metadata contains the first three objects.
+    fn new() -> Self {
+        let seconds = [("delete.delay", DELAY), ("full.listing.interval", FULL_INTERVAL), ("snapshot.interval", 10)];
+        let settings = seconds.map(|(name, seconds)| (format!("remote.log.{name}.ms"), (seconds * 1000).to_string()));
+        let settings = Arc::new(BrokerSettings::parse(settings.into()).unwrap());
+        let platform = Arc::new(Platform { origin: Instant::now(), numbers: AtomicU64::new(1) });
+        let key = TopicIdPartition { topic: TopicId(platform.uuid()), partition: 0 };
+        let (store, cluster) = (MemoryStore::new(1), ClusterId::new("c").unwrap());
+        store.set_faults(StoreFaults { has_short_pages: true, ..StoreFaults::default() });
+        let (controller, inbox) = channel();
+        let collector = ObjectCollector::new(CollectorParts {
+            id: BrokerId(0),
+            bucket: Arc::new(Bucket::new(Arc::new(store.clone()), &cluster, &settings, platform.clone())),
+            settings,
+            metadata: Arc::default(),
+            controller,
+            clock: platform.clone(),
+            random: platform,
+        });
+        let task = Box::pin(Arc::clone(&collector).run(CancellationToken::new()));
+        let mut test = Self { store, image: Image::empty(), inbox, collector, task, key, chain: Vec::new() };
+        let id = Bytes::copy_from_slice(key.topic.0.as_bytes());
+        test.apply(&bootstrap(&test.image, &cluster));
+        test.apply(&[
+            TopicRecord { id: id.clone(), name: "t".into(), ..TopicRecord::default() }.into(),
+            PartitionRecord { topic_id: id, replicas: vec![0], isr: vec![0], ..PartitionRecord::default() }.into(),
+        ]);
+        for end in [10, 20, 30, 40] {
+            let footer = test.upload(test.chain.last(), end, None);
+            test.chain.push(footer);
+        }
+        test.commit(0, 30);
+        test.set_controller(true);
+        test
+    }
+
+    /// Stores an object with one batch for each offset. The batch at `differs_at` has another value than in the chain.
+    fn upload(&self, previous: Option<&Footer>, end: Offset, differs_at: Option<Offset>) -> Footer {
+        let before = previous.map(|footer| footer.entry.name).unwrap_or_default();
+        let id = self.collector.parts.random.number();
+        let name = ObjectName { generation: 1, base: before.end, end, leader_epoch: 0, id, previous: before.id };
+        let mut builder = ObjectBuilder::new(200, 0);
+        for base_offset in name.base..end {
+            let mut batch =
+                BatchBuilder::new(BatchOptions { base_offset, partition_leader_epoch: 0, ..BatchOptions::default() });
+            let value = if differs_at == Some(base_offset) { "other" } else { "value" };
+            batch.append(base_offset, None, Some(value.as_bytes()), &[]);
+            builder.push(&batch.build()).unwrap();
+        }
+        let state = FooterState {
+            topic_name: "t".into(),
+            log_start: LogStart(0),
+            end_epoch: 0,
+            producers: Bytes::new(),
+            epochs: Vec::new(),
+            aborted: Vec::new(),
+        };
+        let list = previous.map_or_else(|| ObjectList::new(2), |footer| footer.list.clone());
+        let (bytes, footer) = builder.finish(self.key, name, &list, state, 0).unwrap();
+        self.store.insert(&self.path(&footer), bytes);
+        footer
+    }
+
+    fn path(&self, object: &Footer) -> String {
+        format!("c/{}", object_key(self.key, &object.entry.name))
+    }
+
+    fn is_stored(&self, object: &Footer) -> bool {
+        self.store.object(&self.path(object)).is_some()
+    }
+
+    fn stored_bases(&self) -> Vec<Offset> {
+        self.chain.iter().filter(|object| self.is_stored(object)).map(|object| object.entry.name.base).collect()
+    }
+
+    fn commit(&mut self, log_start: Offset, end: Offset) {
+        let [oldest, head] = [log_start, end - 1].map(|offset| self.chain[offset as usize / 10].entry);
+        let objects = Some(TieredObjects { head, oldest, ..TieredObjects::default() });
+        let (log_start, version) = (LogStart(log_start), self.image.end_offset());
+        let state = TieredState { phase: TieredPhase::Active, generation: 1, version, log_start, objects };
+        self.apply(&[TieredPartitionRecord::new(self.key, &state).into()]);
+    }
+
+    fn approve(&mut self, stall_id: i64) {
+        let record =
+            BrokerSettingRecord { broker_id: -1, name: ADOPT_STALL_ID.into(), value: Some(stall_id.to_string()) };
+        self.apply(&[record.into()]);
+    }
+
+    fn apply(&mut self, records: &[Record]) {
+        for record in records {
+            self.image.apply_mut(1, record).unwrap();
+        }
+        self.collector.parts.metadata.publish(Arc::new(self.image.clone()));
+        self.collector.parts.metadata.set_applied(self.image.end_offset());
+    }
+
+    fn decide(&mut self, command: &ControllerCommand) -> ControllerReply {
+        let decision =
+            decide(&self.image, &ControllerSettings::default(), command, self.collector.parts.clock.now_ms());
+        self.apply(&decision.records);
+        decision.reply
+    }
+
+    fn set_controller(&self, is_controller: bool) {
+        self.inbox.publish_status(ControllerStatus { epoch: 1, is_controller, ..ControllerStatus::default() });
+    }
+
+    /// Runs the collector, and answers its commands once a second.
+    async fn run_for(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            assert!(timeout(Duration::from_secs(1), &mut self.task).await.is_err());
+            while let Some(NodeEvent::Command(command, sender)) = self.inbox.try_next() {
+                let reply = self.decide(&command);
+                let _ = sender.send(Ok(CommittedReply { reply, epoch: 1, end: self.image.end_offset() }));
+            }
+        }
+    }
+
+    /// Lets the cluster reach the offsets 25 to 40, and then restores its first metadata. Returns the id of the stall.
+    async fn lose_metadata(&mut self) -> i64 {
+        let old = self.image.clone();
+        self.commit(25, 40);
+        self.run_for(2 * DELAY).await;
+        self.set_controller(false);
+        self.run_for(1).await;
+        self.image = old;
+        self.apply(&[]);
+        self.set_controller(true);
+        self.run_for(5).await;
+        self.image.tiering_stall().expect("stalled").id
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn objects_are_deleted_only_after_a_snapshot_has_shown_them_expired_for_the_delay() {
+    let mut test = Test::new();
+    test.run_for(DELAY / 2).await;
+    test.commit(25, 30);
+    test.run_for(DELAY).await;
+    assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
+    assert_eq!(test.collector.status().delete_lag_bytes, test.chain[2].entry.bytes_before);
+    test.run_for(DELAY).await;
+    assert_eq!(test.stored_bases(), [20, 30]);
+    assert!(test.store.take_deleted().iter().any(|key| key.starts_with("c/snapshots/")));
+    assert_eq!((test.collector.status().delete_lag_bytes, test.store.requests(Operation::Get)), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_controller_works_and_a_new_one_waits_for_the_whole_delay() {
+    let mut test = Test::new();
+    test.commit(25, 30);
+    test.run_for(DELAY - 1).await;
+    test.set_controller(false);
+    let listings = test.store.requests(Operation::List);
+    test.run_for(2 * DELAY).await;
+    assert_eq!((test.collector.status(), test.store.requests(Operation::List)), (CollectorStatus::default(), listings));
+    test.set_controller(true);
+    test.run_for(DELAY - 1).await;
+    assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_has_vanished_proves_nothing() {
+    let mut test = Test::new();
+    test.commit(25, 30);
+    test.run_for(DELAY / 2).await;
+    test.store.remove(test.store.objects().keys().find(|key| key.starts_with("c/snapshots/")).unwrap());
+    test.run_for(DELAY).await;
+    assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
+    assert!(test.collector.status().problems[0].contains("was removed"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_orphans_that_the_chain_duplicates_are_deleted() {
+    let mut test = Test::new();
+    test.commit(5, 30);
+    let orphans = [None, Some(4), Some(24), None].map(|differs_at| test.upload(None, 25, differs_at));
+    test.store.insert(&test.path(&orphans[3]), Bytes::from(vec![0; 500]));
+    test.store.insert("c/notes", Bytes::new());
+    test.run_for(2 * DELAY).await;
+    assert_eq!(orphans.each_ref().map(|orphan| test.is_stored(orphan)), [false, false, true, true]);
+    let status = test.collector.status();
+    assert_eq!((status.kept_objects, status.unknown_prefixes, test.stored_bases()), (2, 1, vec![0, 10, 20, 30]));
+    test.commit(25, 30);
+    test.run_for(3 * DELAY).await;
+    assert!(!orphans.iter().any(|orphan| test.is_stored(orphan)) && test.store.object("c/notes").is_some());
+    assert_eq!(test.collector.status().kept_objects, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_object_raises_the_alert_and_its_duplicate_is_kept() {
+    for lost in 0..3 {
+        for has_duplicate in [false, true] {
+            let mut test = Test::new();
+            let duplicate = has_duplicate.then(|| test.upload(None, 30, None));
+            test.store.remove(&test.path(&test.chain[lost]));
+            test.run_for(2 * DELAY).await;
+            assert!(duplicate.is_none_or(|duplicate| test.is_stored(&duplicate)), "object {lost}");
+            assert_eq!(test.stored_bases().len(), 3);
+            assert!(test.collector.parts.bucket.stats().unreadable_total > 0, "object {lost}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_prefix_of_a_deleted_topic_is_emptied_despite_an_outage_and_a_late_upload() {
+    let mut test = Test::new();
+    test.store.set_outage(Some(StoreErrorKind::Unavailable));
+    test.decide(&DeleteTopics { topics: vec![TopicReference::Id(test.key.topic)] }.into());
+    test.run_for(2 * DELAY).await;
+    assert!(test.collector.status().snapshot_age_ms > DELAY as i64 * 1000);
+    test.store.set_outage(None);
+    test.run_for(2 * DELAY).await;
+    assert!(test.stored_bases().is_empty() && test.image.uses_tiering());
+    let late = test.upload(None, 10, None);
+    test.run_for(3 * FULL_INTERVAL).await;
+    assert!(!test.is_stored(&late) && !test.image.uses_tiering() && !test.collector.status().is_active);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_cluster_deletes_nothing_until_it_may_adopt_the_bucket() {
+    let mut test = Test::new();
+    let stall_id = test.lose_metadata().await;
+    test.store.take_deleted();
+    test.approve(stall_id + 1);
+    // In this time the unknown snapshots become older than all names in the metadata.
+    test.run_for(5 * DELAY).await;
+    assert!(test.store.take_deleted().is_empty() && test.image.tiering_stall().is_some());
+    assert!(test.collector.status().snapshot_age_ms < 20_000);
+
+    test.approve(stall_id);
+    test.run_for(2 * DELAY).await;
+    let state = test.image.tiered(test.key).unwrap();
+    let (head, oldest) = (test.chain[3].entry, test.chain[2].entry);
+    assert_eq!(state.objects, Some(TieredObjects { head, oldest, end_epoch: 0, max_timestamp: 39, is_adopted: true }));
+    assert_eq!((state.log_start, test.image.tiering_stall(), test.stored_bases()), (LogStart(25), None, vec![20, 30]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_adoption_waits_for_a_head_that_cannot_be_read() {
+    let mut test = Test::new();
+    let stall_id = test.lose_metadata().await;
+    let path = test.path(&test.chain[3]);
+    let intact = test.store.object(&path).unwrap();
+    test.store.insert(&path, intact.slice(..intact.len() - 1));
+    test.approve(stall_id);
+    test.run_for(DELAY).await;
+    assert!(test.image.tiering_stall().is_some() && test.collector.status().problems[0].contains(&path));
+    test.store.insert(&path, intact);
+    test.run_for(DELAY).await;
+    assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
+}
