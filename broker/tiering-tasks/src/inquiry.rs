@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Searches the other replicas and the bucket for records that a leader lacks.
+use std::ops::Range;
+use std::time::Duration;
+
+use odradek_metadata::TieringStall;
+use odradek_model::{BrokerId, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_replication_tasks::replication::ReplicaClient;
+use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
+use odradek_tiering::upload::{Inquiry, MissingReason, ReplicaAnswer, Verdict};
+use odradek_wire::ErrorCode;
+use odradek_wire::private::ReadReplicaRequest;
+
+use crate::bucket::{Bucket, RemoteError};
+use crate::chain;
+use crate::context::Context;
+
+/// How long another replica may take to verify 1 MiB. A replica that takes longer is asked again after a back-off.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Carries out an inquiry.
+pub(crate) async fn run(context: &Context, key: TopicIdPartition, state: &TieredState, inquiry: Inquiry) -> Verdict {
+    let Some(mut answers) = other_replicas(context, key) else { return Verdict::Wait };
+    let offset = inquiry.missing.offset;
+    for answer in &mut answers {
+        answer.offsets = ask(&*context.peers, answer.broker, key, offset).await;
+    }
+    let verdict = inquiry.judge(&answers);
+    // The bucket comes last. The uncommitted objects of a leader that is merely restarting must not stall the cluster.
+    let (Verdict::GiveUp, MissingReason::BelowLocalStart(end)) = (verdict, inquiry.missing.reason) else {
+        return verdict;
+    };
+    match is_in_bucket(&context.bucket, key, state, offset..end).await {
+        Ok(true) => Verdict::Stall { id: TieringStall::id_from(context.random.number()) },
+        Ok(false) => Verdict::GiveUp,
+        Err(error) => {
+            tracing::info!(%error, "cannot search the bucket for records that a leader lacks; retrying later");
+            Verdict::Wait
+        }
+    }
+}
+
+/// The other assigned replicas, none of which has answered yet.
+fn other_replicas(context: &Context, key: TopicIdPartition) -> Option<Vec<ReplicaAnswer>> {
+    let image = context.replicas.image();
+    let partition = image.partition(key)?;
+    let unanswered = |broker: BrokerId| ReplicaAnswer {
+        broker,
+        is_electable: partition.isr.contains(&broker) && image.broker(broker).is_some_and(|broker| broker.is_active()),
+        offsets: None,
+    };
+    Some(partition.replicas.iter().copied().filter(|broker| *broker != context.replicas.id).map(unanswered).collect())
+}
+
+/// The offsets of another replica's log, if that log is intact.
+async fn ask(
+    client: &dyn ReplicaClient,
+    broker: BrokerId,
+    key: TopicIdPartition,
+    offset: Offset,
+) -> Option<Range<Offset>> {
+    let request = ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset, verify_only: true };
+    let response = client.read_replica(broker, request, ANSWER_TIMEOUT).await.ok()??;
+    (response.error_code == ErrorCode::None.code()).then_some(response.log_start..response.log_end)
+}
+
+/// Whether uncommitted objects cover these offsets. Gaps alone do not count: an earlier leader may have uploaded one and
+/// failed before its commit.
+async fn is_in_bucket(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &TieredState,
+    offsets: Range<Offset>,
+) -> Result<bool, RemoteError> {
+    // Keys sort by generation and base offset, so all objects that continue or replace the chain come after its head.
+    let lowest = ObjectName { generation: state.generation, ..ObjectName::default() };
+    let mut after = object_key(key, &state.objects.map_or(lowest, |objects| objects.head.name));
+    let (prefix, mut reached, mut has_records) = (partition_prefix(key), offsets.start, false);
+    loop {
+        let page = bucket.list(&prefix, Some(&after)).await?;
+        if page.is_empty() {
+            return Ok(false);
+        }
+        for listed in page {
+            if let ParsedKey::Object(_, name) = parse_key(&listed.key)
+                && name.base <= reached.min(offsets.end - 1)
+                && name.end > offsets.start
+            {
+                reached = reached.max(name.end);
+                has_records =
+                    has_records || chain::read_footer(bucket, key, name, listed.size).await?.entry.record_bytes > 0;
+                if has_records && reached >= offsets.end {
+                    return Ok(true);
+                }
+            }
+            after = listed.key;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use odradek_metadata::BrokerSettings;
+    use odradek_model::{ClusterId, LogStart, TieredPhase, Timestamp, TopicId};
+    use odradek_objects::{MemoryStore, StoreErrorKind};
+    use odradek_platform::clock::Clock;
+    use odradek_records::{BatchBuilder, BatchOptions};
+    use odradek_tiering::{FooterState, ObjectBuilder, ObjectList};
+
+    use super::*;
+
+    const KEY: TopicIdPartition = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
+
+    #[derive(Debug)]
+    struct FixedClock;
+
+    impl Clock for FixedClock {
+        fn now_ms(&self) -> Timestamp {
+            0
+        }
+    }
+
+    /// Searches for offsets 0 to 19 of generation 2. Each object has a generation, offsets, and either a record or none.
+    async fn search(store: MemoryStore, objects: &[(u32, Range<Offset>, bool)]) -> Result<bool, RemoteError> {
+        let cluster = ClusterId::new("cluster").unwrap();
+        let bucket = Bucket::new(Arc::new(store), &cluster, &BrokerSettings::default(), Arc::new(FixedClock));
+        for (generation, Range { start: base, end }, has_records) in objects.iter().cloned() {
+            let mut builder = ObjectBuilder::new(1_024, 0);
+            if has_records {
+                let options = BatchOptions { base_offset: base, partition_leader_epoch: 0, ..BatchOptions::default() };
+                let mut batch = BatchBuilder::new(options);
+                batch.append(0, None, None, &[]);
+                builder.push(&batch.build()).unwrap();
+            }
+            let name = ObjectName { generation, base, end, id: 1, ..ObjectName::default() };
+            let state = FooterState {
+                topic_name: "orders".to_owned(),
+                log_start: LogStart(0),
+                end_epoch: -1,
+                producers: Bytes::new(),
+                epochs: Vec::new(),
+                aborted: Vec::new(),
+            };
+            let (object, _) = builder.finish(KEY, name, &ObjectList::new(2), state, 0).unwrap();
+            bucket.put(&object_key(KEY, &name), object).await?;
+        }
+        let state = TieredState {
+            phase: TieredPhase::Active,
+            generation: 2,
+            version: 0,
+            log_start: LogStart(0),
+            objects: None,
+        };
+        is_in_bucket(&bucket, KEY, &state, 0..20).await
+    }
+
+    #[tokio::test]
+    async fn only_records_that_reach_the_local_start_show_lost_metadata() {
+        for (objects, expected) in [
+            ([(2, 0..10, true), (2, 10..30, true)], true),
+            ([(2, 0..20, false), (2, 0..30, true)], true),
+            ([(2, 0..20, false), (2, 20..30, true)], false),
+            ([(2, 0..10, true), (2, 11..30, true)], false),
+            ([(1, 0..10, true), (2, 10..30, true)], false),
+        ] {
+            assert_eq!(search(MemoryStore::new(0), &objects).await.unwrap(), expected, "{objects:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failing_store_is_not_taken_for_an_empty_one() {
+        let store = MemoryStore::new(0);
+        store.set_outage(Some(StoreErrorKind::InvalidConfig));
+        assert!(search(store, &[]).await.is_err());
+    }
+}

@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Builds a planned object from the local log, and stores it in the bucket.
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use odradek_log::{ProducerSnapshot, ReadError};
+use odradek_model::{LeaderEpoch, Offset, Timestamp};
+use odradek_platform::threads::finished;
+use odradek_replication_tasks::{Replica, TieredFacts};
+use odradek_tiering::upload::{DraftError, DraftParts, ObjectDraft, UploadKind, UploadPlan};
+use odradek_tiering::{Footer, ObjectBuilder, ObjectList};
+
+use crate::bucket::RemoteError;
+use crate::chain;
+use crate::context::Context;
+use crate::job_queue::BackOff;
+use crate::restore::producers_of;
+
+/// The size of one read of the log. A larger batch is read alone.
+const READ_BYTES: usize = 1 << 20;
+
+/// Why no object was built.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BuildError {
+    /// The log has changed, or the store is down, which the probe reports.
+    #[error("{0}")]
+    Transient(String),
+    /// The uncommitted object before this one was stored, but cannot be read back.
+    #[error(transparent)]
+    PreviousLost(RemoteError),
+    /// The partition is blocked until a repair or a person removes the cause.
+    #[error("{0}")]
+    Blocked(String),
+}
+
+impl From<ReadError> for BuildError {
+    fn from(error: ReadError) -> Self {
+        match &error {
+            ReadError::Outdated | ReadError::OffsetOutOfRange { .. } => Self::Transient(error.to_string()),
+            ReadError::Disk(disk) if disk.is_lack_of_resources() => Self::Transient(error.to_string()),
+            _ => Self::Blocked(error.to_string()),
+        }
+    }
+}
+
+impl From<DraftError> for BuildError {
+    fn from(error: DraftError) -> Self {
+        Self::Blocked(error.to_string())
+    }
+}
+
+impl From<RemoteError> for BuildError {
+    fn from(error: RemoteError) -> Self {
+        match error {
+            RemoteError::Unavailable(reason) => Self::Transient(reason),
+            RemoteError::Missing { .. } | RemoteError::Damaged { .. } => Self::Blocked(error.to_string()),
+        }
+    }
+}
+
+/// What is known about the chain before an object.
+enum Earlier {
+    Footer(Arc<Footer>),
+    /// There is no readable footer, so the producers have to come from the log.
+    List(ObjectList),
+}
+
+/// The job that builds one object.
+#[derive(Debug)]
+pub(crate) struct Build {
+    pub(crate) context: Arc<Context>,
+    pub(crate) replica: Arc<Replica>,
+    /// The facts from which the plan was made.
+    pub(crate) facts: TieredFacts,
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) plan: UploadPlan,
+    /// The footer of the previous object, if it is in memory. Otherwise that object is in the bucket.
+    pub(crate) previous: Option<Arc<Footer>>,
+    /// The limit for the batches. Only a single batch may exceed it.
+    pub(crate) max_bytes: usize,
+    /// An estimate of their size that is not too low.
+    pub(crate) expected_bytes: usize,
+}
+
+impl Build {
+    pub(crate) async fn run(self) -> Result<(Bytes, Footer), BuildError> {
+        let earlier = self.load_earlier().await?;
+        let context = Arc::clone(&self.context);
+        finished(context.run_blocking(move || self.build(&earlier))).await
+    }
+
+    fn continues_head(&self) -> bool {
+        self.facts.state.objects.is_some_and(|objects| Some(objects.head) == self.plan.position.previous)
+    }
+
+    async fn load_earlier(&self) -> Result<Earlier, BuildError> {
+        let Some(previous) = self.plan.position.previous else {
+            let group_size = self.context.settings.number("remote.log.list.group.size") as usize;
+            return Ok(Earlier::List(ObjectList::new(group_size)));
+        };
+        if let Some(footer) = &self.previous {
+            return Ok(Earlier::Footer(Arc::clone(footer)));
+        }
+        let (bucket, key) = (&*self.context.bucket, self.replica.key());
+        match chain::read_footer(bucket, key, previous.name, previous.size).await {
+            Ok(footer) => return Ok(Earlier::Footer(Arc::new(footer))),
+            Err(RemoteError::Unavailable(reason)) => return Err(BuildError::Transient(reason)),
+            Err(error) if self.continues_head() => bucket.report_unreadable(&error),
+            Err(error) => return Err(BuildError::PreviousLost(error)),
+        }
+        let list = chain::read_list(bucket, key, &self.facts.state).await;
+        Ok(Earlier::List(list.inspect_err(|error| bucket.report_unreadable(error))?))
+    }
+
+    /// Blocks.
+    fn build(&self, earlier: &Earlier) -> Result<(Bytes, Footer), BuildError> {
+        let Context { settings, replicas, random, .. } = &*self.context;
+        let now_ms = replicas.clock.now_ms();
+        let parts = DraftParts {
+            key: self.replica.key(),
+            topic_name: self.replica.topic.to_string(),
+            position: self.plan.position,
+            leader_epoch: self.leader_epoch,
+            random: random.number(),
+            log_start: self.facts.state.log_start,
+            epochs: self.facts.epochs.clone(),
+            producers: self.producers(earlier, now_ms)?,
+            producer_expiration_ms: settings.number("producer.id.expiration.ms"),
+            now_ms,
+        };
+        let builder = ObjectBuilder::new(settings.number("remote.log.block.bytes") as usize, self.expected_bytes);
+        let mut draft = ObjectDraft::new(parts, builder);
+        // A gap lists only the aborted transactions that are still open at its end.
+        let (from, end) = match self.plan.kind {
+            UploadKind::Gap => (self.plan.up_to, self.plan.up_to),
+            UploadKind::Full | UploadKind::Partial => (self.plan.position.base, self.fill(&mut draft)?),
+        };
+        let list = match earlier {
+            Earlier::Footer(footer) => &footer.list,
+            Earlier::List(list) => list,
+        };
+        Ok(draft.finish(end, list, self.facts.reader.aborted_transactions(from, end)?)?)
+    }
+
+    fn producers(&self, earlier: &Earlier, now_ms: Timestamp) -> Result<ProducerSnapshot, ReadError> {
+        if self.plan.kind == UploadKind::Gap {
+            match self.facts.reader.producers_at(self.plan.up_to, now_ms) {
+                // The batches of the gap cannot be replayed, so the state from before them has to do.
+                Err(ReadError::Damaged(_) | ReadError::CorruptBatch { .. }) => {}
+                result => return result,
+            }
+        }
+        if let Earlier::Footer(footer) = earlier {
+            let is_adopted =
+                self.continues_head() && self.facts.state.objects.is_some_and(|objects| objects.is_adopted);
+            match producers_of(self.replica.key(), footer, is_adopted) {
+                Ok(producers) => return Ok(producers),
+                Err(error) => self.context.bucket.report_unreadable(&error),
+            }
+        }
+        match self.facts.reader.producers_at(self.plan.position.base, now_ms) {
+            // This damage lies below the log start, where nothing repairs it. Only deleted batches are forgotten.
+            Err(ReadError::Damaged(_) | ReadError::CorruptBatch { .. }) if self.plan.position.previous.is_none() => {
+                Ok(ProducerSnapshot::default())
+            }
+            result => result,
+        }
+    }
+
+    /// Adds batches until the object is full or the plan ends. Returns the end of the object.
+    fn fill(&self, draft: &mut ObjectDraft) -> Result<Offset, BuildError> {
+        let (reader, base, up_to) = (&self.facts.reader, self.plan.position.base, self.plan.up_to);
+        let mut next = base;
+        while next < up_to && draft.record_bytes() < self.max_bytes {
+            let free_bytes = self.max_bytes - draft.record_bytes();
+            let slice = reader.read(next, free_bytes.min(READ_BYTES), up_to, true)?;
+            if slice.bytes.is_empty() {
+                // Either compaction has removed the remaining offsets, or the plan ends inside the next batch.
+                let following = reader.read(next, 0, Offset::MAX, true)?;
+                if following.bytes.is_empty() || following.base_offset >= up_to {
+                    next = up_to;
+                }
+                break;
+            }
+            if next > base && slice.bytes.len() > free_bytes {
+                break;
+            }
+            if let Err(error) = draft.push(&slice.bytes) {
+                // This makes the log verify the segment, which leads to its repair.
+                let _ = reader.read_verified(next, slice.bytes.len());
+                return Err(error.into());
+            }
+            next = slice.next_offset;
+        }
+        if next == base {
+            return Err(BuildError::Transient(format!("the batch at offset {base} is not stable yet")));
+        }
+        Ok(next)
+    }
+}
+
+/// Repeats a PUT with the same key and bytes until it succeeds. The caller drops the future once the object is not needed.
+pub(crate) async fn store(context: &Context, key: &str, object: Bytes) {
+    let (back_off, mut wait) = (BackOff::new(&context.settings), Duration::ZERO);
+    while let Err(error) = context.bucket.put(key, object.clone()).await {
+        if wait.is_zero() {
+            tracing::warn!(%error, "upload failed; the records stay on the volume until a retry succeeds");
+        }
+        wait = back_off.after(wait);
+        tokio::time::sleep(wait).await;
+    }
+}
