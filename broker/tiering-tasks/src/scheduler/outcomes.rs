@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Applies the results of finished jobs. A result from an earlier leader epoch only releases its job's resources.
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odradek_model::{LeaderEpoch, ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_tiering::Footer;
+use odradek_tiering::keys::object_key;
+use odradek_tiering::upload::{MissingRecords, UploadPlan, Verdict};
+use tokio_util::sync::CancellationToken;
+
+use super::{Leadership, Scheduler};
+use crate::footer_cache::footer_bytes;
+use crate::uploads::{self, BuildError};
+
+pub(super) enum Outcome {
+    /// The request with proposals has ended, with or without success.
+    Proposed,
+    Replica(TopicIdPartition, Box<JobResult>),
+}
+
+impl Outcome {
+    pub(super) fn of(key: TopicIdPartition, result: JobResult) -> Self {
+        Self::Replica(key, Box::new(result))
+    }
+}
+
+/// The result of a job for one replica.
+pub(super) enum JobResult {
+    Restored(Result<(), String>),
+    Deleted {
+        is_deleted: bool,
+        early_bytes: u64,
+    },
+    ListRead {
+        epoch: LeaderEpoch,
+        state: Arc<TieredState>,
+        offset: Offset,
+        entries: Option<Vec<ObjectEntry>>,
+    },
+    Inquired {
+        epoch: LeaderEpoch,
+        missing: MissingRecords,
+        verdict: Verdict,
+    },
+    Built {
+        epoch: LeaderEpoch,
+        plan: UploadPlan,
+        reserved_bytes: usize,
+        object: Result<(Bytes, Arc<Footer>), BuildError>,
+    },
+    PutEnded {
+        name: ObjectName,
+        reserved_bytes: usize,
+        is_stored: bool,
+    },
+}
+
+impl Scheduler {
+    pub(super) fn handle(&mut self, outcome: Outcome) {
+        let Outcome::Replica(key, result) = outcome else {
+            self.is_proposing = false;
+            return;
+        };
+        let now = self.now();
+        self.to_visit.insert(key);
+        match *result {
+            JobResult::Restored(result) => {
+                if let Some(tracked) = self.tracked.get_mut(&key) {
+                    tracked.restore_error = result.err();
+                }
+                // The replica may have ignored the head. If it needs none any more, its visit ends the back-off.
+                self.queues.restores.finish(key, false, now);
+            }
+            JobResult::Deleted { is_deleted, early_bytes } => {
+                if is_deleted {
+                    self.context.report.lock().early_deleted_bytes += early_bytes;
+                }
+                self.queues.deletions.finish(key, is_deleted, now);
+            }
+            JobResult::ListRead { epoch, state, offset, entries } => {
+                let found = self.leadership(key, epoch).zip(entries);
+                let is_added =
+                    found.is_some_and(|(known, entries)| known.leader.retention.add_entries(&state, offset, entries));
+                self.queues.list_reads.finish(key, is_added, now);
+            }
+            JobResult::Inquired { epoch, missing, verdict } => {
+                let gives_up = self.leadership(key, epoch).is_some_and(|known| known.leader.conclude(missing, verdict));
+                if gives_up {
+                    self.report_gap(key, missing);
+                }
+                self.queues.inquiries.finish(key, gives_up, now);
+            }
+            JobResult::Built { epoch, plan, reserved_bytes, object } => {
+                self.release_upload(reserved_bytes);
+                let is_accepted = match object {
+                    Ok((bytes, footer)) => self.start_put(key, &plan, bytes, footer, reserved_bytes),
+                    Err(error) => {
+                        self.note_failed_build(key, epoch, error);
+                        false
+                    }
+                };
+                self.queues.builds.finish(key, is_accepted, now);
+            }
+            JobResult::PutEnded { name, reserved_bytes, is_stored } => {
+                self.release_upload(reserved_bytes);
+                if is_stored {
+                    self.note_stored(key, &name);
+                }
+            }
+        }
+    }
+
+    fn leadership(&mut self, key: TopicIdPartition, epoch: LeaderEpoch) -> Option<&mut Leadership> {
+        self.tracked.get_mut(&key)?.leadership.as_deref_mut().filter(|known| known.leader.epoch() == epoch)
+    }
+
+    fn release_upload(&mut self, reserved_bytes: usize) {
+        self.uploads -= 1;
+        self.upload_bytes -= reserved_bytes;
+    }
+
+    fn report_gap(&self, key: TopicIdPartition, missing: MissingRecords) {
+        self.context.report.lock().gaps_total += 1;
+        if let Some(replica) = self.context.replicas.replica(key) {
+            tracing::error!(
+                topic = %replica.topic, partition = replica.index, reason = %missing,
+                "no replica can supply records for the bucket; uploads continue without them"
+            );
+        }
+    }
+
+    fn note_failed_build(&mut self, key: TopicIdPartition, epoch: LeaderEpoch, error: BuildError) {
+        let Some(leadership) = self.leadership(key, epoch) else { return };
+        match error {
+            BuildError::Transient(error) => tracing::debug!(?key, %error, "cannot build an object; retrying"),
+            BuildError::PreviousLost(error) => {
+                tracing::warn!(%error, "cannot read back an uncommitted object; uploading its records again");
+                leadership.leader.drop_uploads();
+            }
+            BuildError::Blocked(error) => leadership.build_error = Some(error),
+        }
+    }
+
+    /// Stores a built object if it still continues the chain. Returns whether it does.
+    fn start_put(
+        &mut self,
+        key: TopicIdPartition,
+        plan: &UploadPlan,
+        object: Bytes,
+        footer: Arc<Footer>,
+        build_bytes: usize,
+    ) -> bool {
+        let (now, name) = (self.now(), footer.entry.name);
+        // The buffer keeps the capacity with which the build began.
+        let reserved_bytes =
+            object.len().max(build_bytes.min(self.rules.object_bytes as usize)) + footer_bytes(&footer);
+        let Some(leadership) = self.leadership(key, name.leader_epoch) else { return false };
+        leadership.build_error = None;
+        if !leadership.leader.add_object(plan, footer.entry, footer.state.end_epoch, now) {
+            return false;
+        }
+        let unneeded = CancellationToken::new();
+        leadership.puts.push((footer, unneeded.clone().drop_guard()));
+        self.uploads += 1;
+        self.upload_bytes += reserved_bytes;
+        self.throttle.record(object.len(), now);
+        let (context, object_key) = (Arc::clone(&self.context), object_key(key, &name));
+        self.start(async move {
+            let is_stored = tokio::select! {
+                biased;
+                () = unneeded.cancelled() => false,
+                () = uploads::store(&context, &object_key, object) => true,
+            };
+            Outcome::of(key, JobResult::PutEnded { name, reserved_bytes, is_stored })
+        });
+        true
+    }
+
+    fn note_stored(&mut self, key: TopicIdPartition, name: &ObjectName) {
+        let Some(Leadership { leader, puts, .. }) = self.leadership(key, name.leader_epoch) else { return };
+        let Some(index) = puts.iter().position(|(footer, _)| footer.entry.name == *name) else { return };
+        let (footer, _) = puts.remove(index);
+        leader.mark_stored(name);
+        let is_last = leader.uncommitted().next_back() == Some(name);
+        if is_last {
+            self.footers.insert(key, footer);
+        }
+    }
+}

@@ -1,0 +1,265 @@
+// SPDX-License-Identifier: Apache-2.0
+//! One visit of a replica: finds out which jobs it needs, starts those whose turn it is, and publishes its status.
+use std::sync::Arc;
+
+use odradek_log::SegmentSpan;
+use odradek_metadata::TieredProposal;
+use odradek_model::{MonotonicTime, Offset, TieredPhase, Timestamp, TopicIdPartition, TopicSettings};
+use odradek_platform::threads::finished;
+use odradek_replication_tasks::events::{self, ReplicaEvent};
+use odradek_replication_tasks::{Replica, TieredFacts};
+use odradek_tiering::retention::{local_expiry, segments_from};
+use odradek_tiering::upload::{LeaderFacts, LeaderSteps, TieredLeader, UploadKind, UploadPlan};
+
+use super::outcomes::{JobResult, Outcome};
+use super::{Leadership, Scheduler, Tracked};
+use crate::context::Backlog;
+use crate::uploads::Build;
+use crate::{chain, inquiry, restore};
+
+/// A replica as one visit sees it.
+struct Visit {
+    key: TopicIdPartition,
+    replica: Arc<Replica>,
+    facts: TieredFacts,
+    settings: Arc<TopicSettings>,
+    /// The segments and the bytes above the tiered end are not read if tiered storage is disabled for the partition.
+    segments: Vec<SegmentSpan>,
+    pending_bytes: u64,
+    now: MonotonicTime,
+    now_ms: Timestamp,
+}
+
+impl Scheduler {
+    /// Blocks. Each visit calls `admit` or `withdraw` on every queue, so that it uses up a turn that it was given.
+    pub(super) fn visit(&mut self, key: TopicIdPartition) {
+        let mut tracked = self.tracked.remove(&key).unwrap_or_default();
+        if let Some(due_at) = tracked.due_at {
+            self.due.remove(&(due_at, key));
+        }
+        let Some(visit) = self.observe(key) else {
+            self.forget(key);
+            return;
+        };
+        self.restore_head(&visit, &mut tracked);
+        let local_due_ms = self.delete_segments(&visit, &mut tracked);
+        let steps = self.lead(&visit, &mut tracked);
+        self.start_searches(&visit, &steps);
+        if let Some(plan) = self.queues.builds.admit(key, steps.upload, visit.now) {
+            self.start_build(&visit, tracked.leadership.as_ref().expect("only a leader plans an upload"), plan);
+        }
+        self.publish(&visit, &tracked, &steps);
+
+        let to_monotonic =
+            |due_ms: Timestamp| MonotonicTime(visit.now.0.saturating_add(due_ms.saturating_sub(visit.now_ms)));
+        let retries = self.queues.all().into_iter().filter_map(|queue| queue.retry_at(key, visit.now));
+        tracked.due_at = local_due_ms.into_iter().chain(steps.next_visit_ms).map(to_monotonic).chain(retries).min();
+        tracked.seen = (visit.facts.state.version, visit.facts.leader_epoch);
+        tracked.has_backlog = visit.facts.log_end > visit.facts.state.tiered_end();
+        self.due.extend(tracked.due_at.map(|due_at| (due_at, key)));
+        self.tracked.insert(key, tracked);
+    }
+
+    fn observe(&self, key: TopicIdPartition) -> Option<Visit> {
+        let replica = self.context.replicas.replica(key)?;
+        let facts = replica.tiered_facts()?;
+        let (segments, pending_bytes) = if facts.state.phase == TieredPhase::Disabled {
+            (Vec::new(), 0)
+        } else {
+            (facts.reader.segment_spans(), facts.reader.bytes_from(facts.state.tiered_end()))
+        };
+        let (settings, now, now_ms) = (replica.settings(), self.now(), self.context.replicas.clock.now_ms());
+        Some(Visit { key, replica, facts, settings, segments, pending_bytes, now, now_ms })
+    }
+
+    fn forget(&mut self, key: TopicIdPartition) {
+        for queue in self.queues.all() {
+            queue.withdraw(key);
+        }
+        self.footers.remove(key);
+        self.proposals.remove(&key);
+        let mut report = self.context.report.lock();
+        report.backlogs.remove(&key);
+        report.blocked.remove(&key);
+    }
+
+    fn restore_head(&mut self, visit: &Visit, tracked: &mut Tracked) {
+        let (key, wanted) = (visit.key, visit.facts.state.objects.filter(|_| visit.facts.needs_head));
+        if wanted.is_none() {
+            tracked.restore_error = None;
+        }
+        if let Some(objects) = self.queues.restores.admit(key, wanted, visit.now) {
+            let context = Arc::clone(&self.context);
+            self.start(async move {
+                Outcome::of(key, JobResult::Restored(restore::from_head(context, key, objects).await))
+            });
+        }
+    }
+
+    /// Applies the log start, the local retention and early deletion to the volume. Returns when the next segment expires.
+    fn delete_segments(&mut self, visit: &Visit, tracked: &mut Tracked) -> Option<Timestamp> {
+        let Visit { key, ref facts, ref segments, now_ms, .. } = *visit;
+        let (log_start, tiered_end, local_start) =
+            (facts.state.log_start.0, facts.state.tiered_end(), facts.local_start.0);
+        // Below the removal offset, this replica would have to upload its whole log again if it became the leader.
+        let limit = if facts.removal_offset > tiered_end { log_start } else { tiered_end };
+        let limit = if facts.needs_head { 0 } else { limit.min(facts.high_watermark) };
+        let ends = segments.iter().map(|segment| segment.end);
+        tracked.uploaded_end = ends.filter(|end| *end > local_start && *end <= limit).max();
+
+        let expiry = local_expiry(segments, limit, &visit.settings, now_ms);
+        let regular = expiry.end.max(log_start).min(limit);
+        let start = self.early_starts.get(&key).map_or(regular, |early| (*early).clamp(regular, limit));
+        if let Some(start) = self.queues.deletions.admit(key, (start > local_start).then_some(start), visit.now) {
+            let early = segments_from(segments, regular).iter().take_while(|segment| segment.end <= start);
+            let early_bytes: u64 = early.map(|segment| segment.bytes).sum();
+            let replica = Arc::clone(&visit.replica);
+            let deletion = self.context.run_blocking(move || delete_below(&replica, start, now_ms));
+            self.start(async move {
+                let is_deleted = finished(deletion).await;
+                Outcome::of(key, JobResult::Deleted { is_deleted, early_bytes })
+            });
+        }
+        expiry.due_ms
+    }
+
+    /// Runs the leader's state machine, and collects its proposal. A follower has no steps.
+    fn lead(&mut self, visit: &Visit, tracked: &mut Tracked) -> LeaderSteps {
+        let Visit { key, ref facts, .. } = *visit;
+        if tracked.leadership.take_if(|known| Some(known.leader.epoch()) != facts.leader_epoch).is_some() {
+            self.footers.remove(key);
+            self.proposals.remove(&key);
+        }
+        let Some(leader_epoch) = facts.leader_epoch else { return LeaderSteps::default() };
+        let begin =
+            || Box::new(Leadership { leader: TieredLeader::new(leader_epoch), puts: Vec::new(), build_error: None });
+        let Leadership { leader, puts, build_error } = &mut **tracked.leadership.get_or_insert_with(begin);
+        if let Some((_, offset)) = self.requested_starts.remove(&key).filter(|(epoch, _)| *epoch == leader_epoch) {
+            leader.retention.raise_start(offset.min(facts.high_watermark));
+        }
+        let damage: Vec<_> = facts.reader.damage().into_iter().map(|damage| damage.offsets).collect();
+        let leader_facts = LeaderFacts {
+            state: &facts.state,
+            settings: &visit.settings,
+            rules: &self.rules,
+            local_start: facts.local_start,
+            high_watermark: facts.high_watermark,
+            last_stable_offset: facts.last_stable_offset,
+            removal_offset: facts.removal_offset,
+            segments: &visit.segments,
+            pending_bytes: visit.pending_bytes,
+            damage: &damage,
+            needs_head: facts.needs_head,
+            has_failed_build: build_error.is_some(),
+            now: visit.now,
+            now_ms: visit.now_ms,
+        };
+        let mut steps = leader.visit(&leader_facts, &|offset| facts.reader.bytes_from(offset));
+        puts.retain(|(footer, _)| leader.uncommitted().rev().any(|name| *name == footer.entry.name));
+        if steps.upload.is_none() {
+            *build_error = None;
+        }
+        if let Some(start) = steps.retention.expired_below {
+            events::report(|| [ReplicaEvent::RetentionApplied { key, start, size_bytes: None }]);
+        }
+        if let Some(change) = steps.proposal.take() {
+            self.proposals.insert(key, TieredProposal { key, leader_epoch, version: facts.state.version, change });
+        }
+        steps
+    }
+
+    /// Starts the jobs that look for list entries and for missing records.
+    fn start_searches(&mut self, visit: &Visit, steps: &LeaderSteps) {
+        let (key, epoch) = (visit.key, visit.facts.leader_epoch);
+        if let Some((offset, epoch)) =
+            self.queues.list_reads.admit(key, steps.retention.needs_entries_from.zip(epoch), visit.now)
+        {
+            let (bucket, state) = (Arc::clone(&self.context.bucket), Arc::clone(&visit.facts.state));
+            self.start(async move {
+                let entries = chain::entries_from(&bucket, key, &state, offset).await;
+                let entries = entries.inspect_err(|error| bucket.report_unreadable(error)).ok();
+                Outcome::of(key, JobResult::ListRead { epoch, state, offset, entries })
+            });
+        }
+        if let Some((question, epoch)) = self.queues.inquiries.admit(key, steps.inquiry.zip(epoch), visit.now) {
+            let (context, state) = (Arc::clone(&self.context), Arc::clone(&visit.facts.state));
+            self.start(async move {
+                let verdict = inquiry::run(&context, key, &state, question).await;
+                Outcome::of(key, JobResult::Inquired { epoch, missing: question.missing, verdict })
+            });
+        }
+    }
+
+    fn start_build(&mut self, visit: &Visit, leadership: &Leadership, plan: UploadPlan) {
+        let (key, epoch, max_bytes) = (visit.key, leadership.leader.epoch(), self.rules.object_bytes as usize);
+        let available =
+            if plan.kind == UploadKind::Gap { 0 } else { visit.facts.reader.bytes_from(plan.position.base) as usize };
+        let reserved_bytes = available.min(max_bytes.max(visit.settings.max_message_bytes as usize));
+        let mut known = leadership.puts.iter().map(|(footer, _)| footer).chain(self.footers.get(key));
+        let build = Build {
+            context: Arc::clone(&self.context),
+            replica: Arc::clone(&visit.replica),
+            facts: visit.facts.clone(),
+            leader_epoch: epoch,
+            plan,
+            previous: known.find(|footer| Some(footer.entry) == plan.position.previous).cloned(),
+            max_bytes,
+            expected_bytes: available.min(max_bytes),
+        };
+        self.uploads += 1;
+        self.upload_bytes += reserved_bytes;
+        self.start(async move {
+            let object = Box::pin(build.run()).await.map(|(bytes, footer)| (bytes, Arc::new(footer)));
+            Outcome::of(key, JobResult::Built { epoch, plan, reserved_bytes, object })
+        });
+    }
+
+    fn publish(&self, visit: &Visit, tracked: &Tracked, steps: &LeaderSteps) {
+        let Visit { key, ref replica, ref facts, .. } = *visit;
+        let build_error = tracked.leadership.as_ref().and_then(|leadership| leadership.build_error.as_ref());
+        let problem = if facts.needs_head {
+            let cause = tracked.restore_error.as_deref().unwrap_or("the store has not answered yet");
+            Some(format!("the replica needs the footer of the newest object: {cause}"))
+        } else if let Some(missing) = steps.missing {
+            Some(format!(
+                "uploads are blocked, because {missing}; start the brokers of all its replicas, or delete these records"
+            ))
+        } else {
+            build_error
+                .map(|error| format!("uploads are blocked: {error}; elect another leader, or delete these records"))
+        };
+        let mut report = self.context.report.lock();
+        if facts.state.phase == TieredPhase::Disabled {
+            report.backlogs.remove(&key);
+        } else {
+            let sealed = visit.segments.split_last().map_or(&[][..], |(_, sealed)| sealed);
+            let segments = segments_from(sealed, facts.state.tiered_end()).len() as u64;
+            let backlog = Backlog { bytes: visit.pending_bytes, segments, age_ms: 0, is_overdue: steps.is_overdue };
+            report.backlogs.insert(key, (backlog, steps.pending_since_ms));
+        }
+        let Some(problem) = problem else {
+            report.blocked.remove(&key);
+            return;
+        };
+        let is_new = report.blocked.insert(key, format!("{}-{}: {problem}", replica.topic, replica.index)).is_none();
+        drop(report);
+        if is_new {
+            tracing::warn!(
+                topic = %replica.topic, partition = replica.index, %problem,
+                "a tiered partition is blocked; retrying"
+            );
+        }
+    }
+}
+
+/// Returns whether the local start has reached `start`. Blocks.
+fn delete_below(replica: &Arc<Replica>, start: Offset, now_ms: Timestamp) -> bool {
+    if let Err(error) = replica.delete_local_below(start, now_ms) {
+        tracing::warn!(
+            topic = %replica.topic, partition = replica.index, %error,
+            "cannot delete local segments; retrying later"
+        );
+        return false;
+    }
+    replica.tiered_facts().is_some_and(|facts| facts.local_start.0 >= start)
+}
