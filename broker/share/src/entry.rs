@@ -10,7 +10,7 @@ use odradek_model::{Account, LeaderEpoch, MonotonicTime, Offset, ShareGroupConfi
 use odradek_share_state::{Operation, Outcome, Payer, ShareKey, ShareState, StateError, StateResult};
 
 use crate::budget::Budget;
-use crate::messages::{AT_ONCE, Effect, Letter, NEVER, Now, ShareError, Ticket};
+use crate::messages::{AT_ONCE, Effect, Letter, LetterProgress, NEVER, Now, ShareError, Ticket};
 use crate::partition::{NextRead, SharePartition};
 
 /// The first pause after a failed call: Kafka's `retry.backoff.ms`.
@@ -165,7 +165,7 @@ impl<W> Entry<W> {
             Phase::Failed(_) => return is_kept.then_some(self.keep_until),
             Phase::Loaded(partition) => partition,
         };
-        let letters = if self.letter_call.may_start(now) { partition.due_letters() } else { Vec::new() };
+        let letters = if self.letter_call.may_start(now) { partition.due_letters(now) } else { Vec::new() };
         if self.config.dead_letter_topic.is_none() {
             partition.finish_letters(&letters, Some(Offset::MAX));
         } else if !letters.is_empty() {
@@ -173,7 +173,7 @@ impl<W> Entry<W> {
             self.letter_call.in_flight = Some((ticket, letters.clone()));
             outbox.effects.push(Effect::WriteDeadLetters { key: key.clone(), ticket, letters });
         }
-        let mut deadline = partition.next_expiry();
+        let mut deadline = partition.next_expiry().min(partition.next_letter_retry(now));
         if let Some(log_end) = self.awaited_end {
             if let NextRead::Wait { until, .. } = partition.next_read(log_end, now) {
                 deadline = deadline.min(until);
@@ -263,9 +263,13 @@ impl<W> Entry<W> {
         }
     }
 
-    pub(crate) fn complete_letter_call(&mut self, ticket: Ticket, end: Option<Offset>, now: Now) {
-        if let (Some(letters), Phase::Loaded(partition)) = (self.letter_call.take(ticket), &mut self.phase) {
-            self.letter_call.record_outcome(partition.finish_letters(&letters, end), MAX_LETTER_RETRY_MS, now);
+    pub(crate) fn complete_letter_call(&mut self, ticket: Ticket, progress: Option<LetterProgress>, now: Now) {
+        if let (Some(mut letters), Phase::Loaded(partition)) = (self.letter_call.take(ticket), &mut self.phase) {
+            let has_postponed = progress
+                .is_some_and(|progress| partition.postpone_letters(&mut letters, progress.postponed_below, now));
+            let has_finished = partition.finish_letters(&letters, progress.map(|progress| progress.done_below));
+            // Postponed letters have their own back-off, for which the other letters do not wait.
+            self.letter_call.record_outcome(has_finished || has_postponed, MAX_LETTER_RETRY_MS, now);
         }
     }
 

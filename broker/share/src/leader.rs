@@ -11,8 +11,8 @@ use crate::budget::Budget;
 use crate::entry::{Entry, MIN_RETRY_MS, Outbox, Phase};
 use crate::loads::FetchLoads;
 use crate::messages::{
-    Acknowledgement, Acquired, Attempt, ClosedBy, Counters, Counts, Demand, Effect, LogView, NEVER, Now, Owner,
-    SessionId, SessionRequest, ShareError, Ticket,
+    Acknowledgement, Acquired, Attempt, ClosedBy, Counters, Counts, Demand, Effect, LetterProgress, LogView, NEVER,
+    Now, Owner, SessionId, SessionRequest, ShareError, Ticket,
 };
 use crate::offer::{Offer, ReadPlan};
 use crate::partition::{Context, NextRead, SharePartition};
@@ -270,6 +270,20 @@ impl<W> ShareLeader<W> {
         Ok(plan)
     }
 
+    /// Where else to read if tiered storage has not supplied the records of a plan. Considers only the ranges that begin at
+    /// `from` or later. No [`Effect::Wake`] follows a `None`, because the earlier plan is still ready.
+    pub fn plan_later_read(&mut self, key: &ShareKey, log: LogView, from: Offset, now: Now) -> Option<ReadPlan> {
+        match self.change(key, now, |partition| partition.next_read_from(from, log.end, now))? {
+            NextRead::Ready(plan) => (plan.leader_epoch == log.leader_epoch).then_some(plan),
+            NextRead::Wait { .. } => None,
+        }
+    }
+
+    /// Notes that the first record of a plan is in a missing or damaged object. Plans leave its range out for some seconds.
+    pub fn postpone_read(&mut self, key: &ShareKey, plan: &ReadPlan, now: Now) {
+        self.change(key, now, |partition| partition.postpone_read(plan.from, now));
+    }
+
     /// Locks records of the offer, in ascending order. If the response still has none, plan again.
     pub fn acquire(
         &mut self,
@@ -391,10 +405,10 @@ impl<W> ShareLeader<W> {
         self.entries.get(key)?.payer_of_letters(ticket).cloned()
     }
 
-    /// Completes an [`Effect::WriteDeadLetters`]: its letters below `end` are written. `None` for a failure.
-    pub fn dead_letters_written(&mut self, key: &ShareKey, ticket: Ticket, end: Option<Offset>, now: Now) {
+    /// Completes an [`Effect::WriteDeadLetters`]. `progress` is `None` after a failure.
+    pub fn dead_letters_written(&mut self, key: &ShareKey, ticket: Ticket, progress: Option<LetterProgress>, now: Now) {
         if let Some(entry) = self.entries.get_mut(key) {
-            entry.complete_letter_call(ticket, end, now);
+            entry.complete_letter_call(ticket, progress, now);
             self.advance(key, now);
         }
     }

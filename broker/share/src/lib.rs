@@ -24,8 +24,8 @@ mod sessions;
 pub use budget::{Budget, Limits, RANGE_BYTES};
 pub use leader::ShareLeader;
 pub use messages::{
-    Acknowledgement, Acquired, ClosedBy, Counters, Counts, Demand, Effect, Letter, LogView, Now, OldestDue, SessionId,
-    SessionRequest, ShareError, Ticket,
+    Acknowledgement, Acquired, ClosedBy, Counters, Counts, Demand, Effect, Letter, LetterProgress, LogView, Now,
+    OldestDue, SessionId, SessionRequest, ShareError, Ticket,
 };
 pub use offer::{Offer, ReadPlan, is_aborted};
 pub use planted::PlantedBug;

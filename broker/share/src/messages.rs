@@ -139,6 +139,16 @@ pub struct Letter {
     pub is_rejected: bool,
 }
 
+/// How far an attempt has got with its ascending dead letters.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LetterProgress {
+    /// The letters below this offset are not written, because tiered storage has not supplied their records. They are
+    /// retried after a back-off.
+    pub postponed_below: Offset,
+    /// The letters from `postponed_below` up to this offset are written.
+    pub done_below: Offset,
+}
+
 /// Work for the caller. Each effect with a ticket must be completed once, within a deadline.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect<W> {

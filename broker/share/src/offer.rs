@@ -22,6 +22,8 @@ pub struct ReadPlan {
     pub from: Offset,
     /// Batches that begin here or later are not needed. Above `from`, and at most the end of the log view.
     pub end: Offset,
+    /// Whether no fetch has read these offsets before. The next plan then probably continues this one.
+    pub is_backlog: bool,
     /// The most records that the share partition would hand out.
     pub(crate) max_records: i64,
     /// Records with later timestamps wait.
@@ -110,6 +112,16 @@ impl Offer {
     /// Notes that the log has no further batch below the end of the plan.
     pub fn reach_end(&mut self) {
         self.advance(self.plan.end);
+    }
+
+    /// Notes that the log has no further batch below `next_offset`.
+    pub fn skip_gap(&mut self, next_offset: Offset) {
+        self.advance(next_offset);
+    }
+
+    /// Adds bytes that came from tiered storage to the cost of the read, which limits the rate of reading delayed jobs.
+    pub fn charge_remote_bytes(&mut self, bytes: usize) {
+        self.opened_bytes += bytes;
     }
 
     pub(crate) fn cost_bytes(&self) -> usize {

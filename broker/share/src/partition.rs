@@ -10,6 +10,7 @@ mod plan;
 #[cfg(any(test, feature = "planted-bugs"))]
 mod planted;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use odradek_model::{MonotonicTime, Offset, ShareGroupConfig, Timestamp};
@@ -23,6 +24,10 @@ use crate::ranges::{Range, Ranges, State, Totals};
 
 /// Ranges in one attempt to write dead letters. Each may cost a read of the log.
 const MAX_LETTER_RANGES: usize = 256;
+/// The first back-off of a dead letter whose record is not loaded: about two requests to an object store.
+const MIN_POSTPONEMENT_MS: i64 = 100;
+/// The back-off doubles up to 1.6 s, which is well below the time for which a loaded block waits for its reader.
+const MAX_POSTPONEMENT_DOUBLINGS: u8 = 4;
 
 /// What the decisions of a share partition depend on, besides its own state.
 #[derive(Clone, Debug)]
@@ -51,6 +56,8 @@ pub(crate) struct SharePartition {
     next_expiry: MonotonicTime,
     /// No delayed range is read before this time.
     pub(crate) reread_at: MonotonicTime,
+    /// The ranges that begin at these offsets are not read before this time.
+    unreadable: Option<(RangeInclusive<Offset>, MonotonicTime)>,
     writes: Writes,
     /// Only for [`PlantedBug::LockExpiresWhileStoring`].
     #[cfg(any(test, feature = "planted-bugs"))]
@@ -75,9 +82,7 @@ impl SharePartition {
         let restore = |&StoredRange { first, last, state, delivery_count, not_before }| {
             let state = match state {
                 RangeState::Finished => return None,
-                RangeState::Archiving => {
-                    State::Archiving { is_rejected: delivery_count < config.delivery_count_limit, sequence: 0 }
-                }
+                RangeState::Archiving => State::archiving(delivery_count < config.delivery_count_limit, 0),
                 RangeState::Available if delivery_count == 0 && not_before > 0 => {
                     State::Delayed { not_before, reread_at: AT_ONCE }
                 }
@@ -99,6 +104,7 @@ impl SharePartition {
             removed: loaded.state.removed,
             next_expiry: NEVER,
             reread_at: AT_ONCE,
+            unreadable: None,
             writes: Writes::default(),
             #[cfg(any(test, feature = "planted-bugs"))]
             accepted_locks: Vec::new(),
@@ -224,18 +230,57 @@ impl SharePartition {
         self.writes.letters_due = self.writes.sent;
     }
 
-    /// The next dead letters.
-    pub(crate) fn due_letters(&self) -> Vec<Letter> {
+    /// The next dead letters, in ascending order.
+    pub(crate) fn due_letters(&self, now: Now) -> Vec<Letter> {
         if self.totals().archiving_records == 0 {
             return Vec::new();
         }
         let letter = |&Range { first, last, state, delivery_count, .. }| match state {
-            State::Archiving { is_rejected, sequence } if sequence <= self.writes.letters_due => {
-                Some(Letter { first, last, delivery_count, is_rejected })
+            State::Archiving { is_rejected, sequence, retry_at, .. }
+                if sequence <= self.writes.letters_due && retry_at <= now.monotonic =>
+            {
+                Some((retry_at, Letter { first, last, delivery_count, is_rejected }))
             }
             _ => None,
         };
-        self.ranges.all().iter().filter_map(letter).take(MAX_LETTER_RANGES).collect()
+        let candidates = if self.totals().postponed_records == 0 { MAX_LETTER_RANGES } else { usize::MAX };
+        let mut due: Vec<_> = self.ranges.all().iter().filter_map(letter).take(candidates).collect();
+        // New letters are selected first, and postponed ones take turns.
+        due.sort_by_key(|(retry_at, _)| *retry_at);
+        due.truncate(MAX_LETTER_RANGES);
+        due.sort_by_key(|(_, letter)| letter.first);
+        due.into_iter().map(|(_, letter)| letter).collect()
+    }
+
+    /// When the back-off of the next postponed dead letter ends.
+    pub(crate) fn next_letter_retry(&self, now: Now) -> MonotonicTime {
+        if self.totals().postponed_records == 0 {
+            return NEVER;
+        }
+        let retry_at = |range: &Range| match range.state {
+            State::Archiving { retry_at, .. } if retry_at > now.monotonic => retry_at,
+            _ => NEVER,
+        };
+        self.ranges.all().iter().map(retry_at).min().unwrap_or(NEVER)
+    }
+
+    /// Removes the offsets below `end` from `letters`, and starts their back-off. Returns whether there were any.
+    pub(crate) fn postpone_letters(&mut self, letters: &mut Vec<Letter>, end: Offset, now: Now) -> bool {
+        let mut changes = Vec::new();
+        for letter in letters.iter_mut().filter(|letter| letter.first < end) {
+            changes.extend(self.ranges.within(letter.first, letter.last.min(end - 1)));
+            letter.first = end;
+        }
+        letters.retain(|letter| letter.first <= letter.last);
+        for range in &mut changes {
+            if let State::Archiving { postponements, retry_at, .. } = &mut range.state {
+                *retry_at = now.after(MIN_POSTPONEMENT_MS << *postponements);
+                *postponements = (*postponements + 1).min(MAX_POSTPONEMENT_DOUBLINGS);
+            }
+        }
+        // The stored state remains the same, so this needs no write.
+        self.ranges.apply(&changes);
+        !changes.is_empty()
     }
 
     /// Finishes the offsets of `letters` below `end`. Returns whether there were any.

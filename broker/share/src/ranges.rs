@@ -6,7 +6,7 @@
 
 use odradek_model::{MonotonicTime, Offset, Timestamp};
 
-use crate::messages::{NO_OWNER, Owner};
+use crate::messages::{AT_ONCE, NO_OWNER, Owner};
 
 /// Changed intervals that are remembered for the next write (16 KiB). More become one interval, and a larger write.
 const MAX_DIRTY_INTERVALS: usize = 1024;
@@ -35,6 +35,9 @@ pub(crate) enum State {
     Archiving {
         is_rejected: bool,
         sequence: i64,
+        /// How often the records could not be read from tiered storage. It is not stored, and neither is `retry_at`.
+        postponements: u8,
+        retry_at: MonotonicTime,
     },
     /// Only in changes.
     Finished,
@@ -44,6 +47,11 @@ impl State {
     /// The state of available records that no member may acknowledge.
     pub(crate) fn available(not_before: Timestamp) -> Self {
         Self::Available { not_before, last_owner: NO_OWNER, is_released: false }
+    }
+
+    /// The state of records whose dead letters have not been attempted yet.
+    pub(crate) fn archiving(is_rejected: bool, sequence: i64) -> Self {
+        Self::Archiving { is_rejected, sequence, postponements: 0, retry_at: AT_ONCE }
     }
 }
 
@@ -175,6 +183,8 @@ pub(crate) fn push_with_gaps(list: &mut Vec<Range>, first: Offset, last: Offset,
 pub(crate) struct Totals {
     pub(crate) locked_records: i64,
     pub(crate) archiving_records: i64,
+    /// The archiving records whose dead letters wait for tiered storage.
+    pub(crate) postponed_records: i64,
     /// Available and delayed ones.
     pub(crate) waiting_ranges: i64,
     /// The waiting ranges that have a last owner.
@@ -196,7 +206,10 @@ impl Totals {
         for range in ranges {
             match range.state {
                 State::Locked { .. } => self.locked_records += sign * range.offsets(),
-                State::Archiving { .. } => self.archiving_records += sign * range.offsets(),
+                State::Archiving { postponements, .. } => {
+                    self.archiving_records += sign * range.offsets();
+                    self.postponed_records += sign * range.offsets() * i64::from(postponements > 0);
+                }
                 _ => {
                     self.waiting_ranges += sign;
                     self.expired_ranges += sign * i64::from(range.last_owner().is_some());

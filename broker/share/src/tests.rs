@@ -9,3 +9,4 @@ mod histories;
 mod lifecycle;
 mod log;
 mod queue;
+mod tiered;

@@ -200,7 +200,7 @@ impl SharePartition {
     fn archive(&mut self, range: Range, is_rejected: bool) -> Range {
         self.dead = self.dead.saturating_add(range.offsets());
         if self.config.dead_letter_topic.is_some() {
-            Range { state: State::Archiving { is_rejected, sequence: self.writes.sent + 1 }, ..range }
+            Range { state: State::archiving(is_rejected, self.writes.sent + 1), ..range }
         } else {
             Range::finished(range.first, range.last)
         }

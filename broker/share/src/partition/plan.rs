@@ -22,6 +22,8 @@ const RECHECK_INTERVAL_MS: i64 = 1000;
 /// Ranges are halved after this number of attempts at the latest, which is half of Kafka's highest limit. With a limit of
 /// 1,000, a poison record would otherwise take its whole batch through 500 attempts.
 const MAX_ATTEMPTS_AS_BATCH: i16 = 13;
+/// A missing or damaged object needs a person; this is how long its jobs wait after the repair.
+const UNREADABLE_RETRY_MS: i64 = 5000;
 
 pub(crate) enum NextRead {
     Ready(ReadPlan),
@@ -34,13 +36,18 @@ pub(crate) enum NextRead {
 
 impl SharePartition {
     pub(crate) fn next_read(&mut self, log_end: Offset, now: Now) -> NextRead {
+        self.next_read_from(0, log_end, now)
+    }
+
+    /// Ignores the ranges that begin below `from`.
+    pub(crate) fn next_read_from(&mut self, from: Offset, log_end: Offset, now: Now) -> NextRead {
         let (mut until, mut is_at_range_limit) = (NEVER, false);
         if self.spare_locks() <= 0 || self.is_changing_epoch {
             return NextRead::Wait { until, is_at_range_limit };
         }
         while self.config.delay_by_timestamp && self.spare_waiting_ranges() <= 0 && self.join_closest(now) {}
         let spare = self.spare_ranges();
-        let mut ready = self.sources(0, log_end).filter(|range| {
+        let mut ready = self.sources(from, log_end).filter(|range| {
             let ready_at = self.ready_at(range, now);
             if ready_at > now.monotonic {
                 until = until.min(ready_at);
@@ -64,6 +71,7 @@ impl SharePartition {
             leader_epoch: self.writer.leader_epoch,
             from: first.first,
             end: first.last + 1,
+            is_backlog: self.is_unread(&first),
             max_records: self.spare_locks(),
             due_until: self.due_until(now),
             delayed_from: first.delayed_until(),
@@ -81,6 +89,14 @@ impl SharePartition {
             }
         }
         NextRead::Ready(ReadPlan { end: plan.end.min(log_end), ..plan })
+    }
+
+    /// Leaves the range that begins at `first` out of the plans for a while. One interval covers all such ranges, because
+    /// a lost object can contain thousands. A readable range that becomes due between them waits for the same retry.
+    pub(crate) fn postpone_read(&mut self, first: Offset, now: Now) {
+        let earlier = self.unreadable.take().filter(|(_, until)| *until > now.monotonic);
+        let (lowest, highest) = earlier.map_or((first, first), |(offsets, _)| offsets.into_inner());
+        self.unreadable = Some((lowest.min(first)..=highest.max(first), now.after(UNREADABLE_RETRY_MS)));
     }
 
     /// The waiting ranges that begin in `from..end`, and the unread offsets. Those wait while writes fail: their
@@ -102,7 +118,9 @@ impl SharePartition {
             State::Delayed { reread_at, .. } => reread_at.max(self.reread_at),
             _ => AT_ONCE,
         };
-        now.after(self.due_time(range).saturating_sub(now.wall)).max(reread_at)
+        let unreadable = self.unreadable.as_ref().filter(|(offsets, _)| offsets.contains(&range.first));
+        let retry_at = unreadable.map_or(AT_ONCE, |(_, until)| *until);
+        now.after(self.due_time(range).saturating_sub(now.wall)).max(reread_at).max(retry_at)
     }
 
     pub(super) fn due_until(&self, now: Now) -> Timestamp {
@@ -124,8 +142,12 @@ impl SharePartition {
         range.delivery_count >= (self.config.delivery_count_limit - 1).max(1) && !range.is_released_batch()
     }
 
+    /// Postponed dead letters do not count, since a lost object would otherwise stop the queue. The bounds of ranges limit them.
     pub(super) fn spare_locks(&self) -> i64 {
-        i64::from(self.config.max_record_locks) - self.totals().locked_records - self.totals().archiving_records
+        let totals = self.totals();
+        i64::from(self.config.max_record_locks)
+            - totals.locked_records
+            - (totals.archiving_records - totals.postponed_records)
     }
 
     pub(super) fn spare_ranges(&self) -> i64 {

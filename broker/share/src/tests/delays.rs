@@ -144,8 +144,15 @@ fn a_delayed_batch_is_opened_even_if_compaction_has_left_only_one_record() {
     let (queue, _) = Queue::new(3);
     let mut header = Batch::parse(&queue.log.batches[0].1).unwrap().header;
     header.record_count = 1;
-    let plan =
-        ReadPlan { leader_epoch: 0, from: 0, end: 3, max_records: 3, due_until: START, delayed_from: Some(START) };
+    let plan = ReadPlan {
+        leader_epoch: 0,
+        from: 0,
+        end: 3,
+        is_backlog: false,
+        max_records: 3,
+        due_until: START,
+        delayed_from: Some(START),
+    };
     assert!(Offer::new(plan, &Demand::new(3, false)).needs_records(&header));
 }
 

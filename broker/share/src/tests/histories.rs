@@ -236,7 +236,7 @@ impl<'a> World<'a> {
     }
 
     fn write_letters(&mut self, succeeds: bool) -> Verdict {
-        let letters = self.partition.due_letters();
+        let letters = self.partition.due_letters(self.now);
         for offset in letters.iter().flat_map(|letter| letter.first..=letter.last) {
             let job = &mut self.jobs[offset as usize];
             let is_exhausted = job.deliveries >= self.partition.config.delivery_count_limit && !job.is_confirmed;

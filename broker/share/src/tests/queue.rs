@@ -9,8 +9,8 @@ use odradek_share_state::{Loaded, Operation, Outcome, ShareKey, ShareState, Stat
 
 use super::log::Log;
 use crate::{
-    Acknowledgement, Budget, Counts, Demand, Effect, Letter, Limits, LogView, Now, ReadPlan, SessionId, SessionRequest,
-    ShareError, ShareLeader,
+    Acknowledgement, Budget, Counts, Demand, Effect, Letter, LetterProgress, Limits, LogView, Now, ReadPlan, SessionId,
+    SessionRequest, ShareError, ShareLeader,
 };
 
 pub(super) const ACCEPT: i8 = 1;
@@ -43,6 +43,8 @@ pub(super) struct Queue {
     pub(super) writer: Writer,
     pub(super) stored: ShareState,
     pub(super) store_error: Option<StateError>,
+    /// Dead letters below this offset are postponed.
+    pub(super) letters_start: Offset,
     /// Dead letters from this offset on fail.
     pub(super) letters_end: Offset,
     pub(super) letter_attempts: Vec<Vec<Letter>>,
@@ -69,6 +71,7 @@ impl Queue {
             writer: Writer::default(),
             stored: ShareState::default(),
             store_error: None,
+            letters_start: 0,
             letters_end: Offset::MAX,
             letter_attempts: Vec::new(),
             answers: Vec::new(),
@@ -105,7 +108,9 @@ impl Queue {
                     }
                     Effect::WriteDeadLetters { key, ticket, letters } => {
                         self.letter_attempts.push(letters);
-                        self.leader.dead_letters_written(&key, ticket, Some(self.letters_end), self.now);
+                        let progress =
+                            LetterProgress { postponed_below: self.letters_start, done_below: self.letters_end };
+                        self.leader.dead_letters_written(&key, ticket, Some(progress), self.now);
                     }
                     Effect::Acknowledged { result, .. } => self.answers.push(result),
                     Effect::Wake(_) => self.wakes += 1,
