@@ -7,10 +7,11 @@ mod metadata_publisher;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use odradek_coordinator_tasks::AnyCoordinators;
 use odradek_metadata::{BrokerImage, BrokerSettings, Feature, Image};
-use odradek_model::{BrokerId, ClusterId, CoordinatorKind};
+use odradek_model::{Account, BrokerId, ClusterId, CoordinatorKind};
 use odradek_net::budget::Budget;
 use odradek_peers::Peers;
 use odradek_peers::controller::ControllerHandle;
@@ -21,6 +22,7 @@ use odradek_platform::threads::run_periodically;
 use odradek_records::MAX_DECOMPRESSED_BYTES;
 use odradek_replication_tasks::folder::ReplicaFolder;
 use odradek_replication_tasks::{ReplicaManager, ReplicaManagerParts, Replicas, VerificationQueue};
+use odradek_tiering_tasks::{Tiering, TieringOptions, TieringParts};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -39,9 +41,9 @@ use crate::loggers::Loggers;
 use crate::metrics::Metrics;
 use crate::producer_limit::ProducerLimit;
 use crate::queues::{Queues, QueuesParts};
-use crate::refused_batches::RefusedBatches;
 use crate::request_limits::RequestLimits;
 use crate::schema_validation::SchemaValidation;
+use crate::tiered_reader::TieredReader;
 use crate::topic_creation::TopicCreator;
 use crate::transactions::{Transactions, TransactionsParts};
 
@@ -72,8 +74,8 @@ pub struct Broker {
     pub limits: RequestLimits,
     /// The connected clients, and the metrics that they push.
     pub clients: Clients,
-    /// Batches that were refused before they reached a partition.
-    pub(crate) refused_batches: RefusedBatches,
+    /// Uploads records to the object store and reads them back. `None` if the broker has no store.
+    pub tiering: Option<Arc<Tiering>>,
     /// Held while an image is applied, so that images are applied one after another.
     publishing: Arc<Mutex<()>>,
 }
@@ -116,6 +118,8 @@ pub struct BrokerParts {
     pub health: Arc<Health>,
     pub failure: Arc<FatalFailure>,
     pub loggers: Arc<Loggers>,
+    /// The object store for tiered storage, if the broker has one.
+    pub tiering: Option<TieringOptions>,
 }
 
 impl BrokerParts {
@@ -158,10 +162,24 @@ impl Broker {
             failure: Arc::clone(&failure),
             runtime: runtime.clone(),
         }));
+        let tiering = parts.tiering.map(|options| {
+            Tiering::new(TieringParts {
+                options,
+                cluster_id: cluster.id.clone(),
+                settings: Arc::clone(&settings),
+                replica_manager: Arc::clone(&replica_manager),
+                peers: Arc::clone(&peers),
+                controller: cluster.controller.clone(),
+                controller_client: Arc::clone(&cluster.controller_client),
+                random: Arc::clone(&random),
+                failure: Arc::clone(&failure),
+            })
+        });
+        let reader = TieredReader::new(tiering.as_deref());
         let clients = Clients::new(&cluster.id, &settings, &clock, &metrics);
         let topic_creator = Arc::new(TopicCreator::new(&cluster, &settings, &random));
         let groups = Groups::new(&settings, coordinator_memory, Arc::clone(&clock), runtime.clone());
-        let lag = Arc::new(ConsumerLag::new(&replicas, &groups.coordinators, &peers));
+        let lag = Arc::new(ConsumerLag::new(&replicas, &groups.coordinators, &peers, reader.clone()));
         let transactions = Arc::new(Transactions::new(TransactionsParts {
             settings: &settings,
             memory_bytes: coordinator_memory,
@@ -184,12 +202,13 @@ impl Broker {
             topic_creator: Arc::clone(&topic_creator),
             lag: Arc::clone(&lag),
             reads: limits.background_reads(),
+            reader: reader.clone(),
             quotas: Arc::clone(&client_quotas),
             metrics: Arc::clone(&metrics),
             failure: Arc::clone(&failure),
             runtime: runtime.clone(),
         }));
-        let schemas = SchemaValidation::new(&replicas, &peers, limits.background_reads(), &metrics, &failure);
+        let schemas = SchemaValidation::new(&replicas, &peers, limits.background_reads(), reader, &metrics, &failure);
         let slots = settings.number("max.incremental.fetch.session.cache.slots") as usize;
         let fetch_sessions = FetchSessions::new(slots, settings.number("replica.lag.time.max.ms"));
         Arc::new(Self {
@@ -211,7 +230,7 @@ impl Broker {
             client_quotas,
             limits,
             clients,
-            refused_batches: RefusedBatches::default(),
+            tiering,
             publishing,
         })
     }
@@ -231,6 +250,7 @@ impl Broker {
             lag: Arc::clone(&self.lag),
             fetch_sessions: Arc::clone(&self.fetch_sessions),
             reads: Arc::clone(&self.limits.reads),
+            tiering: self.tiering.clone(),
         }
     }
 
@@ -249,6 +269,16 @@ impl Broker {
     /// The newest applied metadata image.
     pub fn image(&self) -> Arc<Image> {
         self.replicas.metadata.image()
+    }
+
+    /// A reader whose use of tiered storage is charged to this account.
+    pub(crate) fn reader_for(&self, account: Account) -> TieredReader {
+        TieredReader::new(self.tiering.as_deref()).for_account(account)
+    }
+
+    /// The current value of a setting in milliseconds that can change without a restart.
+    pub(crate) fn current_duration(&self, name: &str) -> Duration {
+        Duration::from_millis(self.settings.current_number(&self.image(), self.id, name).max(0) as u64)
     }
 
     /// Whether the cluster's feature level includes the feature.
@@ -286,6 +316,9 @@ impl Broker {
         let Platform { failure, runtime, .. } = &self.platform;
         self.start_replication(tasks, stopping);
         self.replica_manager.spawn_tasks(tasks, stopping);
+        if let Some(tiering) = &self.tiering {
+            tiering.spawn_tasks(tasks, stopping);
+        }
         let broker = Arc::clone(self);
         self.replica_manager.spawn_repairs(Arc::new(move |key, epoch| broker.replace_log(key, epoch)), tasks, stopping);
         let ready = tasks.track_future(Arc::clone(self).report_ready_once_in_sync(stopping.clone()));

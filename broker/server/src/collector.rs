@@ -9,7 +9,7 @@
 //! - `broker_series`, `request_series` and `process` write the series whose number does not depend on the topics.
 //! - `snapshot` copies the state of the topics, partitions and groups that this broker owns. `topic_series` and
 //!   `group_series` write their series.
-//! - `share_series` writes the series of share groups.
+//! - `share_series` writes the series of share groups, and `tiered_series` the series of tiered storage.
 //! - `measurements` periodically measures the values that need the disk, a lock or another broker.
 mod broker_series;
 mod group_series;
@@ -21,6 +21,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod text;
+mod tiered_series;
 mod topic_series;
 
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use odradek_peers::controller::ControllerHandle;
 use odradek_platform::clock::Random;
 use odradek_platform::health::Health;
 use odradek_replication_tasks::{ReplicaManager, Replicas};
+use odradek_tiering_tasks::Tiering;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -62,6 +64,7 @@ pub struct MetricSources {
     pub(crate) fetch_sessions: Arc<FetchSessions>,
     /// Memory budget for responses.
     pub(crate) reads: Arc<Budget>,
+    pub(crate) tiering: Option<Arc<Tiering>>,
 }
 
 /// Writes the scrapes of one broker, and keeps the results of its periodic measurements.
@@ -103,6 +106,7 @@ impl Collector {
         request_series::write(&mut text, &sources.metrics, &mut history.requests);
         process::write(&mut text);
         share_series::write(&mut text, sources, &measurements.queues);
+        tiered_series::write(&mut text, sources);
         let snapshot = Snapshot::of(sources, controller.is_controller, measurements.lag);
         let series_max = sources.settings.number("metrics.partition.series.max") as usize;
         write_snapshot(&mut text, &snapshot, series_max, &mut history.is_by_partition);

@@ -34,6 +34,7 @@ use self::questions::{Answer, apply_answers, requests};
 #[cfg(test)]
 pub(crate) use self::report::JournalCounts;
 pub(crate) use self::report::{GroupLag, LagReport, MAX_GROUP_ID_BYTES, MAX_GROUP_TOPICS, PartitionLag, TopicLag};
+use crate::tiered_reader::TieredReader;
 
 /// Time for a response, with a new connection (2 s) and the leader's lookups. A silent leader delays the results of the
 /// others by this.
@@ -47,15 +48,22 @@ pub(crate) struct ConsumerLag {
     replicas: Arc<Replicas>,
     groups: Arc<GroupCoordinators>,
     peers: Arc<Peers>,
+    reader: TieredReader,
 }
 
 impl ConsumerLag {
-    pub(crate) fn new(replicas: &Arc<Replicas>, groups: &Arc<GroupCoordinators>, peers: &Arc<Peers>) -> Self {
+    pub(crate) fn new(
+        replicas: &Arc<Replicas>,
+        groups: &Arc<GroupCoordinators>,
+        peers: &Arc<Peers>,
+        reader: TieredReader,
+    ) -> Self {
         Self {
             thread: ThreadPool::new("lag", 1),
             replicas: Arc::clone(replicas),
             groups: Arc::clone(groups),
             peers: Arc::clone(peers),
+            reader,
         }
     }
 }

@@ -21,6 +21,8 @@ use odradek_replication_tasks::{Replica, TopicReplicas};
 use odradek_security::quota::InvalidQuotaFilter;
 use odradek_share::ShareError;
 use odradek_share_state::StateError;
+use odradek_tiering_tasks::RaiseStartError;
+use odradek_tiering_tasks::bucket::RemoteError;
 use odradek_transactions::TransactionError;
 use odradek_wire::ErrorCode;
 
@@ -333,6 +335,22 @@ pub(crate) fn delete_records_code(error: &DeletionError) -> ErrorCode {
     }
 }
 
+/// The code of a deletion in a tiered partition whose new log start was not committed.
+pub(crate) fn raise_start_code(error: RaiseStartError) -> ErrorCode {
+    match error {
+        RaiseStartError::NotLeader => ErrorCode::NotLeaderOrFollower,
+        RaiseStartError::TimedOut => ErrorCode::RequestTimedOut,
+    }
+}
+
+/// The code of a failed read or search in tiered storage.
+pub(crate) fn remote_code(error: &RemoteError) -> ErrorCode {
+    match error {
+        RemoteError::Unavailable(_) => ErrorCode::RequestTimedOut,
+        RemoteError::Missing { .. } | RemoteError::Damaged { .. } => ErrorCode::KafkaStorageError,
+    }
+}
+
 /// The code of a request to a replica that is not the leader, or with another leader epoch (KIP-320).
 pub(crate) fn leadership_code(error: &LeadershipError) -> ErrorCode {
     match error {
@@ -374,7 +392,8 @@ pub(crate) fn read_code(error: &ReadError) -> ErrorCode {
         ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { .. }) => ErrorCode::OffsetOutOfRange,
         // Not OFFSET_OUT_OF_RANGE, with which a consumer would reset its position.
         ReadError::Log(odradek_log::ReadError::Outdated) => ErrorCode::NotLeaderOrFollower,
-        ReadError::Log(
+        ReadError::NotLocal
+        | ReadError::Log(
             odradek_log::ReadError::CorruptBatch { .. }
             | odradek_log::ReadError::CorruptAbortedIndex { .. }
             | odradek_log::ReadError::Damaged(_)
@@ -389,6 +408,7 @@ pub(crate) fn follower_fetch_code(error: &FollowerFetchError) -> ErrorCode {
         FollowerFetchError::Leadership(error) => leadership_code(error),
         FollowerFetchError::NotAReplica { .. } => ErrorCode::UnknownLeaderEpoch,
         FollowerFetchError::StaleBrokerEpoch { .. } => ErrorCode::NotLeaderOrFollower,
+        FollowerFetchError::MovedToTieredStorage => ErrorCode::OffsetMovedToTieredStorage,
         FollowerFetchError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
     }
 }

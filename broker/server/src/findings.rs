@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Collects the damage that this broker has found on its volume, and the data that it keeps until a person decides what
-//! to do with it.
+//! to do with it. Also collects the problems of tiered storage.
 //!
 //! DescribeLogDirs reports these findings to `odradek health`, the console and the operator. Collecting them reads only
 //! from memory.
@@ -8,7 +8,8 @@ use std::cmp::Reverse;
 
 use odradek_replication_tasks::folder::SetAsideDirectory;
 use odradek_replication_tasks::{DamagedReplica, RepairState};
-use odradek_wire::messages::{LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir};
+use odradek_status_api::TieredStorageView;
+use odradek_wire::messages::{LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir, TieredStorageReport};
 
 use crate::broker::Broker;
 
@@ -34,6 +35,33 @@ impl Broker {
             set_aside_bytes: signed(set_aside.iter().map(|directory| directory.bytes).sum()),
             set_aside: largest.into_iter().take(LogDirFindings::MAX_LISTED).map(listed).collect(),
         }
+    }
+
+    /// The state of tiered storage, for DescribeLogDirs.
+    pub(crate) fn tiered_storage_report(&self) -> TieredStorageReport {
+        let Some(tiering) = &self.tiering else { return TieredStorageReport::default() };
+        let (status, stall) = (tiering.status(), self.image().tiering_stall());
+        TieredStorageReport {
+            is_configured: true,
+            is_probed: status.is_probed,
+            store_error: status.store_error.unwrap_or_default().into(),
+            stall_id: stall.map_or(0, |stall| stall.id),
+            stall_reason: stall.map(|stall| stall.reason.to_string()).unwrap_or_default().into(),
+            problem_count: i32::try_from(status.problem_count).unwrap_or(i32::MAX),
+            problems: status.problems.into_iter().map(Into::into).collect(),
+        }
+    }
+
+    /// The state of tiered storage, for `/cluster`. `None` if the broker has no store.
+    pub(crate) fn tiered_storage_view(&self) -> Option<TieredStorageView> {
+        let (status, stall) = (self.tiering.as_ref()?.status(), self.image().tiering_stall());
+        Some(TieredStorageView {
+            probed: status.is_probed,
+            store_error: status.store_error,
+            stall_id: stall.map(|stall| stall.id),
+            stall_reason: stall.map(|stall| stall.reason.to_string()),
+            problems: status.problems,
+        })
     }
 
     fn refused_truncations(&self) -> Vec<ReplicaFinding> {

@@ -14,7 +14,7 @@
 //! - [`dispatch`] takes a request from its frame to its handler, and encodes the response.
 //! - `authorization` removes from a request what the client's ACLs deny.
 //! - `api` contains the handlers, one file for each API key, and [`request`] defines their input and output.
-//! - `findings` lists damaged replicas and unused directories for DescribeLogDirs.
+//! - `findings` lists damaged replicas, unused directories and the problems of tiered storage for DescribeLogDirs.
 //! - [`http`] serves probes, scrapes and questions about the cluster.
 //!
 //! # The parts
@@ -44,6 +44,7 @@
 //! # Used by handlers and parts
 //!
 //! - `error_table` maps the errors of the other crates to Kafka's error codes.
+//! - `tiered_reader` reads and searches a partition whose older records may be only in tiered storage.
 //! - `coordinator_kinds` describes each kind of coordinator in a table.
 //! - `shared_responses` answers a request between brokers without waiting for its slowest item.
 //! - [`loggers`] holds the log levels that administrators set at run time.
@@ -80,5 +81,6 @@ mod request_memory;
 mod request_threads;
 pub mod schema_validation;
 mod shared_responses;
+mod tiered_reader;
 mod topic_creation;
 pub mod transactions;

@@ -6,4 +6,6 @@
 pub enum PlantedBug {
     /// A broker delivers jobs after a stall without checking that it still leads their partition.
     StallIgnored,
+    /// A queue finishes the jobs that tiered storage has not loaded yet, as if their offsets had no records.
+    PendingTakenForEmpty,
 }

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use odradek_coordinator_tasks::{GroupCoordinators, ShareCoordinators};
 use odradek_groups::Job;
 use odradek_metadata::BrokerSettings;
-use odradek_model::BrokerId;
+use odradek_model::{BrokerId, Planted};
 use odradek_peers::Peers;
 use odradek_platform::failure::FatalFailure;
 use odradek_replication_tasks::Replicas;
@@ -50,8 +50,10 @@ use self::stalls::Stalls;
 use crate::client_quotas::ClientQuotas;
 use crate::consumer_lag::ConsumerLag;
 use crate::metrics::Metrics;
+use crate::planted::PlantedBug;
 use crate::request_limits::BackgroundReads;
 use crate::shared_responses::SharedRequests;
+use crate::tiered_reader::TieredReader;
 use crate::topic_creation::TopicCreator;
 
 /// How long a call may take with its retries. Longer than the election after a broker's end, and far below the 30 s for
@@ -82,6 +84,7 @@ pub struct Queues {
     appended_letters: AppendedLetters,
     pub(crate) batches: BatchCache,
     pub(crate) stalls: Arc<Stalls>,
+    pub(crate) planted: Planted<PlantedBug>,
     settings: Arc<BrokerSettings>,
     replicas: Arc<Replicas>,
     groups: Arc<GroupCoordinators>,
@@ -89,6 +92,7 @@ pub struct Queues {
     topic_creator: Arc<TopicCreator>,
     lag: Arc<ConsumerLag>,
     reads: BackgroundReads,
+    reader: TieredReader,
     quotas: Arc<ClientQuotas>,
     metrics: Arc<Metrics>,
     failure: Arc<FatalFailure>,
@@ -117,6 +121,7 @@ pub(crate) struct QueuesParts {
     /// Finds the oldest waiting record of a queue.
     pub(crate) lag: Arc<ConsumerLag>,
     pub(crate) reads: BackgroundReads,
+    pub(crate) reader: TieredReader,
     /// Dead letters count against the producer quota.
     pub(crate) quotas: Arc<ClientQuotas>,
     pub(crate) metrics: Arc<Metrics>,
@@ -146,6 +151,7 @@ impl Queues {
             // A sixteenth of the memory limit, like the largest decompressed batch.
             batches: BatchCache::new(parts.memory_bytes / 4),
             stalls: Arc::new(Stalls::new(Arc::clone(&parts.replicas))),
+            planted: Planted::default(),
             settings: parts.settings,
             replicas: parts.replicas,
             groups: parts.groups,
@@ -153,6 +159,7 @@ impl Queues {
             topic_creator: parts.topic_creator,
             lag: parts.lag,
             reads: parts.reads,
+            reader: parts.reader,
             quotas: parts.quotas,
             metrics: parts.metrics,
             failure: parts.failure,

@@ -13,6 +13,7 @@ use odradek_platform::threads::on_blocking_thread;
 
 use crate::fetch_limits::FetchLimits;
 use crate::producer_limit::ProducerLimit;
+use crate::refused_batches::RefusedBatches;
 use crate::request_memory::RequestMemory;
 use crate::request_threads::RequestThreads;
 
@@ -31,13 +32,23 @@ pub struct RequestLimits {
     pub(crate) threads: RequestThreads,
     /// The memory that one request may need.
     pub(crate) memory: RequestMemory,
+    /// Batches that were refused before they reached a partition.
+    pub(crate) refused_batches: RefusedBatches,
 }
 
 impl RequestLimits {
     /// The number of threads and the memory of one request follow from the size of `reads`.
     pub(crate) fn new(reads: Arc<Budget>, fetches: FetchLimits, producers: ProducerLimit) -> Self {
         let (threads, memory) = (RequestThreads::new(Arc::clone(&reads)), RequestMemory::new(reads.total()));
-        Self { reads, time_lookups: Turns::new(1), fetches, producers, threads, memory }
+        Self {
+            reads,
+            time_lookups: Turns::new(1),
+            fetches,
+            producers,
+            threads,
+            memory,
+            refused_batches: RefusedBatches::default(),
+        }
     }
 
     pub(crate) fn background_reads(&self) -> BackgroundReads {

@@ -23,6 +23,7 @@ use tokio_util::task::TaskTracker;
 pub use self::index::{SchemaIndex, SchemaRecord};
 use crate::metrics::Metrics;
 use crate::request_limits::BackgroundReads;
+use crate::tiered_reader::TieredReader;
 
 /// The longest wait of a Produce request, which holds up its connection: a sixth of the clients' request timeout.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
@@ -37,6 +38,7 @@ pub struct SchemaValidation {
     replicas: Arc<Replicas>,
     peers: Arc<Peers>,
     reads: BackgroundReads,
+    tiered_reader: TieredReader,
     metrics: Arc<Metrics>,
     failure: Arc<FatalFailure>,
 }
@@ -54,6 +56,7 @@ impl SchemaValidation {
         replicas: &Arc<Replicas>,
         peers: &Arc<Peers>,
         reads: BackgroundReads,
+        tiered_reader: TieredReader,
         metrics: &Arc<Metrics>,
         failure: &Arc<FatalFailure>,
     ) -> Self {
@@ -64,6 +67,7 @@ impl SchemaValidation {
             replicas: Arc::clone(replicas),
             peers: Arc::clone(peers),
             reads,
+            tiered_reader,
             metrics: Arc::clone(metrics),
             failure: Arc::clone(failure),
         }

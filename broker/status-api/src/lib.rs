@@ -43,6 +43,25 @@ pub struct ClusterView {
     /// For which brokers dynamic settings exist, by their name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dynamic_settings: BTreeMap<String, DynamicSettingView>,
+    /// The state of tiered storage on the answering broker; `None` if it has no object store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tiered_storage: Option<TieredStorageView>,
+}
+
+/// What one broker knows about its object store and the data in it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct TieredStorageView {
+    /// Whether a probe of the store has ended, with or without success.
+    pub probed: bool,
+    /// The error of the last probe, if it failed.
+    pub store_error: Option<String>,
+    /// While uploads and deletions are stalled, the value of `remote.log.adopt.stall.id` that ends the stall.
+    pub stall_id: Option<i64>,
+    /// Why uploads and deletions are stalled.
+    pub stall_reason: Option<String>,
+    /// Sentences about blocked partitions and about objects that need attention; at most 10.
+    pub problems: Vec<String>,
 }
 
 /// What keeps the replicas of a partition from being elected. Each list contains broker ids, and a broker can be in several.
@@ -226,6 +245,10 @@ mod tests {
             r#""waivedCount":1,"waived":[{"topic":"a","partition":0,"reason":"soleReplica"}]}"#
         ));
         assert_eq!(check.blocking[0].in_sync_needed, Some(2));
+
+        let tiered: TieredStorageView =
+            round_trip(r#"{"probed":true,"storeError":null,"stallId":7,"stallReason":"r","problems":["p"]}"#);
+        assert_eq!((view.tiered_storage, tiered.stall_id), (None, Some(7)));
 
         let failed: FailedStopCheck = round_trip(r#"{"broker":9,"mayStop":null,"error":"no \"controller\""}"#);
         assert_eq!(failed.error, "no \"controller\"");

@@ -1,14 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 //! DeleteRecords (21): deletes the records below an offset, and waits until all live replicas have done so
 //! (docs/protocol/client-contract.md, "Deleting records").
+//!
+//! The log start of a tiered partition is in the metadata, so the controller has to commit it first. That needs no store.
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odradek_model::Offset;
 use odradek_partition::DeleteOutcome;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::{PendingDeletion, Replica, TopicReplicas};
 use odradek_security::acl::Operation;
+use odradek_tiering_tasks::Tiering;
 use odradek_wire::messages::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopic, DeleteRecordsTopicResult,
@@ -18,13 +22,18 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
-use crate::error_table::{delete_records_code, replica_of};
+use crate::error_table::{delete_records_code, raise_start_code, replica_of};
 use crate::request::{HandlerOutcome, RequestContext};
 
 /// The offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 /// Upper limit of a request's timeout. Above the request timeout of all clients.
 const LONGEST_WAIT: Duration = Duration::from_mins(5);
+
+/// A replica, and the offset below which its records are deleted. `None` stands for the high watermark.
+type Target = Result<(Arc<Replica>, Option<Offset>), ErrorCode>;
+/// The name of a topic, and its requested partitions by index.
+type TopicTargets = (Text, Vec<(i32, Target)>);
 
 /// The partitions of a topic whose records this broker has deleted.
 struct TopicDeletion {
@@ -57,8 +66,16 @@ pub(crate) fn handle(
     let time = Duration::from_millis(request.timeout_ms.max(0) as u64).min(LONGEST_WAIT);
     HandlerOutcome::pending(async move {
         let deadline = Instant::now() + time;
+        let deletions = if let Some(tiering) = broker.tiering.clone().filter(|_| broker.image().uses_tiering()) {
+            let owned = Arc::clone(&broker);
+            let mut targets = on_blocking_thread(move || resolve(&owned, &request)).await;
+            commit_log_starts(&tiering, &mut targets, time).await;
+            on_blocking_thread(move || delete(&broker, targets)).await
+        } else {
+            on_blocking_thread(move || delete(&broker, resolve(&broker, &request))).await
+        };
         let mut topics = Vec::new();
-        for TopicDeletion { name, partitions } in on_blocking_thread(move || delete(&broker, &request)).await {
+        for TopicDeletion { name, partitions } in deletions {
             let mut results = Vec::with_capacity(partitions.len());
             for (partition_index, deletion) in partitions {
                 let (low_watermark, code) = match deletion {
@@ -73,8 +90,7 @@ pub(crate) fn handle(
     })
 }
 
-/// Deletes the records on this broker. Blocks.
-fn delete(broker: &Broker, request: &DeleteRecordsRequest) -> Vec<TopicDeletion> {
+fn resolve(broker: &Broker, request: &DeleteRecordsRequest) -> Vec<TopicTargets> {
     // The last offset of a partition that is named several times, as in Kafka (`KafkaApis.handleDeleteRecordsRequest`).
     let partitions = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| ((&*topic.name, partition.partition_index), partition.offset))
@@ -92,6 +108,38 @@ fn delete(broker: &Broker, request: &DeleteRecordsRequest) -> Vec<TopicDeletion>
         // While it waits, the request keeps nothing of the received frame in memory.
         topics.push((topic.name.detached(), topic.partitions.iter().filter_map(find).collect::<Vec<_>>()));
     }
+    topics
+}
+
+/// Commits the new log starts of the tiered partitions together. Their offsets become explicit, because the high watermark
+/// may rise meanwhile. [`delete`] reports the replicas that do not lead.
+async fn commit_log_starts(tiering: &Tiering, topics: &mut [TopicTargets], timeout: Duration) {
+    let mut commits = Vec::new();
+    for (_, partitions) in topics {
+        for (_, target) in partitions {
+            let Ok((replica, requested)) = &mut *target else { continue };
+            let Ok(view) = replica.view(None) else { continue };
+            let Some(state) = view.tiered() else { continue };
+            let (key, offset) = (replica.key(), *requested.get_or_insert(view.high_watermark()));
+            if offset > view.high_watermark() {
+                *target = Err(ErrorCode::OffsetOutOfRange);
+            } else if offset > state.log_start.0 {
+                commits.push((tiering.raise_log_start(key, view.leader_epoch(), offset, timeout), target));
+            }
+        }
+    }
+    let deadline = Instant::now() + timeout;
+    for (commit, target) in commits {
+        match timeout_at(deadline, commit).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => *target = Err(raise_start_code(error)),
+            Err(_) => *target = Err(ErrorCode::RequestTimedOut),
+        }
+    }
+}
+
+/// Deletes the records on this broker. Blocks.
+fn delete(broker: &Broker, topics: Vec<TopicTargets>) -> Vec<TopicDeletion> {
     let found = topics.iter().flat_map(|(_, partitions)| partitions).filter_map(|(_, found)| found.clone().ok());
     let mut results = broker.replicas.delete_records(found).into_iter();
     let mut next_result =

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use odradek_disk::DiskError;
+use odradek_model::TieredPhase;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::Replica;
 use odradek_replication_tasks::folder::VolumeSpace;
@@ -12,7 +13,7 @@ use odradek_security::acl::Operation;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
-    DescribeLogDirsTopic,
+    DescribeLogDirsTopic, TieredReplica,
 };
 
 use crate::authorization::{Access, Authorization, Authorize};
@@ -68,7 +69,7 @@ fn describe(
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for topic in broker.replicas.topics() {
         let replicas = topic.partitions.iter().flatten().filter(|replica| is_requested(replica));
-        let partitions: Vec<_> = replicas.map(|replica| partition(replica)).collect();
+        let partitions: Vec<_> = replicas.map(|replica| partition(broker, replica)).collect();
         if !partitions.is_empty() {
             topics.push(DescribeLogDirsTopic { name: (*topic.name).into(), partitions });
         }
@@ -81,11 +82,12 @@ fn describe(
         usable_bytes: i64::try_from(space.free_bytes).unwrap_or(i64::MAX),
         is_cordoned: broker.image().broker(broker.id).is_some_and(|member| member.cordoned),
         findings: broker.findings(),
+        tiered_storage: broker.tiered_storage_report(),
         ..DescribeLogDirsResult::default()
     }
 }
 
-fn partition(replica: &Replica) -> DescribeLogDirsPartition {
+fn partition(broker: &Broker, replica: &Replica) -> DescribeLogDirsPartition {
     let high_watermark = replica.checkpointed_offsets().high_watermark;
     DescribeLogDirsPartition {
         partition_index: replica.index,
@@ -93,5 +95,27 @@ fn partition(replica: &Replica) -> DescribeLogDirsPartition {
         // As in Kafka, the distance from the log end to the high watermark. Above 0 only on a lagging follower.
         offset_lag: (high_watermark - replica.log_end()).max(0),
         is_future_key: false,
+        tiered: tiered_replica(broker, replica).unwrap_or_default(),
     }
+}
+
+/// `None` unless the partition is tiered.
+fn tiered_replica(broker: &Broker, replica: &Replica) -> Option<TieredReplica> {
+    let facts = replica.tiered_facts().filter(|facts| facts.state.phase != TieredPhase::Disabled)?;
+    let backlog = broker.tiering.as_ref().and_then(|tiering| tiering.backlog(replica.key()));
+    let tiered_end = facts.state.tiered_end();
+    // Until the backlog is measured, the size of the log is its upper bound.
+    let pending_bytes = if facts.log_end > tiered_end {
+        backlog.map_or_else(|| replica.size_bytes(), |backlog| backlog.bytes)
+    } else {
+        0
+    };
+    Some(TieredReplica {
+        is_tiered: true,
+        remote_bytes: i64::try_from(facts.state.remote_bytes()).unwrap_or(i64::MAX),
+        pending_bytes: i64::try_from(pending_bytes).unwrap_or(i64::MAX),
+        pending_age_ms: backlog.map_or(0, |backlog| backlog.age_ms),
+        local_start: facts.local_start.0,
+        tiered_end,
+    })
 }

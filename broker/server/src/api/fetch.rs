@@ -9,6 +9,9 @@
 //! A waiting request holds no records, but needs a permit for the memory that its partitions take
 //! ([`crate::fetch_limits`]). It is woken by an append to one of these partitions, or by the next request of its fetch
 //! session.
+//!
+//! A partition whose records are being loaded from tiered storage has no records and no error in the response. It never
+//! delays the records of other partitions, and its load continues for the next request.
 mod read_pass;
 mod resolved;
 
@@ -98,14 +101,14 @@ fn start(
         context.connection.work.add(fetch.partitions.len() as u64 * PARTITION_WORK_BYTES);
     }
     let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(LONGEST_WAIT);
-    let deadline = Instant::now() + wait;
+    let deadline = Deadline { started: Instant::now(), max_wait: wait };
     let sources = find_sources(broker, &fetch, ReadPass::First);
     let first = match try_read(broker, &fetch, &sources, DiskAccess::CachedOnly) {
         None => match fetch.permit_disk_read(broker) {
             Some(permit) => FirstRead::NotCached(sources, permit),
             None => return HandlerOutcome::Ready(without_partitions(&fetch)),
         },
-        Some(read) if read.is_complete(&fetch) || wait.is_zero() => {
+        Some(read) if read.is_complete(&fetch) || (wait.is_zero() && read.pending.is_empty()) => {
             return HandlerOutcome::Ready(finish(broker, &fetch, read));
         }
         Some(read) => match fetch.permit_wait(broker) {
@@ -115,6 +118,23 @@ fn start(
     };
     let stopping = context.connection.stopping.clone();
     HandlerOutcome::Pending(Box::pin(wait_and_read(Arc::clone(broker), fetch, first, deadline, stopping)))
+}
+
+/// When a request stops waiting.
+#[derive(Clone, Copy)]
+struct Deadline {
+    started: Instant,
+    max_wait: Duration,
+}
+
+impl Deadline {
+    /// The broker's setting replaces the client's wait while records are being loaded (`DelayedRemoteFetch`).
+    fn after(self, broker: &Broker, read: &ReadResult) -> Instant {
+        if read.pending.is_empty() {
+            return self.started + self.max_wait;
+        }
+        self.started + broker.current_duration("remote.fetch.max.wait.ms").min(LONGEST_WAIT)
+    }
 }
 
 /// The result of the first pass if the response is not ready.
@@ -225,16 +245,16 @@ async fn wait_and_read(
     broker: Arc<Broker>,
     fetch: ResolvedFetch,
     first: FirstRead,
-    deadline: Instant,
+    deadline: Deadline,
     stopping: CancellationToken,
 ) -> PreparedResponse<FetchResponse> {
-    let (notify, changes) = (Arc::<Notify>::default(), fetch.session.changes());
+    let (notify, changes) = (Arc::clone(&fetch.notify), fetch.session.changes());
     let mut fetch = Arc::new(fetch);
     let (mut read, _permit) = match first {
         FirstRead::NotCached(sources, permit) => {
             let read = read_or_block(&broker, &fetch, sources).await;
             drop(permit);
-            let must_wait = !read.is_complete(&fetch) && Instant::now() < deadline;
+            let must_wait = !read.is_complete(&fetch) && Instant::now() < deadline.after(&broker, &read);
             match must_wait.then(|| fetch.permit_wait(&broker)).flatten() {
                 Some(permit) => (read, permit),
                 None => return finish(&broker, &fetch, read),
@@ -253,6 +273,7 @@ async fn wait_and_read(
             fetch.account.back_off();
             break;
         };
+        let until = deadline.after(&broker, &read);
         drop(read);
         let waiting_since = Instant::now();
         if let (Some(woken_at), FetchClient::Consumer { .. }) = (woken_at, &fetch.client) {
@@ -273,7 +294,7 @@ async fn wait_and_read(
             biased;
             () = stopping.cancelled() => true,
             () = woken => false,
-            () = sleep_until(deadline) => true,
+            () = sleep_until(until) => true,
         };
         let now = Instant::now();
         (waited, woken_at) = (waited + now.duration_since(waiting_since), Some(now));
@@ -283,7 +304,7 @@ async fn wait_and_read(
         }
         Arc::get_mut(&mut fetch).expect("no read is in progress").add_changed(&broker);
         read = read_again(&broker, &fetch).await;
-        if is_last || read.is_complete(&fetch) || Instant::now() >= deadline {
+        if is_last || read.is_complete(&fetch) || Instant::now() >= deadline.after(&broker, &read) {
             break;
         }
     }
@@ -300,9 +321,14 @@ fn register_waits(
     if fetch.session.is_watched() {
         return Ok(Some(Vec::new()));
     }
-    let missing = fetch.min_bytes.saturating_sub(read.bytes).div_ceil(fetch.partitions.len().max(1)) as u64;
+    let min_bytes = if read.pending.is_empty() { fetch.min_bytes } else { 1 };
+    let missing = min_bytes.saturating_sub(read.bytes).div_ceil(fetch.partitions.len().max(1)) as u64;
     let mut waits = Vec::new();
-    for (partition, visible_end) in fetch.partitions.iter().zip(&read.visible_ends) {
+    for (place, (partition, visible_end)) in fetch.partitions.iter().zip(&read.visible_ends).enumerate() {
+        // Appends are of no use to a partition that waits for older records.
+        if read.pending.binary_search(&place).is_ok() {
+            continue;
+        }
         let Ok(replica) = &partition.replica else { continue };
         let wait = match &fetch.client {
             FetchClient::Consumer { isolation, .. } => {

@@ -81,14 +81,16 @@ impl Authorize for ProduceRequest {
 fn record_denied(access: &Access, topic: &TopicProduceData) {
     let Some((broker, principal)) = access.limited_client() else { return };
     for data in &topic.partition_data {
-        broker.refused_batches.record(SentBatch { principal, topic, data }, broker.platform.clock.monotonic());
+        broker.limits.refused_batches.record(SentBatch { principal, topic, data }, broker.platform.clock.monotonic());
     }
 }
 
 /// Remembers a batch that has not reached its partition. Otherwise tells the partition of such a batch before it.
 fn keep_order(broker: &Broker, sent: SentBatch<'_>, validated: Option<&ProducedBatch>) {
-    let Some(batch) = validated else { return broker.refused_batches.record(sent, broker.platform.clock.monotonic()) };
-    if let Some(refusal) = broker.refused_batches.take(sent, || broker.platform.clock.monotonic()) {
+    let Some(batch) = validated else {
+        return broker.limits.refused_batches.record(sent, broker.platform.clock.monotonic());
+    };
+    if let Some(refusal) = broker.limits.refused_batches.take(sent, || broker.platform.clock.monotonic()) {
         batch.replica.add_early_refusal(refusal);
     }
 }

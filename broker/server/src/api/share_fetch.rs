@@ -94,6 +94,7 @@ pub(crate) fn handle(
         deadline: Instant::now()
             + if is_limited { Duration::ZERO } else { wait.min(longest_wait(broker, context, &request)) },
         account,
+        reader: broker.reader_for(context.connection.account()),
         stopping,
         connection: Arc::clone(&context.connection.end),
     };

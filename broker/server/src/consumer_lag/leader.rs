@@ -12,6 +12,7 @@ use odradek_replication_tasks::{Replica, Replicas};
 use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse, LedPartition, ReadableRange, UnreadOffset};
 
 use super::ConsumerLag;
+use crate::tiered_reader::TieredReader;
 
 /// No lookup starts later than this after the request has arrived: under 2 % of the interval between the requests of a
 /// coordinator. It is enough for 20,000 lookups in the page cache, or some dozens on a slow disk.
@@ -19,19 +20,23 @@ const LOOKUP_TIME: Duration = Duration::from_millis(250);
 
 /// The response to a request.
 pub(crate) async fn answer(lag: &ConsumerLag, request: Arc<ConsumerLagRequest>) -> ConsumerLagResponse {
-    let (replicas, deadline) = (Arc::clone(&lag.replicas), Instant::now() + LOOKUP_TIME);
-    finished(lag.thread.run(move || look_up(&replicas, &request, deadline))).await
+    let (replicas, reader, deadline) = (Arc::clone(&lag.replicas), lag.reader.clone(), Instant::now() + LOOKUP_TIME);
+    finished(lag.thread.run(move || look_up(&replicas, &reader, &request, deadline))).await
 }
 
-fn look_up(replicas: &Replicas, request: &ConsumerLagRequest, deadline: Instant) -> ConsumerLagResponse {
+fn look_up(
+    replicas: &Replicas,
+    reader: &TieredReader,
+    request: &ConsumerLagRequest,
+    deadline: Instant,
+) -> ConsumerLagResponse {
     let led: Vec<_> = request.partitions.iter().map(|partition| readable_range(replicas, partition)).collect();
     let count = |unread: &UnreadOffset| {
         let (replica, range) = led.get(usize::try_from(unread.position).ok()?)?.as_ref()?;
         // The second half of the time is only for timestamps, which alerts depend on.
         let counted_offsets = if Instant::now() + LOOKUP_TIME / 2 < deadline { COUNTED_OFFSETS } else { 0 };
         let offsets = unread.offset.max(range.log_start_offset)..range.high_watermark;
-        // Reads of consumers report a damaged log.
-        let found = replica.count_unread(&UnreadCounter::new(offsets, counted_offsets)).ok()?;
+        let found = reader.count_unread(replica, &UnreadCounter::new(offsets, counted_offsets))?;
         let timestamp = match found.first {
             Some((_, timestamp @ 0..)) => timestamp,
             None if found.is_exact => ConsumerLagResponse::NO_RECORD,

@@ -22,9 +22,11 @@ use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcom
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_peers::authentication::AuthError;
 use odradek_peers::quorum_messages::{self, QuorumMessageError};
+use odradek_platform::threads::on_blocking_thread;
 use odradek_wire::private::{
     AuthenticatePeerRequest, AuthenticatePeerResponse, ChallengeRequest, ChallengeResponse, ConsumerLagRequest,
-    FindTransactionsRequest, PrivateApiKey, PrivateHeader, QuorumMessage, ReadReplicaRequest, ShareCallsRequest,
+    FindTransactionsRequest, PrivateApiKey, PrivateHeader, QuorumMessage, ReadReplicaRequest, ReadTieredStateRequest,
+    ShareCallsRequest,
 };
 use odradek_wire::{ApiKey, DecodeError, Decoder, ErrorCode, Message};
 
@@ -88,6 +90,7 @@ fn begin(dispatcher: &Dispatcher, frame: Bytes, peer: &ConnectionContext) -> Res
         PrivateApiKey::ConsumerLag => answer_lag(dispatcher, request),
         PrivateApiKey::ShareCalls => answer_share_calls(dispatcher, request),
         PrivateApiKey::ReadReplica => read_replica(dispatcher, request),
+        PrivateApiKey::ReadTieredState => read_tiered_state(dispatcher, request),
         _ => controller_requests::begin(dispatcher, request, sender),
     }
 }
@@ -203,6 +206,16 @@ fn read_replica(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<
     let broker = Arc::clone(dispatcher.broker());
     Ok(StartedRequest::Pending(Box::pin(async move {
         let response = broker.replica_manager.read_replica(request).await;
+        reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
+    })))
+}
+
+fn read_tiered_state(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<StartedRequest, CloseReason> {
+    let header = request.header;
+    let request: ReadTieredStateRequest = request.body()?;
+    let replicas = Arc::clone(&dispatcher.broker().replicas);
+    Ok(StartedRequest::Pending(Box::pin(async move {
+        let response = on_blocking_thread(move || replicas.read_tiered_state(&request)).await;
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }

@@ -114,8 +114,7 @@ async fn request_state(
 ) -> Result<Loaded, StateError> {
     retry(|| async {
         let replica = queues.replicas.replica(key.partition).ok_or(StateError::FencedLeaderEpoch)?;
-        let describe =
-            |stored| log_epochs::describe(&replica, leader_epoch, stored).ok_or(StateError::FencedLeaderEpoch);
+        let describe = |stored| log_epochs::describe(&replica, leader_epoch, stored);
         let log = describe(leader_epoch)?;
         let mut result = execute_once(queues, &key, &operation(leader_epoch, None, log)).await;
         if let Err(StateError::EpochEndNeeded { leader_epoch: stored }) = result {
@@ -166,7 +165,7 @@ pub(crate) async fn initialize_for(
     state_epoch: StateEpoch,
     start: StartAt,
 ) -> Result<(), StateError> {
-    let (resolved, log) = resolve(queues, key.clone(), start).await?;
+    let (resolved, log) = resolve(queues, account, key.clone(), start).await?;
     let operation = Operation::Initialize { state_epoch, start: resolved, log };
     events::report(&key, state_epoch, StateStep::Initializing(start, resolved));
     retry(|| execute_once_for(queues, account, &key, &operation)).await?;
@@ -216,12 +215,18 @@ async fn invalidate(queues: &Queues, key: &ShareKey, below: StateEpoch) -> Resul
     .await
 }
 
-/// Asks the partition's leader for a start, and for the epochs of its log.
+/// Asks the partition's leader for a start, and for the epochs of its log. A search of tiered storage is charged to
+/// `account`.
 ///
 /// # Errors
 /// Returns [`StateError::UnknownPartition`] if the partition does not exist, and [`StateError::Unavailable`] if its
 /// leader gives no usable response during the retries.
-pub async fn resolve(queues: &Queues, key: ShareKey, start: StartAt) -> Result<(EpochOffset, LogEpochs), StateError> {
+pub async fn resolve(
+    queues: &Queues,
+    account: &Account,
+    key: ShareKey,
+    start: StartAt,
+) -> Result<(EpochOffset, LogEpochs), StateError> {
     let (kind, number) = match start {
         StartAt::Earliest | StartAt::Offset(..=0) => (ShareCall::CLAMP_OFFSET, 0),
         StartAt::Latest => (ShareCall::CLAMP_OFFSET, Offset::MAX),
@@ -229,7 +234,8 @@ pub async fn resolve(queues: &Queues, key: ShareKey, start: StartAt) -> Result<(
         StartAt::Time(timestamp) => (ShareCall::FIND_TIME, timestamp.max(0)),
     };
     retry(|| async {
-        match ask_leader(queues, key.partition, ShareCall { number, ..call_about(&key, kind) }).await {
+        let group_account = account.name().filter(|_| kind == ShareCall::FIND_TIME).map(Into::into);
+        match ask_leader(queues, key.partition, ShareCall { number, group_account, ..call_about(&key, kind) }).await {
             Ok(answer) => {
                 let start = EpochOffset { leader_epoch: answer.writer.leader_epoch, offset: answer.number };
                 Ok((start, decode_log(answer.log.as_ref())))

@@ -3,14 +3,22 @@
 use odradek_log::EpochEntry;
 use odradek_model::{LeaderEpoch, Offset};
 use odradek_replication_tasks::Replica;
-use odradek_share_state::{EpochOffset, LogEpochs, MAX_HISTORY_EPOCHS};
+use odradek_share_state::{EpochOffset, LogEpochs, MAX_HISTORY_EPOCHS, StateError};
 
 /// Lists the latest epochs, which the coordinator stores, and the latest epochs up to `stored_epoch`, which it compares with
-/// the stored ones. `None` unless the replica leads in `leader_epoch`.
-pub(super) fn describe(replica: &Replica, leader_epoch: LeaderEpoch, stored_epoch: LeaderEpoch) -> Option<LogEpochs> {
-    let (view, epochs) = replica.view_with_epochs(leader_epoch).ok()?;
+/// the stored ones. Fails unless the replica leads in `leader_epoch`.
+pub(super) fn describe(
+    replica: &Replica,
+    leader_epoch: LeaderEpoch,
+    stored_epoch: LeaderEpoch,
+) -> Result<LogEpochs, StateError> {
+    let (view, epochs) = replica.view_with_epochs(leader_epoch).or(Err(StateError::FencedLeaderEpoch))?;
+    // The older epochs are still being read from tiered storage. Without them, the coordinator would cut valid state.
+    if !view.has_all_epochs() {
+        return Err(StateError::Unavailable);
+    }
     let ends = select_ends(epochs.entries(), view.log_end_offset(), leader_epoch, stored_epoch);
-    Some(LogEpochs { start: view.log_start_offset(), ends })
+    Ok(LogEpochs { start: view.log_start_offset(), ends })
 }
 
 fn select_ends(

@@ -14,6 +14,7 @@ use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_partition::{Isolation, OffsetSpec, PartitionView};
 use odradek_peers::PeerLane;
 use odradek_records::{BatchError, Batches};
+use odradek_tiering_tasks::reads::ReadPattern;
 use odradek_wire::Records;
 use odradek_wire::messages::{
     EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchTopic, LATEST_TIMESTAMP, ListOffsetsPartition,
@@ -22,6 +23,7 @@ use odradek_wire::messages::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{CompletedRead, SchemaIndex, SchemaRecord, SchemaValidation};
+use crate::tiered_reader::{ReadRequest, TieredRead, TieredReader};
 
 const TOPIC: &str = "_schemas";
 /// For this long a permanently deleted version stays valid. New versions do not wait for it.
@@ -39,6 +41,10 @@ const FULL_INDEX_AGE: Duration = Duration::from_mins(10);
 const RESTORE_TIMEOUT: Duration = Duration::from_hours(1);
 /// Some milliseconds of parsing. A larger batch is read as a whole.
 const READ_BYTES: i32 = 1 << 20;
+/// How long a read waits for tiered storage. It is long because an index that is being rebuilt starts over after a failure.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause between the attempts of such a read: about one request to an object store.
+const PENDING_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(schemas: Arc<SchemaValidation>) {
     let (mut position, warnings) = (None, LogRateLimiter::default());
@@ -194,6 +200,10 @@ impl Leader {
         })
     }
 
+    fn key(self) -> TopicIdPartition {
+        TopicIdPartition { topic: self.topic, partition: 0 }
+    }
+
     fn failure(self, error: impl std::fmt::Display) -> String {
         format!("broker {} does not serve _schemas: {error}", self.id)
     }
@@ -203,7 +213,7 @@ impl Leader {
     }
 
     fn local_view(self, schemas: &SchemaValidation) -> Result<PartitionView, String> {
-        let replica = schemas.replicas.replica(TopicIdPartition { topic: self.topic, partition: 0 });
+        let replica = schemas.replicas.replica(self.key());
         let replica = replica.ok_or_else(|| self.failure("its replica is offline"))?;
         replica.view(Some(self.epoch)).map_err(|error| self.failure(error))
     }
@@ -225,12 +235,47 @@ impl Leader {
         self.check_code(listed.error_code).map(|()| listed.offset)
     }
 
+    /// The batches from `offset` on, which is below the end of the log. Waits while tiered storage loads them.
     async fn fetch(self, schemas: &SchemaValidation, offset: Offset) -> Result<Bytes, String> {
+        let deadline = Instant::now() + PENDING_TIMEOUT;
+        loop {
+            let batches = self.fetch_once(schemas, offset).await?;
+            if !batches.is_empty() || schemas.replicas.image().tiered(self.key()).is_none() {
+                return Ok(batches);
+            }
+            if Instant::now() >= deadline {
+                return Err(self.failure(format!("tiered storage has not supplied offset {offset} in time")));
+            }
+            sleep(PENDING_PAUSE).await;
+        }
+    }
+
+    /// Reads this broker's replica. Like a Fetch, it returns no batches while they are pending. Blocks on the disk.
+    fn read_own(self, reader: &TieredReader, view: &PartitionView, offset: Offset) -> Result<Bytes, String> {
+        let mut request = ReadRequest {
+            key: self.key(),
+            offset,
+            max_bytes: READ_BYTES as usize,
+            isolation: Isolation::ReadUncommitted,
+            first_batch_always: true,
+            pattern: ReadPattern::Sequential,
+        };
+        loop {
+            match reader.read(view, request).map_err(|error| self.failure(error))? {
+                TieredRead::Local(fetched) => return Ok(fetched.records),
+                TieredRead::Remote(batches) => return Ok(batches.records),
+                TieredRead::Gap { next_offset } => request.offset = next_offset,
+                TieredRead::Pending => return Ok(Bytes::new()),
+                TieredRead::Unreadable(error) => return Err(self.failure(error)),
+                TieredRead::Deleted => return Err(self.failure(format_args!("offset {offset} was deleted"))),
+            }
+        }
+    }
+
+    async fn fetch_once(self, schemas: &SchemaValidation, offset: Offset) -> Result<Bytes, String> {
         if self.id == schemas.replicas.id {
-            let view = self.local_view(schemas)?;
-            let read =
-                schemas.reads.run(move || view.read(offset, READ_BYTES as usize, Isolation::ReadUncommitted, true));
-            return read.await.map(|fetched| fetched.records).map_err(|error| self.failure(error));
+            let (view, reader) = (self.local_view(schemas)?, schemas.tiered_reader.clone());
+            return schemas.reads.run(move || self.read_own(&reader, &view, offset)).await;
         }
         let partition = FetchPartition {
             current_leader_epoch: self.epoch,

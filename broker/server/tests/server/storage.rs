@@ -201,6 +201,7 @@ impl Rig {
             health: Arc::default(),
             failure: Arc::clone(&failure),
             loggers: Arc::default(),
+            tiering: None,
         });
         let damaged = broker.recover(Arc::new(image.clone()))?;
         Ok((Started { broker, failure }, damaged))

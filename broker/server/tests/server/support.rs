@@ -219,6 +219,7 @@ impl Folder {
             health: Arc::new(Health::default()),
             failure: Arc::new(FatalFailure::default()),
             loggers: Arc::default(),
+            tiering: None,
         })
     }
 }

@@ -4,7 +4,8 @@
 //! For consumers, the memory for the largest possible response is charged before the logs are read. Afterwards the
 //! charge is reduced to the records that stay in memory until they are sent. That is at most [`SEND_FROM`] bytes per
 //! partition, because longer reads are sent from the file, unless the client has used up its share of open files. A
-//! client that leaves responses unread gets fewer records, and eventually none.
+//! client that leaves responses unread gets fewer records, and eventually none. Records from tiered storage have no
+//! file, and stay charged in full.
 //!
 //! There are only a few followers, and each response to a follower is limited by `replica.fetch.response.max.bytes`.
 use std::sync::Arc;
@@ -14,16 +15,18 @@ use odradek_disk::FileRegion;
 use odradek_log::AbortedTransaction;
 use odradek_model::{BrokerId, LeaderEpoch, Offset};
 use odradek_net::budget::Charge;
-use odradek_partition::{FollowerFetchOutcome, Isolation, Located, PartitionView};
+use odradek_partition::{Fetched, FollowerFetchOutcome, Isolation, Located, PartitionView, ReadOutcome};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::Revisit;
 use odradek_replication_tasks::{ConsumerView, Replica};
+use odradek_tiering_tasks::reads::ReadPattern;
 use odradek_wire::messages::{self, FetchEpochEndOffset, PartitionData};
 use odradek_wire::{ErrorCode, Records};
 
 use super::resolved::{FetchClient, ResolvedFetch, ResolvedPartition};
 use crate::broker::Broker;
-use crate::error_table::{follower_fetch_code, leadership_code, read_code};
+use crate::error_table::{follower_fetch_code, leadership_code, read_code, remote_code};
+use crate::tiered_reader::{ReadRequest, TieredRead};
 
 /// The result of a read pass.
 #[derive(Default)]
@@ -34,13 +37,16 @@ pub(super) struct ReadResult {
     pub(super) visible_ends: Vec<Offset>,
     /// The slots of a follower's session that a later request has to read, besides those with errors.
     pub(super) revisits: Vec<(usize, Revisit)>,
+    /// The ascending places of the partitions whose records are not available yet.
+    pub(super) pending: Vec<usize>,
     pub(super) bytes: usize,
     /// Whether a partition requires an immediate response: an error, a diverging epoch, a preferred read replica, or a
     /// log start for which a follower is awaited.
     must_respond: bool,
     /// Whether nothing was read, because the client leaves too many responses unread.
     pub(super) is_withheld: bool,
-    /// Whether a consumer could read more, but not in this response.
+    /// Whether a consumer could read more, but not in this response. Also set for remote records, which another pass might
+    /// have to load again.
     has_more: bool,
     pub(super) charge: Option<Charge>,
     /// The file regions of records that are sent from files, in the order of the request.
@@ -51,7 +57,8 @@ impl ReadResult {
     /// Whether to respond without further waiting (`DelayedFetch`).
     pub(super) fn is_complete(&self, fetch: &ResolvedFetch) -> bool {
         let has_no_partitions = fetch.partitions.is_empty() && !fetch.session.is_watched();
-        let is_enough = self.bytes >= fetch.min_bytes || (self.bytes > 0 && self.has_more);
+        let min_bytes = if self.pending.is_empty() { fetch.min_bytes } else { 1 };
+        let is_enough = self.bytes >= min_bytes || (self.bytes > 0 && self.has_more);
         self.must_respond || self.is_withheld || is_enough || has_no_partitions
     }
 }
@@ -185,6 +192,14 @@ pub(super) fn try_read(
     sources: &[PartitionSource],
     disk: DiskAccess,
 ) -> Option<ReadResult> {
+    // The cache may evict remote records once they were read, so a pass must not read some and then give up.
+    let all = || fetch.partitions.iter().zip(sources);
+    if disk == DiskAccess::CachedOnly
+        && all().any(|(partition, source)| is_remote(fetch, partition, source))
+        && all().any(|(partition, source)| may_block(fetch, partition, source))
+    {
+        return None;
+    }
     let visible_end = |source: &PartitionSource| match source {
         Ok(ReadSource::Local(view) | ReadSource::Throttled(view, _)) => fetch.visible_end(view),
         Ok(ReadSource::Diverging(..) | ReadSource::PreferredReplica(..)) | Err(_) => -1,
@@ -210,16 +225,17 @@ pub(super) fn try_read(
     let mut left = charge.as_ref().map_or(wanted, Charge::bytes);
     let (mut total, mut copied) = (0, 0);
     let (mut must_respond, mut has_more, mut throttled_bytes) = (false, false, 0);
-    let (mut files, mut revisits) = (Vec::new(), Vec::new());
+    let (mut files, mut revisits, mut pending) = (Vec::new(), Vec::new(), Vec::new());
     let mut partitions = Vec::with_capacity(fetch.partitions.len());
-    for ((partition, source), visible_end) in fetch.partitions.iter().zip(sources).zip(&visible_ends) {
-        let max_bytes = partition.max_bytes.min(left);
-        let located = locate_records(broker, fetch, partition, source, max_bytes);
-        if located.is_none() && disk == DiskAccess::CachedOnly && may_block(fetch, partition, source) {
-            return None;
-        }
-        let ReadPartition { data, file, next_offset } =
-            located.unwrap_or_else(|| read_partition(broker, fetch, partition, source, max_bytes, total == 0));
+    for ((partition, source), visible_end) in all().zip(&visible_ends) {
+        let is_remote = is_remote(fetch, partition, source);
+        // A response that is more than half full starts no load for a partition that no longer fits.
+        let is_left_out = is_remote && left < partition.max_bytes.min(total);
+        let max_bytes = if is_left_out { 0 } else { partition.max_bytes.min(left) };
+        let limits = ReadLimits { max_bytes, is_first: total == 0, disk };
+        let ReadPartition { data, file, next_offset, is_pending } =
+            read_partition(broker, fetch, partition, source, limits)?;
+        pending.extend(is_pending.then_some(partitions.len()));
         let bytes = data.records.as_ref().map_or(0, Records::len);
         copied += if file.is_none() { bytes } else { 0 };
         files.extend(file);
@@ -228,7 +244,7 @@ pub(super) fn try_read(
         throttled_bytes += if partition.is_throttled { bytes } else { 0 };
         let awaits_log_start =
             matches!(source, Ok(ReadSource::Local(view) | ReadSource::Throttled(view, _)) if view.awaits_log_start());
-        has_more |= matches!(fetch.client, FetchClient::Consumer { .. }) && next_offset < *visible_end;
+        has_more |= is_remote || (matches!(fetch.client, FetchClient::Consumer { .. }) && next_offset < *visible_end);
         must_respond |= data.error_code != 0
             || awaits_log_start
             || !matches!(source, Ok(ReadSource::Local(_) | ReadSource::Throttled(..)));
@@ -248,6 +264,7 @@ pub(super) fn try_read(
         partitions,
         visible_ends,
         revisits,
+        pending,
         bytes: total,
         must_respond,
         is_withheld: false,
@@ -272,6 +289,23 @@ struct ReadPartition {
     file: Option<FileRegion>,
     /// The offset after the records.
     next_offset: Offset,
+    /// Whether the records are not available yet.
+    is_pending: bool,
+}
+
+impl ReadPartition {
+    fn in_memory(data: PartitionData, next_offset: Offset) -> Self {
+        Self { data, file: None, next_offset, is_pending: false }
+    }
+}
+
+/// The limits for reading one partition.
+#[derive(Clone, Copy)]
+struct ReadLimits {
+    max_bytes: usize,
+    /// Whether the response is empty, so that the first batch may exceed `max_bytes`.
+    is_first: bool,
+    disk: DiskAccess,
 }
 
 /// The file region of the records, if it is long enough to be sent from the file and in the page cache, and the client
@@ -296,10 +330,17 @@ fn locate_records(
         }
     };
     let file = broker.limits.fetches.hold_file(&fetch.account, file)?;
-    let watermarks = (view.high_watermark(), view.last_stable_offset(), view.log_start_offset());
-    let data = partition_data(fetch, partition, watermarks, Records::External(file.len()));
+    let data = partition_data(fetch, partition, watermarks(view), Records::External(file.len()));
     let data = with_aborted(data, aborted_transactions);
-    Some(ReadPartition { data, file: Some(file), next_offset })
+    Some(ReadPartition { data, file: Some(file), next_offset, is_pending: false })
+}
+
+/// Whether the records have to come from tiered storage.
+fn is_remote(fetch: &ResolvedFetch, partition: &ResolvedPartition, source: &PartitionSource) -> bool {
+    let (Ok(ReadSource::Local(view)), FetchClient::Consumer { isolation, .. }) = (source, &fetch.client) else {
+        return false;
+    };
+    view.tiered().is_some() && matches!(view.source_of(partition.offset, *isolation), ReadOutcome::Remote(_))
 }
 
 /// Whether reading may have to wait for the disk.
@@ -341,68 +382,119 @@ fn with_aborted(data: PartitionData, aborted: Option<Vec<AbortedTransaction>>) -
 
 /// Reads the records of a partition. Long ones are in the page cache afterwards and are sent from the file, so that a
 /// response needs little memory however slowly the client receives it.
+/// `None` if this has to wait for the disk but must not.
 fn read_partition(
     broker: &Broker,
     fetch: &ResolvedFetch,
     partition: &ResolvedPartition,
     source: &PartitionSource,
-    max_bytes: usize,
-    first: bool,
-) -> ReadPartition {
-    let (data, next_offset) = read_records(fetch, partition, source, max_bytes, first);
-    let bytes = data.records.as_ref().map_or(0, Records::len);
-    let located = locate_records(broker, fetch, partition, source, bytes);
-    located.unwrap_or(ReadPartition { data, file: None, next_offset })
+    limits: ReadLimits,
+) -> Option<ReadPartition> {
+    if let Some(located) = locate_records(broker, fetch, partition, source, limits.max_bytes) {
+        return Some(located);
+    }
+    if limits.disk == DiskAccess::CachedOnly && may_block(fetch, partition, source) {
+        return None;
+    }
+    let read = read_records(fetch, partition, source, limits)?;
+    let bytes = read.data.records.as_ref().map_or(0, Records::len);
+    Some(locate_records(broker, fetch, partition, source, bytes).unwrap_or(read))
 }
 
 fn read_records(
     fetch: &ResolvedFetch,
     partition: &ResolvedPartition,
     source: &PartitionSource,
-    max_bytes: usize,
-    first: bool,
-) -> (PartitionData, Offset) {
-    let no_records = || Records::from(Bytes::new());
-    let read = match source {
+    limits: ReadLimits,
+) -> Option<ReadPartition> {
+    let ReadLimits { max_bytes, is_first, .. } = limits;
+    let for_follower =
+        |view: &PartitionView, max_bytes, is_first| match view.read_for_follower(partition.offset, max_bytes, is_first)
+        {
+            Ok(fetched) => from_log(fetch, partition, fetched),
+            Err(error) => failed(fetch, partition, read_code(&error)),
+        };
+    Some(match source {
         Ok(ReadSource::Local(view)) => match &fetch.client {
-            FetchClient::Consumer { isolation, .. } => view.read(partition.offset, max_bytes, *isolation, first),
-            FetchClient::Follower { .. } => view.read_for_follower(partition.offset, max_bytes, first),
-        }
-        .map_err(|error| read_code(&error)),
-        Ok(ReadSource::Throttled(view, bytes)) => {
-            let read = view.read_for_follower(partition.offset, max_bytes.min(*bytes), first && *bytes > 0);
-            read.map_err(|error| read_code(&error))
-        }
+            FetchClient::Consumer { isolation, .. } => read_for_consumer(fetch, partition, view, *isolation, limits)?,
+            FetchClient::Follower { .. } => for_follower(view, max_bytes, is_first),
+        },
+        Ok(ReadSource::Throttled(view, bytes)) => for_follower(view, max_bytes.min(*bytes), is_first && *bytes > 0),
         Ok(ReadSource::Diverging(epoch, end_offset)) => {
             let diverging_epoch = FetchEpochEndOffset { epoch: *epoch, end_offset: *end_offset };
-            let data = partition_data(fetch, partition, (-1, -1, -1), no_records());
-            return (PartitionData { diverging_epoch, ..data }, partition.offset);
+            let data = partition_data(fetch, partition, (-1, -1, -1), Bytes::new().into());
+            ReadPartition::in_memory(PartitionData { diverging_epoch, ..data }, partition.offset)
         }
         Ok(ReadSource::PreferredReplica(preferred, view)) => {
-            let watermarks = (view.high_watermark(), view.last_stable_offset(), view.log_start_offset());
-            let data = partition_data(fetch, partition, watermarks, no_records());
-            return (PartitionData { preferred_read_replica: preferred.0, ..data }, partition.offset);
+            let data = partition_data(fetch, partition, watermarks(view), Bytes::new().into());
+            ReadPartition::in_memory(PartitionData { preferred_read_replica: preferred.0, ..data }, partition.offset)
         }
-        Err(code) => Err(*code),
+        Err(code) => failed(fetch, partition, *code),
+    })
+}
+
+/// `None` if the records after a gap have to wait for the disk but must not.
+fn read_for_consumer(
+    fetch: &ResolvedFetch,
+    partition: &ResolvedPartition,
+    view: &PartitionView,
+    isolation: Isolation,
+    limits: ReadLimits,
+) -> Option<ReadPartition> {
+    let mut request = ReadRequest {
+        key: partition.replica.as_ref().expect("the view is from this replica").key(),
+        offset: partition.offset,
+        max_bytes: limits.max_bytes,
+        isolation,
+        first_batch_always: limits.is_first,
+        pattern: ReadPattern::Sequential,
     };
-    match read {
-        Ok(fetched) => {
-            let watermarks = (fetched.high_watermark, fetched.last_stable_offset, fetched.log_start_offset);
-            let data = partition_data(fetch, partition, watermarks, fetched.records.into());
-            (with_aborted(data, fetched.aborted_transactions), fetched.next_offset)
+    let data_with = |records: Bytes| partition_data(fetch, partition, watermarks(view), records.into());
+    Some(loop {
+        match fetch.reader.read(view, request) {
+            Ok(TieredRead::Local(fetched)) => break from_log(fetch, partition, fetched),
+            Ok(TieredRead::Remote(batches)) => {
+                let aborted = (isolation == Isolation::ReadCommitted).then_some(batches.aborted);
+                break ReadPartition::in_memory(with_aborted(data_with(batches.records), aborted), batches.next_offset);
+            }
+            // Only a batch moves a consumer's position, so an empty response would leave it in the gap.
+            Ok(TieredRead::Gap { next_offset }) => request.offset = next_offset,
+            Ok(TieredRead::Pending) => {
+                break ReadPartition {
+                    is_pending: true,
+                    ..ReadPartition::in_memory(data_with(Bytes::new()), request.offset)
+                };
+            }
+            Ok(TieredRead::Unreadable(error)) => break failed(fetch, partition, remote_code(&error)),
+            Ok(TieredRead::Deleted) => break failed(fetch, partition, ErrorCode::OffsetOutOfRange),
+            Err(error) => break failed(fetch, partition, read_code(&error)),
         }
-        Err(code) => {
-            // These versions do not have the code (KIP-112).
-            let is_old = fetch.version <= 5 && code == ErrorCode::KafkaStorageError;
-            let code = if is_old { ErrorCode::NotLeaderOrFollower } else { code };
-            let data = PartitionData {
-                partition_index: partition.requested.partition,
-                error_code: code.code(),
-                high_watermark: -1,
-                records: Some(no_records()),
-                ..PartitionData::default()
-            };
-            (data, partition.offset)
+        if limits.disk == DiskAccess::CachedOnly && view.may_block(request.offset, isolation) {
+            return None;
         }
-    }
+    })
+}
+
+fn watermarks(view: &PartitionView) -> (Offset, Offset, Offset) {
+    (view.high_watermark(), view.last_stable_offset(), view.log_start_offset())
+}
+
+fn from_log(fetch: &ResolvedFetch, partition: &ResolvedPartition, fetched: Fetched) -> ReadPartition {
+    let watermarks = (fetched.high_watermark, fetched.last_stable_offset, fetched.log_start_offset);
+    let data = partition_data(fetch, partition, watermarks, fetched.records.into());
+    ReadPartition::in_memory(with_aborted(data, fetched.aborted_transactions), fetched.next_offset)
+}
+
+fn failed(fetch: &ResolvedFetch, partition: &ResolvedPartition, code: ErrorCode) -> ReadPartition {
+    // These versions do not have the code (KIP-112).
+    let is_old = fetch.version <= 5 && code == ErrorCode::KafkaStorageError;
+    let code = if is_old { ErrorCode::NotLeaderOrFollower } else { code };
+    let data = PartitionData {
+        partition_index: partition.requested.partition,
+        error_code: code.code(),
+        high_watermark: -1,
+        records: Some(Bytes::new().into()),
+        ..PartitionData::default()
+    };
+    ReadPartition::in_memory(data, partition.offset)
 }

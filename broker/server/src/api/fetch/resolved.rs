@@ -8,6 +8,7 @@ use odradek_replication_tasks::{Replica, TopicReplicas};
 use odradek_security::acl::Operation;
 use odradek_wire::messages::FetchRequest;
 use odradek_wire::{ErrorCode, Text};
+use tokio::sync::Notify;
 
 use crate::api::isolation;
 use crate::authorization::Access;
@@ -17,6 +18,7 @@ use crate::error_table::replica_of;
 use crate::fetch_limits::{FetchAccount, WaitPermit};
 use crate::fetch_sessions::{FetchContext, RequestedPartition, RequestedTopic};
 use crate::request::RequestContext;
+use crate::tiered_reader::TieredReader;
 
 /// The client that sent the request.
 pub(super) enum FetchClient {
@@ -45,6 +47,9 @@ pub(super) struct ResolvedFetch {
     pub(super) account: FetchAccount,
     /// The consumer, if it may have a quota.
     pub(super) quota_client: Option<QuotaClient>,
+    pub(super) reader: TieredReader,
+    /// Wakes the request while it waits. A load from tiered storage may notify it before the wait has begun.
+    pub(super) notify: Arc<Notify>,
     access: Access,
 }
 
@@ -82,6 +87,7 @@ impl ResolvedFetch {
         // More would exceed the quota in any case (`KafkaApis.handleFetchRequest`).
         let quota = quota_client.as_ref().map_or(usize::MAX, |client| broker.client_quotas.largest_fetch(client));
         let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(limit).min(quota);
+        let notify = Arc::new(Notify::new());
         let mut fetch = Self {
             client,
             session,
@@ -93,6 +99,8 @@ impl ResolvedFetch {
             listener: Arc::clone(&context.connection.listener),
             account: FetchAccount::new(context.connection, follower.is_some()),
             quota_client,
+            reader: broker.reader_for(context.connection.account()).waking(&notify),
+            notify,
             access: context.access.clone(),
         };
         fetch.add(broker, requested);

@@ -10,21 +10,22 @@ use std::time::Duration;
 use odradek_disk::FileRegion;
 use odradek_model::{Offset, ShareGroupConfig, TopicIdPartition};
 use odradek_net::connection_end::ConnectionEnd;
-use odradek_partition::{Isolation, ReadError};
+use odradek_partition::Isolation;
 use odradek_replication_tasks::Replica;
 use odradek_share::{Acquired, Demand, ShareError};
-use odradek_share_state::StateError;
+use odradek_share_state::{ShareKey, StateError};
 use odradek_wire::Records;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::read::{MAX_READ_BYTES, Read, Thread};
+use super::read::{Found, MAX_READ_BYTES, Read, ReadFailure, Thread};
 use crate::api::share_sessions::{Failure, Session};
-use crate::error_table::read_code;
+use crate::error_table::{read_code, remote_code};
 use crate::fetch_limits::FetchAccount;
 use crate::metrics::GaugeGuard;
 use crate::queues::leader::{LedLog, Subscription, group_config};
+use crate::tiered_reader::TieredReader;
 
 /// Partitions after which a pass lets other connections run: under a millisecond. Also the most errors that it reports.
 const PARTITIONS_IN_A_ROW: usize = 256;
@@ -32,6 +33,9 @@ const PARTITIONS_IN_A_ROW: usize = 256;
 const BYTES_IN_A_ROW: usize = 4 * MAX_READ_BYTES;
 /// The pause after a failure for whose end there is no wake-up. Clients would retry without one.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Ranges of one partition for which a pass asks tiered storage before it turns to the local records. Their loads run in
+/// parallel, and take 2 MiB with blocks of the default size.
+const MAX_REMOTE_RANGES: usize = 8;
 
 /// A ShareFetch after its session was updated.
 pub(super) struct Fetch {
@@ -45,6 +49,7 @@ pub(super) struct Fetch {
     pub(super) max_bytes: usize,
     pub(super) deadline: Instant,
     pub(super) account: FetchAccount,
+    pub(super) reader: TieredReader,
     pub(super) stopping: CancellationToken,
     pub(super) connection: Arc<ConnectionEnd>,
 }
@@ -188,42 +193,25 @@ impl Pass<'_> {
         if self.pause_if_withheld() {
             return Ok(());
         }
-        let read = Read {
+        let mut read = Read {
             log,
+            reader: self.fetch.reader.clone().waking(&self.subscription.notify),
             plan,
             demand: self.demand,
             max_records: *max_records as usize,
             max_bytes: max_bytes.saturating_sub(self.result.bytes),
             is_first: !self.has_records(),
         };
-        let found = match read.run(broker, Thread::Connection) {
-            Ok(found) => found,
-            Err(_) if self.has_records() => return Ok(()),
-            Err(thread) => {
-                let found = read.run_elsewhere(broker, &account.flow, &session.group, thread).await;
-                // Other requests of the client may have responded meanwhile.
-                if self.pause_if_withheld() {
-                    return Ok(());
-                }
-                found
-            }
-        };
-        let found = match found {
-            Ok(found) => found,
-            // The log start has risen meanwhile, and the next plan follows it.
-            Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { .. })) => {
-                self.next = self.next.max(Next::Pause);
-                return Ok(());
-            }
-            Err(error) => {
-                read.log.replica.metrics.failed_fetch_requests.inc();
-                return Err(read_code(&error).into());
-            }
-        };
+        let Some(found) = self.read_available(&key, &mut read).await? else { return Ok(()) };
         self.read_bytes += found.read_bytes;
         if let Some(missing) = &mut self.missing_bytes {
-            // A longer wait is of no use if the response cannot take all that the log has.
-            *missing = if found.next_offset < bounds.end { 0 } else { missing.saturating_sub(found.read_bytes) };
+            // A longer wait is of no use if the response cannot take all that the log has. Remote records might
+            // have to be loaded again after it.
+            *missing = if found.next_offset < bounds.end || found.has_remote {
+                0
+            } else {
+                missing.saturating_sub(found.read_bytes)
+            };
             return Ok(());
         }
         // Checked after the read, since the broker can also stall during it.
@@ -247,6 +235,59 @@ impl Pass<'_> {
             self.result.deliveries.insert(partition, Delivery { replica: read.log.replica, acquired, records, file });
         }
         Ok(())
+    }
+
+    /// Reads the plan. While tiered storage does not supply its records, reads later ranges instead, so that old jobs do not
+    /// stop new ones. `None` if this pass gets nothing from the partition.
+    async fn read_available(&mut self, key: &ShareKey, read: &mut Read) -> Result<Option<Found>, Failure> {
+        let (driver, bounds) = (self.fetch.session.driver(), read.log.bounds());
+        let (mut has_pending, mut unreadable) = (false, None);
+        for tried in 1_usize.. {
+            match self.read_plan(read).await {
+                None => return Ok(None),
+                Some(Ok(found)) => return Ok(Some(found)),
+                Some(Err(ReadFailure::Pending)) => has_pending = true,
+                Some(Err(ReadFailure::Unreadable(error))) => {
+                    unreadable = Some(remote_code(&error));
+                    // Postponed ranges form one interval, which must not enclose a range that is being loaded.
+                    if !has_pending {
+                        driver.call(|leader, now| leader.postpone_read(key, &read.plan, now));
+                        self.next = self.next.max(Next::Repeat);
+                    }
+                }
+                Some(Err(ReadFailure::Deleted)) => break,
+                Some(Err(ReadFailure::Log(error))) => {
+                    read.log.replica.metrics.failed_fetch_requests.inc();
+                    return Err(read_code(&error).into());
+                }
+            }
+            // The leader sends no wake-up for the later ranges while an earlier one is ready.
+            self.next = self.next.max(Next::Pause);
+            let from = if tried < MAX_REMOTE_RANGES { Some(read.plan.from + 1) } else { read.next_local_offset() };
+            let plan = from.and_then(|from| driver.call(|leader, now| leader.plan_later_read(key, bounds, from, now)));
+            let Some(plan) = plan else { break };
+            read.plan = plan;
+        }
+        self.next = self.next.max(Next::Pause);
+        if let Some(code) = unreadable {
+            read.log.replica.metrics.failed_fetch_requests.inc();
+            self.report(key.partition, code.into());
+        }
+        Ok(None)
+    }
+
+    /// Runs a read on the thread that it needs. `None` if the pass has to leave the partition out.
+    async fn read_plan(&mut self, read: &Read) -> Option<Result<Found, ReadFailure>> {
+        let Fetch { session, account, .. } = self.fetch;
+        match read.run(&session.broker, Thread::Connection) {
+            Ok(found) => Some(found),
+            Err(_) if self.has_records() => None,
+            Err(thread) => {
+                let found = read.run_elsewhere(&session.broker, &account.flow, &session.group, thread).await;
+                // Other requests of the client may have responded meanwhile.
+                (!self.pause_if_withheld()).then_some(found)
+            }
+        }
     }
 
     /// Whether the client has too many unread responses to get records now. The pass is then repeated after a pause. Each pass

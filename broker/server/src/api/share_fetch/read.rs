@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_disk::FileRegion;
+use odradek_log::AbortedTransaction;
 use odradek_model::Offset;
 use odradek_net::Flow;
 use odradek_net::budget::Charge;
@@ -15,11 +16,15 @@ use odradek_partition::{Isolation, ReadError};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_records::{Batches, Compression};
 use odradek_share::{Acquired, Demand, Offer, ReadPlan, is_aborted};
+use odradek_tiering_tasks::bucket::RemoteError;
+use odradek_tiering_tasks::reads::ReadPattern;
 use odradek_wire::Records;
 
 use crate::api::fetch::SEND_FROM;
 use crate::broker::Broker;
+use crate::planted::PlantedBug;
 use crate::queues::leader::LedLog;
+use crate::tiered_reader::{ReadRequest, TieredRead, TieredReader};
 
 /// Of one partition for one response: the default of consumers' `max.partition.fetch.bytes`.
 pub(super) const MAX_READ_BYTES: usize = 1 << 20;
@@ -45,6 +50,7 @@ pub(super) enum Thread {
 #[derive(Clone)]
 pub(super) struct Read {
     pub(super) log: LedLog,
+    pub(super) reader: TieredReader,
     pub(super) plan: ReadPlan,
     pub(super) demand: Demand,
     pub(super) max_records: usize,
@@ -53,12 +59,35 @@ pub(super) struct Read {
     pub(super) is_first: bool,
 }
 
+/// Why a read has made no progress. The jobs of its plan remain as they are.
+pub(super) enum ReadFailure {
+    /// Tiered storage has not loaded the records yet.
+    Pending,
+    /// The records are in a missing or damaged object.
+    Unreadable(RemoteError),
+    /// The log start has risen meanwhile, and the next plan follows it.
+    Deleted,
+    Log(ReadError),
+}
+
+/// The result of one step of a read.
+enum Step {
+    /// `aborted` lists the transactions that the group must not receive.
+    Batches { records: Bytes, aborted: Vec<AbortedTransaction>, is_remote: bool },
+    /// There is no batch below this offset.
+    Gap(Offset),
+    /// There is no further batch below the end of the plan.
+    End,
+}
+
 /// The result of a read.
 pub(super) struct Found {
     pub(super) offer: Offer,
     /// The offset after the offered batches.
     pub(super) next_offset: Offset,
     pub(super) read_bytes: usize,
+    /// Whether any batch came from tiered storage.
+    pub(super) has_remote: bool,
     /// First offset, last offset and bytes of the offered batches.
     batches: Vec<(Offset, Offset, Bytes)>,
     _charge: Charge,
@@ -67,13 +96,13 @@ pub(super) struct Found {
 impl Read {
     /// # Errors
     /// The outer error names the thread on which the read has to be repeated, for example because it would block. The
-    /// inner error means that the log cannot be read.
-    pub(super) fn run(&self, broker: &Broker, thread: Thread) -> Result<Result<Found, ReadError>, Thread> {
+    /// inner error means that the first record cannot be read.
+    pub(super) fn run(&self, broker: &Broker, thread: Thread) -> Result<Result<Found, ReadFailure>, Thread> {
         let wanted = self.max_bytes.min(MAX_READ_BYTES);
         let charge = broker.limits.reads.charge_available(wanted, wanted.min(SEND_FROM));
         let (mut left, mut opened) = (charge.bytes(), 0);
         let (mut offer, mut batches) = (Offer::new(self.plan, &self.demand), Vec::new());
-        let (mut next_offset, mut read_bytes) = (self.plan.from, 0);
+        let (mut next_offset, mut read_bytes, mut remote_bytes) = (self.plan.from, 0, 0);
         let records = self.max_records.min((self.plan.end - self.plan.from) as usize);
         let mut step = records.saturating_mul(TYPICAL_RECORD_BYTES).clamp(MIN_STEP_BYTES, MAX_STEP_BYTES);
         'steps: while offer.wants_more() && (left > 0 || batches.is_empty()) {
@@ -83,21 +112,28 @@ impl Read {
                 }
                 break;
             }
-            let fetched = match self.log.view.read(next_offset, step.min(left), self.log.isolation, true) {
-                Ok(fetched) => fetched,
-                Err(error) if batches.is_empty() => return Ok(Err(error)),
+            let (fetched, aborted, is_remote) = match self.read_step(broker, next_offset, step.min(left)) {
+                Ok(Step::Batches { records, aborted, is_remote }) => (records, aborted, is_remote),
+                Ok(Step::Gap(end)) => {
+                    offer.skip_gap(end);
+                    next_offset = end;
+                    continue;
+                }
+                Ok(Step::End) => {
+                    offer.reach_end();
+                    break;
+                }
+                Err(failure) if next_offset == self.plan.from => return Ok(Err(failure)),
                 // The next read begins there, and reports it.
                 Err(_) => break,
             };
-            if fetched.records.is_empty() {
-                offer.reach_end();
-                break;
+            read_bytes += fetched.len();
+            if is_remote {
+                remote_bytes += fetched.len();
             }
-            read_bytes += fetched.records.len();
-            let aborted = fetched.aborted_transactions.unwrap_or_default();
             let aborted =
                 aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset, aborted.last_offset));
-            for batch in Batches::new(&fetched.records) {
+            for batch in Batches::new(&fetched) {
                 // The log has parsed the same headers.
                 let Ok(batch) = batch else { break 'steps };
                 let (header, bytes) = (&batch.header, batch.bytes.len());
@@ -118,12 +154,45 @@ impl Read {
                 } else {
                     offer.add(header);
                 }
-                batches.push((header.base_offset, header.last_offset(), fetched.records.slice_ref(batch.bytes)));
+                batches.push((header.base_offset, header.last_offset(), fetched.slice_ref(batch.bytes)));
                 (left, next_offset) = (left.saturating_sub(bytes), header.next_offset());
             }
             step = (step * 2).min(MAX_STEP_BYTES);
         }
-        Ok(Ok(Found { offer, next_offset, read_bytes, batches, _charge: charge }))
+        offer.charge_remote_bytes(remote_bytes);
+        Ok(Ok(Found { offer, next_offset, read_bytes, has_remote: remote_bytes > 0, batches, _charge: charge }))
+    }
+
+    fn read_step(&self, broker: &Broker, offset: Offset, max_bytes: usize) -> Result<Step, ReadFailure> {
+        let (key, isolation) = (self.log.replica.key(), self.log.isolation);
+        let pattern = if self.plan.is_backlog { ReadPattern::Sequential } else { ReadPattern::SingleBlock };
+        let request = ReadRequest { key, offset, max_bytes, isolation, first_batch_always: true, pattern };
+        match self.reader.read(&self.log.view, request) {
+            Ok(TieredRead::Local(fetched)) if fetched.records.is_empty() => Ok(Step::End),
+            Ok(TieredRead::Local(fetched)) => {
+                let aborted = fetched.aborted_transactions.unwrap_or_default();
+                Ok(Step::Batches { records: fetched.records, aborted, is_remote: false })
+            }
+            Ok(TieredRead::Remote(batches)) => {
+                let aborted = if isolation == Isolation::ReadCommitted { batches.aborted } else { Vec::new() };
+                Ok(Step::Batches { records: batches.records, aborted, is_remote: true })
+            }
+            Ok(TieredRead::Gap { next_offset }) => Ok(Step::Gap(next_offset)),
+            Ok(TieredRead::Pending) if broker.queues.planted.has(PlantedBug::PendingTakenForEmpty) => Ok(Step::End),
+            Ok(TieredRead::Pending) => Err(ReadFailure::Pending),
+            Ok(TieredRead::Unreadable(error)) => Err(ReadFailure::Unreadable(error)),
+            Ok(TieredRead::Deleted) | Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { .. })) => {
+                Err(ReadFailure::Deleted)
+            }
+            Err(error) => Err(ReadFailure::Log(error)),
+        }
+    }
+
+    /// The next offset after the start of the plan from which records may be local. Above the local start, a damaged or
+    /// compacted part of the log is still read from the bucket, but nothing is from the tiered end on.
+    pub(super) fn next_local_offset(&self) -> Option<Offset> {
+        let borders = [self.log.view.local_start().0, self.log.view.tiered()?.tiered_end()];
+        borders.into_iter().find(|border| *border > self.plan.from)
     }
 
     /// Whether a step needs no disk. A backlog is usually in the page cache, although it is far from the log end.
@@ -144,7 +213,7 @@ impl Read {
         flow: &Flow,
         group: &Arc<str>,
         mut thread: Thread,
-    ) -> Result<Found, ReadError> {
+    ) -> Result<Found, ReadFailure> {
         loop {
             let (read, owned) = (self.clone(), Arc::clone(broker));
             let work = move || read.run(&owned, thread);

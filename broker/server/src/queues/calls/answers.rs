@@ -5,14 +5,18 @@ use std::sync::Arc;
 use odradek_coordinator::journal_partition;
 use odradek_groups::GroupError;
 use odradek_model::{Account, Offset, SHARE_STATE_TOPIC, Timestamp, TopicIdPartition};
-use odradek_partition::{Isolation, OffsetSpec};
+use odradek_partition::{Isolation, OffsetSpec, PartitionView};
 use odradek_peers::PeerLane;
+use odradek_replication_tasks::Replica;
+use odradek_share_state::ShareKey;
+use odradek_tiering_tasks::reads::TimeQuery;
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{ShareAnswer, ShareCall, ShareCallsRequest, ShareCallsResponse, ShareWriter};
 
 use crate::queues::Queues;
 use crate::queues::client::encoding::{decode_operation, encode_log, encode_result, key_of};
 use crate::queues::{leader, log_epochs};
+use crate::tiered_reader::RemoteSearch;
 
 /// Calls that may be slow have their own lanes. A count may wait for a load or a preview, so it never shares their lanes.
 pub(super) fn lane_of(call: &ShareCall) -> PeerLane {
@@ -55,12 +59,14 @@ pub(super) async fn answer(queues: &Arc<Queues>, call: ShareCall) -> ShareAnswer
     let key = key_of(&call);
     let answer = match call.kind {
         ShareCall::CLAMP_OFFSET => {
-            find_start(queues, key.partition, call.number, None).ok_or(ErrorCode::OffsetNotAvailable)
+            let led = led_replica(queues, key.partition);
+            led.and_then(|(replica, view)| find_start(&replica, &view, call.number))
+                .ok_or(ErrorCode::OffsetNotAvailable)
         }
         ShareCall::FIND_TIME => {
-            let this = Arc::clone(queues);
-            let find = move || find_start(&this, key.partition, Offset::MAX, Some(call.number));
-            queues.reads.run_for_group(&Account::COMMON, &key.group, find).await.ok_or(ErrorCode::OffsetNotAvailable)
+            let account = Account::from_name(call.group_account.as_deref());
+            // Boxed, since a search would otherwise enlarge the future of every call.
+            Box::pin(find_time(queues, &key, call.number, account)).await.ok_or(ErrorCode::OffsetNotAvailable)
         }
         ShareCall::MEASURE if !leader::is_loaded(queues, &key) => {
             leader::count_stored(queues, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })
@@ -93,26 +99,44 @@ pub(super) async fn answer(queues: &Arc<Queues>, call: ShareCall) -> ShareAnswer
     answer.unwrap_or_else(failed)
 }
 
-/// The lowest of the high watermark, `max`, and the offset for `time`, but at least the log start offset. Blocks for a time.
-/// `None` if this broker does not lead, does not know the high watermark yet, or cannot read the log.
-fn find_start(
-    queues: &Queues,
-    partition: TopicIdPartition,
-    max: Offset,
-    time: Option<Timestamp>,
-) -> Option<ShareAnswer> {
+fn led_replica(queues: &Queues, partition: TopicIdPartition) -> Option<(Arc<Replica>, PartitionView)> {
     let replica = queues.replicas.replica(partition)?;
     let view = replica.view(None).ok()?;
-    let log = log_epochs::describe(&replica, view.leader_epoch(), view.leader_epoch())?;
-    let mut number = max;
-    for spec in [OffsetSpec::Latest].into_iter().chain(time.map(OffsetSpec::AtTime)) {
-        // The start of the log does not depend on the high watermark, which a new leader may not know yet.
-        if number > log.start
-            && let offset @ 0.. = view.list_offset(spec, Isolation::ReadUncommitted).ok()?.offset
-        {
-            number = number.min(offset);
-        }
+    Some((replica, view))
+}
+
+/// The offset of the first record at or after `time`, or else the high watermark. `None` if this broker does not lead, or
+/// cannot search the whole log.
+async fn find_time(queues: &Arc<Queues>, key: &ShareKey, time: Timestamp, account: Account) -> Option<ShareAnswer> {
+    let (this, partition, isolation) = (Arc::clone(queues), key.partition, Isolation::ReadUncommitted);
+    let search_log = move || {
+        let (replica, view) = led_replica(&this, partition)?;
+        let latest = find_start(&replica, &view, Offset::MAX)?;
+        let found = view.list_offset(OffsetSpec::AtTime(time), isolation).ok()?;
+        let search = RemoteSearch::after_local(&replica, &view, TimeQuery::AtOrAfter(time), isolation, found).ok()?;
+        Some((latest, view.log_start_offset(), found, search))
+    };
+    let (mut answer, log_start, mut found, search) =
+        queues.reads.run_for_group(&Account::COMMON, &key.group, search_log).await?;
+    if let Some(search) = search {
+        found = queues.reader.clone().for_account(account).search(&search).await.ok()?;
     }
+    if found.offset >= 0 {
+        answer.number = answer.number.min(found.offset).max(log_start);
+    }
+    Some(answer)
+}
+
+/// The lower of the high watermark and `max`, but at least the log start offset. `None` if this broker does not lead, or does
+/// not know the high watermark or all leader epochs yet.
+fn find_start(replica: &Replica, view: &PartitionView, max: Offset) -> Option<ShareAnswer> {
+    let log = log_epochs::describe(replica, view.leader_epoch(), view.leader_epoch()).ok()?;
+    // The start of the log does not depend on the high watermark, which a new leader may not know yet.
+    let number = if max > log.start {
+        max.min(view.list_offset(OffsetSpec::Latest, Isolation::ReadUncommitted).ok()?.offset)
+    } else {
+        max
+    };
     let writer = ShareWriter { leader_epoch: view.leader_epoch(), ..ShareWriter::default() };
     Some(ShareAnswer { writer, number: number.max(log.start), log: Some(encode_log(&log)), ..ShareAnswer::default() })
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes dead letters (KIP-1191): reads the failed records from this broker's log, and appends a dead letter for each
-//! on the broker that leads the dead letter partition.
+//! Writes dead letters (KIP-1191): reads the failed records from the log or from tiered storage, and appends a dead letter
+//! for each on the broker that leads the dead letter partition.
 //!
 //! Each dead letter is written at least once.
 mod attempt;
@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_model::{Offset, ShareGroupConfig, StoredCompression, TopicIdPartition};
+use odradek_model::{ShareGroupConfig, StoredCompression, TopicIdPartition};
 use odradek_partition::Acks;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_records::{MAX_DECOMPRESSED_BYTES, ProduceRules, validate_produced};
 use odradek_replication_tasks::AppendFailure;
-use odradek_share::Letter;
+use odradek_share::{Letter, LetterProgress};
 use odradek_share_state::{Payer, ShareKey};
 use odradek_wire::messages::ProduceRequest;
 use odradek_wire::{ErrorCode, Message};
@@ -35,14 +35,14 @@ const TURN_TIMEOUT: Duration = Duration::from_mins(1);
 /// How soon a waiting attempt ends after a reset. Repeated resets would otherwise pile up attempts for the same letters.
 const UNLOAD_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Writes one batch with the first of these ascending letters. Returns the offset below which all are done, or `None` if
+/// Writes one batch with the first of these ascending letters. Returns how far it has got, or `None` if all
 /// the letters have to wait. `current_payer` returns `None` once the share partition is unloaded.
 pub(super) async fn write(
     queues: &Arc<Queues>,
     key: &ShareKey,
     letters: Vec<Letter>,
     current_payer: impl Fn() -> Option<Payer>,
-) -> Result<Option<Offset>, String> {
+) -> Result<Option<LetterProgress>, String> {
     let written = write_batch(queues, key, letters, current_payer).await;
     written.inspect_err(|_| _ = queues.metrics.share.dead_letter_failures.inc())
 }
@@ -52,17 +52,18 @@ async fn write_batch(
     key: &ShareKey,
     letters: Vec<Letter>,
     current_payer: impl Fn() -> Option<Payer>,
-) -> Result<Option<Offset>, String> {
+) -> Result<Option<LetterProgress>, String> {
     let Some(payer) = current_payer() else { return Ok(None) };
     let replica = queues.replicas.replica(key.partition).ok_or("the partition has moved")?;
     let config = ShareGroupConfig::new(queues.replicas.image().group_settings(&key.group), &queues.settings.configured);
     // A job of the dead letter topic itself is where it belongs. Its letter would come back to the group for ever.
     let Some(name) = config.dead_letter_topic.filter(|name| name != replica.topic.as_str()) else {
-        return Ok(letters.last().map(|letter| letter.last + 1));
+        return Ok(letters.last().map(|letter| LetterProgress { postponed_below: 0, done_below: letter.last + 1 }));
     };
     let target = LetterTarget::find(&queues.replicas.image(), &queues.settings, &name, key.partition.partition)?;
     let origin = Origin {
         replica,
+        reader: queues.reader.clone().for_account(payer.account.clone()),
         group: Arc::clone(&key.group),
         copies: config.copy_record,
         is_replicated: queues.replicas.image().partition(key.partition).is_some_and(|one| one.replicas.len() > 1),
@@ -90,7 +91,7 @@ async fn write_batch(
         }
         queues.metrics.share.dead_letters.inc_by(built.count as u64);
     }
-    Ok(Some(built.done_below))
+    Ok(Some(built.progress))
 }
 
 /// Appends letters to a partition that this broker leads, with acks=all. The caller needs a deadline.

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::driver::LedLog;
 use crate::queues::Queues;
+use crate::tiered_reader::TieredReader;
 
 /// A lookup that has waited longer for its thread only finds the oldest job. The lag of consumer groups is measured on the
 /// same thread, and has twice this time.
@@ -27,14 +28,14 @@ pub(super) async fn complete(
     log: LedLog,
     deadline: Instant,
 ) -> Result<QueueReport, ErrorCode> {
-    let exact_until = Instant::now() + MAX_WAIT_FOR_EXACT_COUNT;
+    let (exact_until, reader) = (Instant::now() + MAX_WAIT_FOR_EXACT_COUNT, queues.reader.clone());
     let look_up = move || {
         let now = Instant::now();
         // The caller has given up, so the thread's queue empties quickly after a slow disk.
         if now >= deadline {
             return Err(ErrorCode::RequestTimedOut);
         }
-        Ok(read_log(&log, &counts, if now < exact_until { COUNTED_OFFSETS } else { 0 }))
+        Ok(read_log(&reader, &log, &counts, if now < exact_until { COUNTED_OFFSETS } else { 0 }))
     };
     let (oldest, without_job) =
         if counts.oldest_due.is_some() { finished(queues.lag.thread.run(look_up)).await? } else { (None, 0) };
@@ -56,13 +57,12 @@ pub(super) async fn complete(
 }
 
 /// Returns the timestamp of the oldest job that is due, and the number of unread offsets that are known to contain no job. Blocks.
-fn read_log(log: &LedLog, counts: &Counts, counted_offsets: i64) -> (Option<Timestamp>, i64) {
+fn read_log(reader: &TieredReader, log: &LedLog, counts: &Counts, counted_offsets: i64) -> (Option<Timestamp>, i64) {
     let bounds = log.bounds();
     let count_from = |offset: Offset, limit| {
         let counter = UnreadCounter::new(offset.max(bounds.start)..bounds.end, limit);
         let counter = if log.isolation == Isolation::ReadCommitted { counter } else { counter.including_aborted() };
-        // Fetches report a damaged log.
-        log.replica.count_unread(&counter).ok()
+        reader.count_unread(&log.replica, &counter)
     };
     let first_unread = bounds.end - counts.unread;
     let unread = count_from(first_unread, counted_offsets);

@@ -108,6 +108,7 @@ fn new_broker(host: &Arc<Host>, id: BrokerId, controller: ControllerHandle, fold
         health: Arc::default(),
         failure: Arc::default(),
         loggers: Arc::default(),
+        tiering: None,
     })
 }
 

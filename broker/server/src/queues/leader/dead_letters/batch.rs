@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds a batch of dead letters. If a failed record can never be copied, its dead letter has no content and states
-//! the reason, so that the record does not hold up the others.
+//! the reason, so that the record does not hold up the others. A record that tiered storage does not supply may still
+//! be copied later, so its letter is postponed instead.
 use std::iter::Peekable;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use odradek_log::AbortedTransaction;
 use odradek_model::{Offset, Timestamp};
 use odradek_partition::{Isolation, PartitionView, ReadError};
 use odradek_records::{
@@ -12,10 +14,12 @@ use odradek_records::{
     Record, RecordHeader,
 };
 use odradek_replication_tasks::Replica;
-use odradek_share::{Letter, is_aborted};
+use odradek_share::{Letter, LetterProgress, is_aborted};
+use odradek_tiering_tasks::reads::ReadPattern;
 
 use crate::queues::MAX_LETTER_BYTES;
 use crate::queues::batch_cache::{BatchCache, OpenedBatch};
+use crate::tiered_reader::{ReadRequest, TieredRead, TieredReader};
 
 /// A batch with several letters stays at about half of the default `max.message.bytes`, before compression.
 const FULL_BATCH_BYTES: usize = 512 << 10;
@@ -32,6 +36,7 @@ const CORRUPT: &str = "the record's batch is corrupt";
 /// The share partition whose jobs have failed.
 pub(super) struct Origin {
     pub(super) replica: Arc<Replica>,
+    pub(super) reader: TieredReader,
     pub(super) group: Arc<str>,
     /// `errors.deadletterqueue.copy.record.enable`.
     pub(super) copies: bool,
@@ -47,7 +52,7 @@ pub(super) struct Built {
     /// `None` if no offset needs a letter.
     pub(super) batch: Option<Bytes>,
     pub(super) count: usize,
-    pub(super) done_below: Offset,
+    pub(super) progress: LetterProgress,
     /// The size of the letters before compression.
     pub(super) letter_bytes: usize,
     scanned_bytes: usize,
@@ -75,7 +80,8 @@ impl From<String> for Obstacle {
 }
 
 impl Origin {
-    /// The letters for at least the first offset. Stops before a job or a batch of more than `max_bytes`. Blocks on the disk.
+    /// Builds or postpones the letter for at least the first offset. Stops before a job or a batch of more than `max_bytes`.
+    /// Blocks on the disk.
     pub(super) fn build(&self, letters: &[Letter], batches: &BatchCache, max_bytes: usize) -> Result<Built, Obstacle> {
         let view = self.replica.view(None).map_err(|error| error.to_string())?;
         let offsets = letters.iter().flat_map(|letter| (letter.first..=letter.last).map(|offset| (offset, *letter)));
@@ -88,6 +94,7 @@ impl Origin {
             transaction: None,
             is_full: false,
             last: None,
+            postponed_below: 0,
         };
         let mut scanned = 0;
         while scanned < MAX_SCANNED_BYTES
@@ -95,9 +102,14 @@ impl Origin {
         {
             scanned += draft.add_from_log(&view, offset)?.max(MIN_READ_BYTES);
         }
+        let postponed_below = draft.postponed_below;
         let (last, letter) = match draft.last {
             Some(last) => last,
             None if draft.is_full => return Err(Obstacle::TooLarge),
+            None if postponed_below > 0 => {
+                let progress = LetterProgress { postponed_below, done_below: postponed_below };
+                return Ok(Built { batch: None, count: 0, progress, letter_bytes: 0, scanned_bytes: scanned });
+            }
             None => return Err("the new leader does not know yet that the jobs are committed".to_owned().into()),
         };
         let letter_bytes = draft.builder.as_ref().map_or(0, BatchBuilder::size_bytes);
@@ -111,7 +123,8 @@ impl Origin {
                 builder.build()
             })
         });
-        Ok(Built { batch, count, done_below: last + 1, letter_bytes, scanned_bytes: scanned })
+        let progress = LetterProgress { postponed_below, done_below: last + 1 };
+        Ok(Built { batch, count, progress, letter_bytes, scanned_bytes: scanned })
     }
 
     fn append(
@@ -150,9 +163,10 @@ impl Origin {
 
     /// Asks for a repair of the batch at `offset`. Fails if its letters must wait for that: a job whose letter has no
     /// content can never be redriven.
-    fn report_corruption(&self, offset: Offset) -> Result<(), String> {
+    fn report_corruption(&self, view: &PartitionView, offset: Offset) -> Result<(), String> {
         self.replica.suspect_batch(offset);
-        if self.copies && self.is_replicated {
+        let is_uploaded = view.tiered().is_some_and(|state| offset < state.tiered_end());
+        if self.copies && (self.is_replicated || is_uploaded) {
             return Err(format!("the batch at offset {offset} is corrupt, and waits for its repair"));
         }
         Ok(())
@@ -171,15 +185,21 @@ struct TransactionMark {
 }
 
 /// Tells a redrive that the batch read at `offset` is not known to be committed. "open" also stands for an outcome that
-/// cannot be read yet; the redrive then looks it up.
-fn transaction_state(view: &PartitionView, header: &BatchHeader, offset: Offset) -> Option<&'static str> {
+/// cannot be read yet; the redrive then looks it up. `remote_aborted` comes with a batch from tiered storage.
+fn transaction_state(
+    view: &PartitionView,
+    header: &BatchHeader,
+    offset: Offset,
+    remote_aborted: Option<Vec<AbortedTransaction>>,
+) -> Option<&'static str> {
     if !header.is_transactional() {
         return None;
     }
     if header.last_offset() >= view.last_stable_offset() {
         return Some("open");
     }
-    let Ok(aborted) = view.aborted_transactions(offset..header.next_offset()) else { return Some("open") };
+    let aborted = remote_aborted.or_else(|| view.aborted_transactions(offset..header.next_offset()).ok());
+    let Some(aborted) = aborted else { return Some("open") };
     let aborted = aborted.iter().map(|one| (one.producer_id, one.first_offset, one.last_offset));
     is_aborted(header, aborted).then_some("aborted")
 }
@@ -201,6 +221,8 @@ struct Draft<'a, I: Iterator> {
     is_full: bool,
     /// The last offset that is done.
     last: Option<(Offset, Letter)>,
+    /// The letters below this offset wait for tiered storage. They all precede the letters that are done.
+    postponed_below: Offset,
 }
 
 impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
@@ -210,33 +232,66 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
 
     /// Adds the letters of the batch at the next offset. Returns the bytes that it has looked at.
     fn add_from_log(&mut self, view: &PartitionView, offset: Offset) -> Result<usize, String> {
-        let reason = match view.read(offset, 1, Isolation::ReadUncommitted, true) {
-            Ok(fetched) => match Batch::parse(&fetched.records) {
-                Ok(batch) => {
-                    let BatchHeader { producer_id, producer_epoch, base_sequence, .. } = batch.header;
-                    self.transaction = transaction_state(view, &batch.header, offset).map(|state| TransactionMark {
-                        state,
-                        batch: format!("{producer_id}:{producer_epoch}:{base_sequence}"),
-                    });
-                    return self.add_batch(&batch, offset);
-                }
-                Err(_) if fetched.records.is_empty() => DELETED,
-                Err(_) => CORRUPT,
-            },
-            Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { start, .. })) if offset < start => DELETED,
+        let request = ReadRequest {
+            key: self.origin.replica.key(),
+            offset,
+            max_bytes: 1,
+            isolation: Isolation::ReadUncommitted,
+            first_batch_always: true,
+            pattern: ReadPattern::SingleBlock,
+        };
+        match self.origin.reader.read(view, request) {
+            Ok(TieredRead::Local(fetched)) if fetched.records.is_empty() => self.omit_below(offset + 1, DELETED),
+            Ok(TieredRead::Local(fetched)) => return self.add_bytes(view, offset, &fetched.records, None),
+            Ok(TieredRead::Remote(read)) => return self.add_bytes(view, offset, &read.records, Some(read.aborted)),
+            Ok(TieredRead::Gap { next_offset }) => self.omit_below(next_offset, DELETED),
+            Ok(TieredRead::Pending | TieredRead::Unreadable(_)) => self.postpone_next(),
+            Ok(TieredRead::Deleted) => self.omit_below(offset + 1, DELETED),
+            // Retention has overtaken the view. In a tiered log, the local start would prove nothing.
+            Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { start, .. }))
+                if offset < start && view.tiered().is_none() =>
+            {
+                self.omit_below(offset + 1, DELETED);
+            }
             Err(ReadError::Log(odradek_log::ReadError::CorruptBatch { .. } | odradek_log::ReadError::Damaged(_))) => {
-                CORRUPT
+                self.add_corrupt(view, offset)?;
             }
             Err(error) => return Err(format!("cannot read offset {offset}: {error}")),
-        };
-        if reason == CORRUPT {
-            self.origin.report_corruption(offset)?;
         }
-        self.omit_below(offset + 1, reason);
         Ok(0)
     }
 
-    fn add_batch(&mut self, batch: &Batch<'_>, read_at: Offset) -> Result<usize, String> {
+    /// Postpones the letter for the next offset. If letters are done already, the batch ends here instead, and the next
+    /// attempt begins with this letter.
+    fn postpone_next(&mut self) {
+        if self.last.is_some() {
+            self.is_full = true;
+        } else if let Some((offset, _)) = self.offsets.next() {
+            self.postponed_below = offset + 1;
+        }
+    }
+
+    fn add_corrupt(&mut self, view: &PartitionView, offset: Offset) -> Result<(), String> {
+        self.origin.report_corruption(view, offset)?;
+        self.omit_below(offset + 1, CORRUPT);
+        Ok(())
+    }
+
+    fn add_bytes(
+        &mut self,
+        view: &PartitionView,
+        offset: Offset,
+        bytes: &[u8],
+        remote_aborted: Option<Vec<AbortedTransaction>>,
+    ) -> Result<usize, String> {
+        let Ok(batch) = Batch::parse(bytes) else { return self.add_corrupt(view, offset).map(|()| 0) };
+        let BatchHeader { producer_id, producer_epoch, base_sequence, .. } = batch.header;
+        self.transaction = transaction_state(view, &batch.header, offset, remote_aborted)
+            .map(|state| TransactionMark { state, batch: format!("{producer_id}:{producer_epoch}:{base_sequence}") });
+        self.add_batch(view, &batch, offset)
+    }
+
+    fn add_batch(&mut self, view: &PartitionView, batch: &Batch<'_>, read_at: Offset) -> Result<usize, String> {
         let header = batch.header;
         if batch.bytes.len() > self.max_bytes {
             self.is_full = true;
@@ -244,7 +299,7 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
         }
         let verified = batch.verify();
         if verified.is_err() {
-            self.origin.report_corruption(read_at)?;
+            self.origin.report_corruption(view, read_at)?;
         }
         let opened = verified.and_then(|()| self.batches.open(self.origin.replica.key(), batch, self.max_bytes));
         if matches!(opened, Err(BatchError::Decompress(DecompressError::TooLarge { .. })))
