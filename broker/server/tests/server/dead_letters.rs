@@ -25,10 +25,10 @@ use crate::share_fetch::Queue;
 use crate::support::replicated_cluster::{Cluster, KEY, Network};
 use crate::support::{collector, decode_private, start_private};
 
-const ENABLE: &str = "errors.deadletterqueue.group.enable";
-const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const ENABLE: &str = "errors.deadletterqueue.group.enable";
+pub(crate) const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
 
-async fn set_topic(queue: &Queue, topic: &str, name: &str, value: &str) {
+pub(crate) async fn set_topic(queue: &Queue, topic: &str, name: &str, value: &str) {
     assert_eq!(alter_one(&queue.served.cluster, changes(TOPIC, topic, &[(name, SET, Some(value))])).await.0, 0);
 }
 
@@ -47,7 +47,7 @@ async fn reject(queue: &Queue, first: i64, last: i64) {
     assert_eq!(worker.acknowledge(first, last, Reject).await, ErrorCode::None);
 }
 
-async fn wait_for_start(queue: &Queue, offset: i64) {
+pub(crate) async fn wait_for_start(queue: &Queue, offset: i64) {
     let has_start = async || {
         let stored = read(&queue.broker.queues, queue.key.clone()).await?;
         ensure!(stored.start_offset == offset, "{stored:?}");
@@ -57,7 +57,7 @@ async fn wait_for_start(queue: &Queue, offset: i64) {
 }
 
 /// For each record its codec, the size of its value, and the values of its headers.
-fn records(queue: &Queue, topic: &str) -> Vec<(Compression, Option<usize>, String)> {
+pub(crate) fn records(queue: &Queue, topic: &str) -> Vec<(Compression, Option<usize>, String)> {
     let view = queue.broker.replicas.topic(topic).unwrap().partition(0).unwrap().view(None).unwrap();
     let (mut found, mut offset) = (Vec::new(), 0);
     while offset < view.high_watermark() {

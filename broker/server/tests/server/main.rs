@@ -40,4 +40,5 @@ mod share_state;
 mod storage;
 mod streams_groups;
 mod support;
+mod tiered_storage;
 mod transactions;

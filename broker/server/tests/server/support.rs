@@ -21,6 +21,7 @@ use odradek_metadata::{BrokerSettings, Image, Record, apply};
 use odradek_model::{BrokerId, ClusterId, MonotonicTime, TopicId, TopicName, TopicOverrides, TopicSettings};
 use odradek_net::budget::Budget;
 use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, Service, StartedRequest};
+use odradek_objects::MemoryStore;
 use odradek_partition::{Leadership, LocalBroker};
 use odradek_peers::Peers;
 use odradek_peers::controller::{self, ControllerHandle};
@@ -37,6 +38,7 @@ use odradek_server::collector::{Collector, Format};
 use odradek_server::dispatch::Dispatcher;
 use odradek_server::fetch_limits::FetchLimits;
 use odradek_server::metrics::Metrics;
+use odradek_tiering_tasks::TieringOptions;
 use odradek_wire::private::PeerRequest;
 use odradek_wire::{Request, RequestHeader, frame};
 use tokio::runtime::Handle;
@@ -117,11 +119,15 @@ impl Random for SequentialRandom {
     }
 }
 
+pub(crate) const WITH_STORE: (&str, &str) = ("remote.log.storage.system.enable", "true");
+
 /// A data folder on a disk whose fsyncs block while the gate is closed.
 pub(crate) struct Folder {
     pub(crate) disk: SimulatedDisk,
     pub(crate) gate: Arc<Gate>,
     pub(crate) replicas: Arc<ReplicaFolder>,
+    /// The object store of a broker that has [`WITH_STORE`] among its settings.
+    pub(crate) store: MemoryStore,
 }
 
 impl Folder {
@@ -141,7 +147,7 @@ impl Folder {
         let path = PathBuf::from("/data");
         disk.create_dir_all(&path).unwrap();
         let replicas = Arc::new(ReplicaFolder::open(Arc::new(disk.clone()), path).unwrap());
-        Self { disk, gate, replicas }
+        Self { disk, gate, replicas, store: MemoryStore::new(1) }
     }
 
     /// A replica that this broker leads. Its log is new unless the disk has it.
@@ -200,6 +206,12 @@ impl Folder {
         controller: ControllerHandle,
         peers: Arc<Peers>,
     ) -> Arc<Broker> {
+        let tiering = settings.contains(&WITH_STORE).then(|| TieringOptions {
+            store: Arc::new(self.store.clone()),
+            memory_bytes: 16 << 20,
+            probes_when_unused: false,
+            runtime: Handle::current(),
+        });
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         Broker::new(BrokerParts {
             id: BrokerId(id),
@@ -219,7 +231,7 @@ impl Folder {
             health: Arc::new(Health::default()),
             failure: Arc::new(FatalFailure::default()),
             loggers: Arc::default(),
-            tiering: None,
+            tiering,
         })
     }
 }
