@@ -59,7 +59,7 @@ long_tests() {
 
 # build_dist NAME...: these programs in dist/, optimised as in a release.
 build_dist() {
-  cargo build --locked --profile dist --features odradek/jemalloc -p odradek -p odradek-broker -p odradek-operator \
+  cargo build --locked --profile dist --features odradek/cloud,odradek/jemalloc -p odradek -p odradek-broker -p odradek-operator \
     -p odradek-bench -p odradek-broker-loss -p odradek-failover -p odradek-isolation "${@/#/--bin=}"
 }
 

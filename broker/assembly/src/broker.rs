@@ -16,6 +16,7 @@ mod registration;
 mod running;
 mod sockets;
 mod stop;
+mod tiered_storage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,7 @@ use odradek_replication_tasks::folder::ReplicaFolder;
 use odradek_server::broker::{Broker, BrokerParts};
 use odradek_server::fetch_limits::FetchLimits;
 use odradek_server::metrics::Metrics;
+use odradek_tiering_tasks::TieringOptions;
 use odradek_wire::ApiKey;
 use odradek_wire::private::PrivateApiKey;
 use tokio_util::sync::CancellationToken;
@@ -89,7 +91,9 @@ async fn start_process(
     stop_request: CancellationToken,
 ) -> Result<RunningBroker, StartError> {
     let HostResources { disk, gate, sockets, clients, other_brokers } = resources;
+    let config = config.with_tiering_setting()?;
     let process = Process::new(config, disk, gate, clients, other_brokers, stop_request);
+    let tiering = tiered_storage::options(&process)?;
     log_levels::follow_file(&process);
     for notice in process.config.settings.notices() {
         tracing::info!(%notice, "a broker setting is accepted, but not used as it is written");
@@ -103,7 +107,7 @@ async fn start_process(
 
     let (controller, inbox) = controller::channel();
     let peers = peers::new(&process, &storage, controller.clone())?;
-    let broker = new_broker(&process, &addresses, controller, peers, folder);
+    let broker = new_broker(&process, &addresses, controller, peers, folder, tiering);
     log_levels::follow_metadata(&process, &broker);
     let requests = request_budget(&process);
     if let Some(socket) = http {
@@ -141,6 +145,7 @@ fn new_broker(
     controller: ControllerHandle,
     peers: Arc<Peers>,
     folder: ReplicaFolder,
+    tiering: Option<TieringOptions>,
 ) -> Arc<Broker> {
     let public = ApiKey::ALL.iter().map(|key| (key.code(), key.name()));
     let private = PrivateApiKey::ALL.iter().map(|key| (key.code(), key.name()));
@@ -162,5 +167,6 @@ fn new_broker(
         health: Arc::clone(&process.health),
         failure: Arc::clone(&process.failure),
         loggers: log_levels::start_loggers(process),
+        tiering,
     })
 }

@@ -53,6 +53,13 @@
 //! coordination:                          # one of these; required with several brokers
 //!   kubernetes: {clusterName: c}         # Leases c-controller and c-broker-0 in the pod's namespace
 //!   local: {leaseFile: /srv/c/lease}     # shared by the brokers of one machine; locks of broker ids are beside it
+//! tieredStorage:                         # optional; the object store of tiered topics, the same for all brokers
+//!   url: s3://records/production         # s3://, gs://, az://, or file:/// with a directory that exists
+//!   endpoint: https://minio.ns.svc:9000  # optional; default: the cloud's own server
+//!   region: eu-central-1                 # optional
+//!   credentialsDirectory: /store/keys    # optional; read again when it changes; default: environment, workload identity
+//!   caFile: /store/ca.crt                # optional; trusted in addition to the system's authorities
+//!   proxy: http://proxy.ns.svc:3128      # optional
 //! memoryLimitBytes: 536870912            # optional; default: the cgroup's limit, else the machine's memory
 //! workerThreads: 2                       # optional; default: the cores this process may use
 //! bootIdFile: /srv/boot-id               # optional; for tests; default: the kernel's, which changes with each boot
@@ -72,7 +79,8 @@ use std::sync::Arc;
 
 use listener::FileListener;
 use odradek_metadata::SettingsError;
-use odradek_model::ClusterId;
+use odradek_model::{ClusterId, TIERED_STORAGE_ENABLE};
+use odradek_objects::ObjectStore;
 use odradek_peers::ClusterSecret;
 use odradek_quorum::ControllerLease;
 use serde::Deserialize;
@@ -80,6 +88,7 @@ use serde::Deserialize;
 pub use listener::{ListenerConfig, SaslConfig, TlsConfig, TokenConfig, TokenKeySource};
 pub use odradek_metadata::BrokerSettings;
 pub use odradek_net::tls::ClientAuth;
+pub use odradek_objects::{StoreConfig, StoreUrl};
 pub use odradek_security::principal_mapping::PrincipalMapping;
 pub use odradek_security::sasl::{SaslMechanism, ScramMechanism};
 
@@ -132,6 +141,8 @@ pub struct Config {
     pub cluster_secret: Option<ClusterSecret>,
     /// Where the controller Lease is stored.
     pub coordination: Coordination,
+    /// The object store. Without one, no topic can be tiered.
+    pub tiered_storage: Option<TieredStorage>,
     /// Memory from which the budgets derive; `None` detects the limit of the process.
     pub memory_limit_bytes: Option<u64>,
     /// Threads that process requests; `None` for one per core.
@@ -188,6 +199,15 @@ pub enum Coordination {
     },
 }
 
+/// The object store of tiered topics.
+#[derive(Debug, Clone)]
+pub enum TieredStorage {
+    /// The broker creates the adapter for this store.
+    Configured(StoreConfig),
+    /// The program that starts the broker supplies the adapter, as tests do.
+    Injected(Arc<dyn ObjectStore>),
+}
+
 /// Format and level of log output.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -227,6 +247,7 @@ struct File {
     discovery: Option<Discovery>,
     cluster_secret_file: Option<PathBuf>,
     coordination: Option<FileCoordination>,
+    tiered_storage: Option<StoreConfig>,
     memory_limit_bytes: Option<u64>,
     worker_threads: Option<usize>,
     boot_id_file: Option<PathBuf>,
@@ -323,7 +344,7 @@ impl Config {
             return Err(invalid("clusterSecretFile", "required with several brokers".to_owned()));
         }
         let given = file.config.into_iter().map(|(name, value)| (name, value.into_text())).collect();
-        Ok(Self {
+        let config = Self {
             cluster_id: Some(cluster_id),
             broker_id: file.broker_id,
             data_folder: file.data_folder,
@@ -335,13 +356,34 @@ impl Config {
             cluster_secret_file: file.cluster_secret_file,
             cluster_secret: None,
             coordination,
+            tiered_storage: file.tiered_storage.map(TieredStorage::Configured),
             memory_limit_bytes: file.memory_limit_bytes,
             worker_threads: file.worker_threads,
             boot_id_file: file.boot_id_file.unwrap_or_else(|| KERNEL_BOOT_ID.into()),
             log: file.log,
             settings: BrokerSettings::parse(given)?,
             version: "",
-        })
+        };
+        config.with_tiering_setting()
+    }
+
+    /// Checks the settings of the store, and enables `remote.log.storage.system.enable` if there is a store.
+    pub(crate) fn with_tiering_setting(mut self) -> Result<Self, ConfigError> {
+        if let Some(TieredStorage::Configured(store)) = &self.tiered_storage {
+            store.validate().map_err(|error| invalid("tieredStorage", error.to_string()))?;
+        }
+        let is_enabled = self.settings.configured_number(TIERED_STORAGE_ENABLE).map(|value| value != 0);
+        let conflict = |problem: &str| Err(invalid(TIERED_STORAGE_ENABLE, problem.to_owned()));
+        match (is_enabled, self.tiered_storage.is_some()) {
+            (Some(true), false) => conflict("true needs an object store; add tieredStorage, or remove this setting"),
+            (Some(false), true) => conflict("false contradicts tieredStorage; remove one of them"),
+            (None, true) => {
+                let enabled = (TIERED_STORAGE_ENABLE.to_owned(), "true".to_owned());
+                self.settings = settings(self.settings.configured.into_iter().chain([enabled]))?;
+                Ok(self)
+            }
+            (Some(true), true) | (None | Some(false), false) => Ok(self),
+        }
     }
 }
 
@@ -481,8 +523,23 @@ config:
     }
 
     #[test]
+    fn a_store_enables_tiered_storage() {
+        assert!(!Config::parse(GOOD).unwrap().settings.configured.contains_key(TIERED_STORAGE_ENABLE));
+        let config = Config::parse(&format!("{GOOD}tieredStorage: {{url: 's3://records/a', caFile: /ca}}")).unwrap();
+        assert_eq!(config.settings.configured[TIERED_STORAGE_ENABLE], "true");
+        assert_eq!(config.settings.number("num.partitions"), 6);
+        assert!(matches!(config.tiered_storage, Some(TieredStorage::Configured(store)) if store.ca_file.is_some()));
+    }
+
+    #[test]
     fn errors_name_the_key() {
         let cases = [
+            (format!("{GOOD}  {TIERED_STORAGE_ENABLE}: true"), "add tieredStorage"),
+            (
+                format!("{GOOD}  {TIERED_STORAGE_ENABLE}: false\ntieredStorage: {{url: 's3://a'}}"),
+                TIERED_STORAGE_ENABLE,
+            ),
+            (format!("{GOOD}tieredStorage: {{url: 's3://a', endpoint: minio}}"), "tieredStorage: the endpoint"),
             (GOOD.replace("brokerId", "brokerID"), "brokerID"),
             (GOOD.replace("brokerId: 3", "brokerId: -1"), "brokerId"),
             (GOOD.replace("dataFolder: /var/lib/odradek", ""), "dataFolder"),

@@ -17,6 +17,8 @@ pub struct MemoryPlan {
     pub waiting_fetches: usize,
     /// For groups with their offsets, and as much again for transactional ids.
     pub coordinators: usize,
+    /// For uploads and remote reads. Only tiered topics use it.
+    pub tiering: usize,
     /// Maximum number of connections whose clients have not authenticated themselves.
     pub new_connections: usize,
 }
@@ -43,7 +45,17 @@ impl MemoryPlan {
         let coordinators = usize::try_from(limit / 4).unwrap_or(usize::MAX).max(64 << 20);
         // An eighth without an upper bound, since it has to grow with the number of replicas that the limit allows.
         let waiting_fetches = usize::try_from((limit / 8).max(MIN)).unwrap_or(usize::MAX);
-        Self { requests: part, private_requests: 16 << 20, reads: part, waiting_fetches, coordinators, new_connections }
+        // Uploads and remote reads share an eighth, and each half has the same bounds as the memory for requests.
+        let tiering = (limit / 8).clamp(2 * MIN, 2 * MAX) as usize;
+        Self {
+            requests: part,
+            private_requests: 16 << 20,
+            reads: part,
+            waiting_fetches,
+            coordinators,
+            tiering,
+            new_connections,
+        }
     }
 }
 
@@ -141,5 +153,6 @@ mod tests {
         assert_eq!(MemoryPlan::from_limit(1).requests, 8 << 20);
         assert_eq!(MemoryPlan::from_limit(512 << 20).requests, 64 << 20);
         assert_eq!(MemoryPlan::from_limit(1 << 40).reads, 128 << 20);
+        assert_eq!([1, 512 << 20, 1 << 40].map(|limit| MemoryPlan::from_limit(limit).tiering >> 20), [16, 64, 256]);
     }
 }

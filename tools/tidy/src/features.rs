@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 use crate::SourceFile;
 
 /// Features that only the workspace has: package, feature, and reason.
-const EXCEPTIONS: &[(&str, &str, &str)] = &[("odradek-assembly", "kubernetes", "`odradek` has no Kubernetes client")];
+const EXCEPTIONS: &[(&str, &str, &str)] = &[
+    ("odradek-assembly", "cloud", "`make run` compiles no client for cloud stores"),
+    ("odradek-assembly", "kubernetes", "`odradek` has no Kubernetes client"),
+];
 
 /// Features that no release may have. `test-util` gives tokio a clock that can be paused.
 const TEST_FEATURES: &[&str] = &["planted-bugs", "simulation", "test-util"];
@@ -140,7 +143,7 @@ mod tests {
 
     #[test]
     fn features_are_compared_separately_for_host_and_target() {
-        let workspace = tree("kubernetes", ["full", "alloc,std", "alloc"]);
+        let workspace = tree("cloud,kubernetes", ["full", "alloc,std", "alloc"]);
         let check = |features| second_feature_sets(&tree("", features), &workspace);
         assert_eq!(check(["full", "alloc,std", "alloc"]), Vec::<String>::new());
         for (features, parts) in [
@@ -156,7 +159,7 @@ mod tests {
     #[test]
     fn an_exception_covers_one_feature_and_must_be_used() {
         let check = |runtime| second_feature_sets(&tree("", [""; 3]), &tree(runtime, [""; 3])).join("\n");
-        assert!(check("kubernetes,other").contains("adds {\"other\"}"));
+        assert!(check("cloud,kubernetes,other").contains("adds {\"other\"}"));
         assert!(check("").contains("unused exception"));
     }
 

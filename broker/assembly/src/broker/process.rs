@@ -61,11 +61,11 @@ impl Process {
         let (open_files, memory) = (raise_open_files(), config.memory_limit_bytes.unwrap_or_else(memory::limit));
         let brokers = u64::from(other_brokers) + 1;
         // The state of all brokers of a process is loaded at the same time.
-        let MemoryPlan { waiting_fetches, coordinators, .. } = MemoryPlan::from_limit(memory / brokers);
+        let MemoryPlan { waiting_fetches, coordinators, tiering, .. } = MemoryPlan::from_limit(memory / brokers);
         Self {
             open_files: OpenFilePlan::new(open_files, brokers),
             capacity: capacity::of_broker(memory / brokers),
-            memory: MemoryPlan { waiting_fetches, coordinators, ..MemoryPlan::from_limit(memory) },
+            memory: MemoryPlan { waiting_fetches, coordinators, tiering, ..MemoryPlan::from_limit(memory) },
             config: Arc::new(config),
             disk,
             gate,

@@ -42,6 +42,7 @@ pub(crate) fn config(folder: &Path, given: &[(&str, &str)]) -> Config {
         cluster_secret_file: None,
         cluster_secret: None,
         coordination: Coordination::SingleBroker,
+        tiered_storage: None,
         memory_limit_bytes: Some(512 << 20),
         worker_threads: None,
         boot_id_file: KERNEL_BOOT_ID.into(),

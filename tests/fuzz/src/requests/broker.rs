@@ -131,6 +131,7 @@ fn config(folder: &Path) -> Config {
         cluster_secret_file: None,
         cluster_secret: None,
         coordination: Coordination::SingleBroker,
+        tiered_storage: None,
         memory_limit_bytes: Some(512 << 20),
         worker_threads: Some(1),
         boot_id_file: KERNEL_BOOT_ID.into(),
