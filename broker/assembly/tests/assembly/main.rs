@@ -22,3 +22,4 @@ mod serving;
 mod settings;
 mod share_state;
 mod support;
+mod tiered_storage;
