@@ -43,7 +43,7 @@ async fn read(client: &mut Connection, topic: &str, offset: i64) -> (i16, i64, u
     (partition.error_code, partition.high_watermark, bytes)
 }
 
-async fn producer_id(client: &mut Connection) -> i64 {
+pub(crate) async fn producer_id(client: &mut Connection) -> i64 {
     let begun = Instant::now();
     loop {
         let answer = client

@@ -1,6 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tiered topics of real brokers, through their sockets, files and a store.
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
+mod bucket;
+mod cluster;
+mod queues;
+mod reads;
+mod replicas;
+mod store;
 
 use std::ops::Range;
 use std::path::Path;
@@ -27,7 +33,7 @@ const LOG_START: i64 = -2;
 const LOCAL_START: i64 = -4;
 
 /// An object holds two batches, and the lists get several levels.
-fn quick_settings() -> BrokerSettings {
+fn quick_settings(overrides: &[(&str, &str)]) -> BrokerSettings {
     let given = [
         ("remote.log.manager.task.interval.ms", "20"),
         ("remote.log.manager.task.retry.backoff.ms", "20"),
@@ -37,11 +43,11 @@ fn quick_settings() -> BrokerSettings {
         ("remote.log.list.group.size", "3"),
         ("remote.log.early.deletion.percent", "100"),
     ];
-    settings(given.map(|(name, value)| (name.to_owned(), value.to_owned()))).unwrap()
+    settings(given.iter().chain(overrides).map(|&(name, value)| (name.to_owned(), value.to_owned()))).unwrap()
 }
 
 async fn start(folder: &Path, storage: TieredStorage) -> (RunningBroker, Connection) {
-    let config = Config { tiered_storage: Some(storage), settings: quick_settings(), ..config(folder, &[]) };
+    let config = Config { tiered_storage: Some(storage), settings: quick_settings(&[]), ..config(folder, &[]) };
     let broker = try_start(config).await.unwrap();
     let client = connect(broker.address("plain").unwrap()).await;
     (broker, client)
@@ -178,7 +184,7 @@ async fn a_new_leader_continues_the_chain() {
     let (mut cluster, store) = (Cluster::with_lease_in_memory(), MemoryStore::new(1));
     for config in &mut cluster.configs {
         config.tiered_storage = Some(TieredStorage::Injected(Arc::new(store.client())));
-        config.settings = quick_settings();
+        config.settings = quick_settings(&[]);
     }
     cluster.start_all().await;
     cluster.three_voters().await;
