@@ -19,6 +19,7 @@ mod registry;
 mod rest_proxy;
 mod security;
 mod service_port;
+mod tiered_storage;
 
 use std::ffi::OsString;
 use std::fs::Permissions;
@@ -48,6 +49,7 @@ use reconciler::Reconciler;
 use registry::{Registry, RegistryOptions};
 use rest_proxy::RestProxyOptions;
 use security::SecurityOptions;
+use tiered_storage::TieredStorageOptions;
 
 use crate::connection::read_config;
 use crate::connection::registry::own_registry;
@@ -159,6 +161,8 @@ struct Options {
     /// temporary and removed at exit.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    tiered_storage: TieredStorageOptions,
     /// A Kafka broker setting; may be repeated. If `KAFKA_LISTENERS` is set, variables such as `KAFKA_NUM_PARTITIONS`
     /// are settings too.
     #[arg(long = "set", value_name = "NAME=VALUE")]

@@ -11,8 +11,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
+use super::files;
 use super::plan::{BrokerPlan, Plan};
 use super::security::User;
+use super::tiered_storage::Store;
 
 /// How long a restart waits until the broker is ready. Recovery after a kill takes seconds, and a controller may
 /// have to be elected first. After the timeout the broker continues to start.
@@ -33,6 +35,7 @@ const VOTERS_POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub(super) struct Cluster {
     brokers: Vec<Arc<ManagedBroker>>,
+    store: Option<Store>,
 }
 
 /// A broker of the cluster, whether running or not.
@@ -100,7 +103,7 @@ impl Cluster {
                 state: watch::Sender::new(State::Stopped(None)),
             })
         };
-        Self { brokers: plan.brokers.iter().map(broker).collect() }
+        Self { brokers: plan.brokers.iter().map(broker).collect(), store: plan.store.clone() }
     }
 
     /// Starts all brokers concurrently, since they wait for each other; returns when all serve clients.
@@ -116,6 +119,10 @@ impl Cluster {
                 }
                 bail!("broker {}: {reason}", broker.id());
             }
+        }
+        // A full disk must not prevent the start, since only running brokers can delete topics.
+        if let Some(Err(error)) = self.store.as_ref().map(Store::create_directory) {
+            files::print(&format!("tiered topics cannot upload their records: {error:#}"));
         }
         self.wait_for_voters().await;
         Ok(())

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use odradek_assembly::config::{
-    BrokerAddress, BrokerSettings, Config, Coordination, ListenerConfig, LogConfig, host_and_port, settings,
+    BrokerAddress, BrokerSettings, Config, Coordination, ListenerConfig, LogConfig, TieredStorage, host_and_port,
+    settings,
 };
 use odradek_assembly::{BoundSockets, PRIVATE_LISTENER, SharedCluster};
 
@@ -16,6 +17,7 @@ use super::environment::Node;
 use super::files::{self, LocalCluster};
 use super::ports::{self, Bound, ListenAddress};
 use super::security::Security;
+use super::tiered_storage::Store;
 use super::{BROKER_DEFAULTS, Options, PRIVATE_MODE};
 use crate::output::UsageError;
 
@@ -40,6 +42,8 @@ pub(super) struct Plan {
     pub(super) folder: PathBuf,
     /// The security of the client listeners.
     pub(super) security: Security,
+    /// The object store for tiered topics, unless tiered storage is switched off.
+    pub(super) store: Option<Store>,
 }
 
 /// What a broker's configuration has besides its addresses and folders.
@@ -83,6 +87,7 @@ impl Plan {
                 files::print(&notice);
             }
         }
+        let store = options.tiered_storage.choose(folder, &settings)?;
         let advertised = advertised(options)?;
         if options.racks.iter().any(String::is_empty) {
             return Err(UsageError("--racks: empty rack name".to_owned()).into());
@@ -104,7 +109,7 @@ impl Plan {
             let created = DirBuilder::new().recursive(true).mode(PRIVATE_MODE).create(folder);
             created.with_context(|| format!("cannot create {}", folder.display()))?;
         }
-        let shared = SharedConfig::open(options, folder, advertised, &private)?;
+        let shared = SharedConfig::open(options, folder, advertised, store.as_ref(), &private)?;
         let (mut plans, mut sockets) = (Vec::new(), Vec::new());
         for (id, (((template, clients), http), private)) in (0..count).zip(brokers.into_iter().zip(http).zip(private)) {
             plans.push(shared.broker(id, template, &clients, http.as_ref(), private.as_ref())?);
@@ -114,7 +119,7 @@ impl Plan {
             }
             sockets.push(bound);
         }
-        Ok((Self { brokers: plans, folder: folder.to_owned(), security }, sockets))
+        Ok((Self { brokers: plans, folder: folder.to_owned(), security, store }, sockets))
     }
 
     /// The names of the client listeners, each with its value of `bootstrap.servers`.
@@ -154,6 +159,7 @@ struct SharedConfig<'a> {
     folder: &'a Path,
     /// Advertised host and port of the first broker.
     advertised: Option<(String, u16)>,
+    store: Option<&'a Store>,
     /// State that several brokers share; `None` for a single broker.
     cluster: Option<SharedCluster>,
     /// The private listeners of all brokers, if there are several.
@@ -166,6 +172,7 @@ impl<'a> SharedConfig<'a> {
         options: &'a Options,
         folder: &'a Path,
         advertised: Option<(String, u16)>,
+        store: Option<&'a Store>,
         private: &[Option<Bound>],
     ) -> anyhow::Result<Self> {
         let several = private.len() > 1;
@@ -181,7 +188,7 @@ impl<'a> SharedConfig<'a> {
                 rack: rack(options, id),
             })
             .collect();
-        Ok(Self { options, folder, advertised, cluster, brokers })
+        Ok(Self { options, folder, advertised, store, cluster, brokers })
     }
 
     /// The configuration of the broker with this id and these sockets.
@@ -211,6 +218,10 @@ impl<'a> SharedConfig<'a> {
         let advertised = advertised_address(&listeners[0]);
         let cluster = self.cluster.as_ref();
         let several = cluster.is_some();
+        let mut settings = template.settings;
+        if let Some(store) = self.store {
+            store.add_defaults(&mut settings)?;
+        }
         let config = Config {
             cluster_id: cluster.map(|cluster| cluster.cluster_id.clone()).or_else(|| node?.cluster_id.clone()),
             broker_id: node.map_or(i32::from(id), |node| node.id),
@@ -234,7 +245,8 @@ impl<'a> SharedConfig<'a> {
                 .then(|| std::thread::available_parallelism().map_or(1, |cores| cores.get().min(MAX_WORKERS))),
             boot_id_file: self.options.boot_id_file.clone(),
             log: LogConfig::default(),
-            settings: template.settings,
+            settings,
+            tiered_storage: self.store.map(|store| TieredStorage::Configured(store.config())),
             version: env!("CARGO_PKG_VERSION"),
         };
         Ok(BrokerPlan { config, advertised })
@@ -411,6 +423,7 @@ mod tests {
     use super::*;
     use crate::dev::Arguments;
     use clap::Parser;
+    use odradek_assembly::config::{StoreConfig, StoreUrl};
 
     #[derive(Debug, Parser)]
     struct Line {
@@ -464,6 +477,38 @@ mod tests {
         assert_eq!(plan.bootstrap(), "[::1]:9000,[::1]:9001");
     }
 
+    fn store_of(broker: &BrokerPlan) -> &StoreConfig {
+        let Some(TieredStorage::Configured(store)) = &broker.config.tiered_storage else { panic!("no store") };
+        store
+    }
+
+    #[tokio::test]
+    async fn all_brokers_share_a_directory_as_their_store_and_its_defaults_can_be_overridden() {
+        let plan = plan(&["--brokers=2", "--listen=127.0.0.1:0", "--set=remote.log.delete.delay.ms=7"]).await.unwrap();
+        for broker in &plan.brokers {
+            assert_eq!(store_of(broker).url, StoreUrl::Directory(plan.folder.join("bucket")));
+            assert_eq!(broker.config.settings.number("remote.log.early.deletion.percent"), 100);
+            assert_eq!(broker.config.settings.number("remote.log.delete.delay.ms"), 7);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_given_bucket_keeps_the_defaults_of_the_broker() {
+        let plan = plan(&[
+            "--listen=127.0.0.1:0",
+            "--tiered-storage=s3://records/dev",
+            "--tiered-storage-endpoint=http://localhost:9000",
+            "--tiered-storage-region=eu-west-1",
+        ])
+        .await
+        .unwrap();
+        let store = store_of(&plan.brokers[0]);
+        assert_eq!(store.url.to_string(), "s3://records/dev");
+        assert_eq!(store.endpoint.as_deref(), Some("http://localhost:9000"));
+        assert_eq!(store.region.as_deref(), Some("eu-west-1"));
+        assert_eq!(plan.brokers[0].config.settings.configured_number("remote.log.early.deletion.percent"), None);
+    }
+
     #[tokio::test]
     async fn invalid_options_are_refused() {
         for (line, word) in [
@@ -472,6 +517,10 @@ mod tests {
             (vec!["--brokers", "3", "--listen", "127.0.0.1:65534"], "65534"),
             (vec!["--listen", "127.0.0.1:0", "--racks", "a,,b"], "--racks"),
             (vec!["--listen", "127.0.0.1:0", "--set", "x"], "--set x"),
+            (vec!["--tiered-storage", "records"], "s3://"),
+            (vec!["--tiered-storage-region", "eu-west-1"], "--tiered-storage <URL>"),
+            (vec!["--tiered-storage", "s3://a", "--tiered-storage-endpoint", "minio:9000"], "endpoint"),
+            (vec!["--tiered-storage", "s3://a", "--set=remote.log.storage.system.enable=false"], "enable=false"),
             (vec!["--brokers", "3", "--output", "json", "broker", "list"], "broker"),
         ] {
             let error = plan(&line).await.unwrap_err();

@@ -43,6 +43,7 @@ pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
                 "restProxy": proxy.map(|proxy| &proxy.url),
                 "dataDir": plan.folder.to_string_lossy(),
                 "temporary": temporary,
+                "tieredStorage": plan.store.as_ref().map(|store| store.config().url.to_string()),
                 "pid": std::process::id(),
                 "control": control.map(|control| control.path().to_string_lossy()),
                 "clientProperties": files.map(|files| files.properties),

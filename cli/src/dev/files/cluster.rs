@@ -14,6 +14,7 @@ use odradek_crds::rest_proxy::RestProxy;
 use odradek_crds::security::AuthenticationType;
 use odradek_crds::topic::ClusterRef;
 use odradek_crds::{Cluster, ClusterStatus, names};
+use odradek_model::TIERED_STORAGE_ENABLE;
 use odradek_plan::cluster::certificates::{self, trusted_certificates};
 use odradek_plan::cluster::pod_layout::file_of;
 use odradek_plan::cluster::resolved::Broker;
@@ -92,7 +93,9 @@ impl LocalCluster {
         for (name, value) in BROKER_DEFAULTS {
             config.entry(name.to_owned()).or_insert_with(|| json!(value));
         }
-        config.extend(overrides.settings.iter().map(|(name, value)| (name.clone(), json!(value))));
+        // This setting decides whether `odradek dev` provides a store. The operator would reject it.
+        let given = overrides.settings.iter().filter(|(name, _)| name != TIERED_STORAGE_ENABLE);
+        config.extend(given.map(|(name, value)| (name.clone(), json!(value))));
         if let Some(factor) = config.get_mut("default.replication.factor")
             && factor.as_u64().is_some_and(|factor| factor > u64::from(brokers))
         {

@@ -9,7 +9,7 @@ public final class Settings {
     private static final Map<String, String> DEFAULTS = Map.of(
         "min.insync.replicas", "1", "default.replication.factor", "1", "transaction.max.timeout.ms", "900000",
         "offsets.topic.num.partitions", "5", "transaction.state.log.num.partitions", "5",
-        "share.coordinator.state.topic.num.partitions", "5");
+        "share.coordinator.state.topic.num.partitions", "5", "remote.log.storage.system.enable", "false");
     /** Settings for the layout of nodes and listeners, which the options of `odradek dev` replace. */
     private static final String LAYOUT = "(advertised.)?listener.*|log.dirs?|(node|broker).id|broker.rack|process.roles"
         + "|controller.(listener|quorum|socket).*|.*inter.broker.*|(ssl|sasl|unstable)\\..*|security.protocol|metadata.log.dir";

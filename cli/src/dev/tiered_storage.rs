@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Chooses the object store of `odradek dev`: the bucket that the options name, or else a local directory.
+use std::fs::{DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use odradek_assembly::config::{self, BrokerSettings, StoreConfig, StoreUrl};
+use odradek_model::TIERED_STORAGE_ENABLE;
+
+use super::PRIVATE_MODE;
+use crate::output::UsageError;
+
+/// Name of the default store within the data directory. It must not be beside the data directory, which may be the only
+/// volume of a container. A single broker ignores it, since it is not the name of a partition.
+const DIRECTORY_NAME: &str = "bucket";
+
+/// Default settings with the default store. It shares its disk with the logs, so a full disk is no reason to move
+/// segments into it, and the space of deleted objects should become free within minutes.
+const DIRECTORY_DEFAULTS: [(&str, &str); 3] = [
+    ("remote.log.early.deletion.percent", "100"),
+    ("remote.log.delete.delay.ms", "60000"),
+    ("remote.log.snapshot.interval.ms", "60000"),
+];
+
+#[derive(Debug, Args)]
+pub(super) struct TieredStorageOptions {
+    /// Bucket for topics with remote.storage.enable=true: `s3://BUCKET/PREFIX`, or a URL with `gs://`, `az://` or
+    /// `file://`. Credentials come from the environment. By default the directory `bucket` in the data directory.
+    #[arg(id = "tiered_storage", long = "tiered-storage", value_name = "URL")]
+    url: Option<StoreUrl>,
+    /// Server of the bucket, such as `http://localhost:9000` for MinIO; by default the cloud's own server.
+    #[arg(long = "tiered-storage-endpoint", value_name = "URL", requires = "tiered_storage")]
+    endpoint: Option<String>,
+    /// Region of an S3 bucket; by default `AWS_REGION`, or us-east-1.
+    #[arg(long = "tiered-storage-region", value_name = "NAME", requires = "tiered_storage")]
+    region: Option<String>,
+}
+
+/// The object store that all brokers share.
+#[derive(Debug, Clone)]
+pub(super) enum Store {
+    /// The default store, with its absolute path.
+    Directory(PathBuf),
+    /// The store of `--tiered-storage`, which must exist.
+    Given(StoreConfig),
+}
+
+impl TieredStorageOptions {
+    /// Chooses the store for the data directory `folder`. Returns `None` if `settings` switch tiered storage off.
+    pub(super) fn choose(&self, folder: &Path, settings: &BrokerSettings) -> Result<Option<Store>> {
+        let is_disabled = settings.configured_number(TIERED_STORAGE_ENABLE) == Some(0);
+        match (&self.url, is_disabled) {
+            (None, true) => Ok(None),
+            (None, false) => Ok(Some(Store::Directory(std::path::absolute(folder.join(DIRECTORY_NAME))?))),
+            (Some(_), true) => {
+                Err(UsageError(format!("--tiered-storage cannot be used with {TIERED_STORAGE_ENABLE}=false")).into())
+            }
+            (Some(url), false) => {
+                let (endpoint, region) = (self.endpoint.clone(), self.region.clone());
+                let given = StoreConfig { endpoint, region, ..StoreConfig::new(url.clone()) };
+                given.validate().map_err(|error| UsageError(format!("--tiered-storage: {error}")))?;
+                Ok(Some(Store::Given(given)))
+            }
+        }
+    }
+}
+
+impl Store {
+    /// The store as a broker's configuration describes it.
+    pub(super) fn config(&self) -> StoreConfig {
+        match self {
+            Self::Directory(path) => StoreConfig::new(StoreUrl::Directory(path.clone())),
+            Self::Given(given) => given.clone(),
+        }
+    }
+
+    /// Adds the defaults for this store to a broker's settings. Values that the user has set take precedence.
+    pub(super) fn add_defaults(&self, settings: &mut BrokerSettings) -> Result<()> {
+        if matches!(self, Self::Directory(_)) {
+            let defaults = DIRECTORY_DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            *settings = config::settings(defaults.into_iter().chain(settings.configured.clone()))?;
+        }
+        Ok(())
+    }
+
+    /// Creates the default store if it is missing. Call this once the brokers have started, because a single broker
+    /// formats the data directory only while that is empty.
+    pub(super) fn create_directory(&self) -> Result<()> {
+        match self {
+            Self::Directory(path) if !path.is_dir() => {
+                let created = DirBuilder::new().mode(PRIVATE_MODE).create(path);
+                // Without the fsync, a loss of power could remove the directory with the only copy of some records.
+                let synced = created.and_then(|()| File::open(path.join(".."))?.sync_all());
+                synced.with_context(|| format!("cannot create {}", path.display()))
+            }
+            Self::Directory(_) | Self::Given(_) => Ok(()),
+        }
+    }
+}
