@@ -153,6 +153,9 @@ pub fn explain(error: &ClientError) -> String {
             "a record is too large for topic {0}; `odradek topic alter {0} --set max.message.bytes=N` allows larger ones",
             partition.topic
         ),
+        (Subject::Partition(_), Some(ErrorCode::KafkaStorageError)) => {
+            format!("{error}; `odradek health` shows the problems of volumes and of tiered storage")
+        }
         (Subject::Group(group), Some(ErrorCode::GroupIdNotFound)) => {
             format!("group {group} does not exist; `odradek group list` lists the groups")
         }

@@ -17,6 +17,9 @@ use crate::retry::Retry;
 /// How long partitions without a leader are waited for. An election after the failure of a broker takes about as long
 /// as its session timeout, at most 18 s in Kafka.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a leader may search tiered storage for a time (KIP-1075). It is shorter than the timeout of the request, so
+/// that a slow object store is not reported as an unreachable broker.
+const REMOTE_SEARCH_TIMEOUT_MS: i32 = 20_000;
 
 /// A position in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,6 +145,7 @@ impl Client {
                 let request = requests.entry(leader).or_insert_with(|| ListOffsetsRequest {
                     replica_id: -1,
                     isolation_level,
+                    timeout_ms: REMOTE_SEARCH_TIMEOUT_MS,
                     ..ListOffsetsRequest::default()
                 });
                 if request.topics.last().is_none_or(|topic| topic.name != partition.topic.as_str()) {

@@ -27,6 +27,8 @@ const ATTEMPT_BYTES: i32 = PARTITION_BYTES * MAX_LOOKUPS as i32;
 const MAX_PARTITION_BYTES: i32 = 512 << 10;
 /// Requests to each leader. Further ones are for large batches, long counts, and other offsets in a partition.
 const ATTEMPTS: usize = 4;
+/// How long a leader may wait for records that it loads from tiered storage. All attempts together wait at most a second.
+const REMOTE_WAIT_MS: i32 = 250;
 
 /// The first offset that a group has not read in a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -208,12 +210,20 @@ fn requests(
     partition_max_bytes: i32,
 ) -> (BTreeMap<i32, FetchRequest>, BTreeMap<(String, i32), Offset>) {
     let (mut requests, mut asked) = (BTreeMap::<i32, FetchRequest>::new(), BTreeMap::new());
+    // All offsets are below the high watermark, so local records never make a leader wait. With `read_committed`, an open
+    // transaction would.
+    let (min_bytes, max_wait_ms) = if isolation == Isolation::ReadUncommitted { (1, REMOTE_WAIT_MS) } else { (0, 0) };
     for Lookup { unread, leader, counter } in lookups {
         let place = (unread.topic.clone(), unread.partition);
         let Some(offset) = offset_of(counter).filter(|_| !asked.contains_key(&place)) else { continue };
         asked.insert(place, offset);
-        let new =
-            || FetchRequest { max_bytes: ATTEMPT_BYTES, isolation_level: isolation.level(), ..FetchRequest::default() };
+        let new = || FetchRequest {
+            max_wait_ms,
+            min_bytes,
+            max_bytes: ATTEMPT_BYTES,
+            isolation_level: isolation.level(),
+            ..FetchRequest::default()
+        };
         let topics = &mut requests.entry(*leader).or_insert_with(new).topics;
         let index = topics.iter().position(|topic| topic.topic == unread.topic).unwrap_or_else(|| {
             topics.push(FetchTopic { topic: unread.topic.as_str().into(), ..FetchTopic::default() });

@@ -4,14 +4,20 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use odradek_client::{Client, Position};
+use odradek_client::{Client, Position, Subject};
 use odradek_model::{TopicName, TopicPartition};
+use odradek_wire::ErrorCode;
+use tokio::time::Instant;
 
 use super::mask::{Masked, TopicMask};
 use super::ranges::Ranges;
 use super::record::RecordId;
 use super::scan::Scan;
 use crate::Error;
+
+/// How long a leader may respond with neither the record nor an error, as it does while its object store is down. It is
+/// longer than the consumer's retries, whose error names the cause.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Calls `convert` with one record. `None` if the offset has no committed record; [`missing_record`] says why.
 ///
@@ -43,7 +49,13 @@ pub(super) async fn read_stored<T>(
     }
     let (partition, mut converted) = (scan.partition(id.partition), None);
     scan.assign(Ranges::from_iter([(id.partition, id.offset..id.offset + 1)]));
+    let deadline = Instant::now() + RECORD_TIMEOUT;
     while !scan.unread().is_empty() {
+        if Instant::now() >= deadline {
+            let (subject, code) = (Subject::Partition(partition), ErrorCode::RequestTimedOut.code());
+            let message = format!("the leader does not return offset {}; run `odradek health`", id.offset);
+            return Err(odradek_client::Error::Refused { subject, code, message: Some(message) }.into());
+        }
         for mut fetched in scan.fetch(Duration::ZERO).await? {
             let read = scan.read(&mut fetched, mask, |record| {
                 converted = (record.offset == id.offset).then(|| convert(&partition, &record));
