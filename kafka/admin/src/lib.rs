@@ -32,6 +32,7 @@ pub mod reset;
 pub mod retention;
 pub mod rights;
 pub mod settings;
+pub mod tiered_storage;
 pub mod topic;
 pub mod transaction;
 pub mod trim;

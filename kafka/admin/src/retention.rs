@@ -9,8 +9,9 @@ use crate::error::{Error, topic_name};
 use crate::settings::topic_settings;
 use crate::topic::TopicChange;
 
-const SETTINGS: [&str; 5] =
-    ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", "retention.bytes", "retention.ms"];
+const TIERING: &str = "remote.storage.enable";
+const SETTINGS: [&str; 6] =
+    ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", TIERING, "retention.bytes", "retention.ms"];
 
 /// A sentence for each such change. Changes nothing.
 ///
@@ -27,6 +28,8 @@ pub async fn warnings(client: &mut Client, change: &TopicChange) -> Result<Vec<S
         let (name, old) = (&setting.name, setting.value.as_deref().unwrap_or_default());
         if let Some(new) = change.set.get(name) {
             warnings.extend(warning(name, old, new.trim()));
+        } else if name == TIERING && change.unset.contains(name) {
+            warnings.extend(warning(name, old, "false"));
         } else if setting.changed && change.unset.contains(name) {
             warnings.push(format!("The brokers' default replaces {name}={old}, and may keep fewer records."));
         }
@@ -36,6 +39,10 @@ pub async fn warnings(client: &mut Client, change: &TopicChange) -> Result<Vec<S
 
 /// `None` also for an invalid value, which the brokers refuse.
 fn warning(name: &str, old: &str, new: &str) -> Option<String> {
+    if name == TIERING {
+        let effect = "Tiered storage is switched off: the brokers delete all records that are only in the bucket.";
+        return (old.eq_ignore_ascii_case("true") && new.eq_ignore_ascii_case("false")).then(|| effect.to_owned());
+    }
     if name == "cleanup.policy" {
         let effects = [("delete", "records beyond the retention"), ("compact", "all but the last record of each key")];
         let (_, deleted) = effects.into_iter().find(|(policy, _)| new.contains(policy) && !old.contains(policy))?;
@@ -67,6 +74,7 @@ mod tests {
             ("delete.retention.ms", "8", "7"),
             ("min.compaction.lag.ms", "8", "0"),
             ("retention.bytes", "-1", "0"),
+            ("remote.storage.enable", "true", "FALSE"),
             ("cleanup.policy", "compact", "compact,delete"),
             ("cleanup.policy", "delete", "compact,delete"),
         ] {

@@ -291,6 +291,20 @@ impl Client {
         Ok(())
     }
 
+    /// Sets a dynamic setting for all brokers. Returns once the controller has stored it.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request, for example because the account may not change the
+    /// cluster's settings.
+    pub async fn set_cluster_setting(&mut self, name: &str, value: &str) -> Result<(), Error> {
+        let request = requests::alter_settings(ConfigResourceType::Broker, "", [(name, Some(value))]);
+        let response = self.call_controller(|_| request.clone(), |all| Some(all.responses.first()?.error_code)).await?;
+        for result in response.responses {
+            check(|| Subject::Cluster, result.error_code, result.error_message.as_deref())?;
+        }
+        Ok(())
+    }
+
     /// Moves the replicas of a partition to these brokers in the background. `None` cancels a move.
     ///
     /// # Errors

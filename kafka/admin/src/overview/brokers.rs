@@ -12,6 +12,7 @@ use super::Survey;
 use super::findings::Findings;
 use super::layout::name_of;
 use super::moves::MovingPartition;
+use super::tiering::StoreReport;
 use crate::Error;
 use crate::rights::Rights;
 
@@ -48,6 +49,8 @@ pub struct Broker {
     pub volumes: Vec<Volume>,
     /// Records a second that are written to the partitions that it leads. Only the console measures it.
     pub records_per_second: Option<f64>,
+    /// The state of its object store; null if it has none, or has not reported its volumes.
+    pub tiered_storage: Option<StoreReport>,
 }
 
 /// The volume of a log directory.
@@ -177,7 +180,9 @@ impl Survey<'_> {
 
     /// Adds the outcome of a request for the log directories.
     fn complete(&self, broker: &mut Broker, directories: Option<&[DescribeLogDirsResult]>) {
-        broker.volumes = directories.unwrap_or_default().iter().map(Volume::new).collect();
+        let directories = directories.unwrap_or_default();
+        broker.volumes = directories.iter().map(Volume::new).collect();
+        broker.tiered_storage = directories.iter().find_map(|directory| StoreReport::new(&directory.tiered_storage));
         if broker.state == BrokerState::Up && self.silent.contains(&broker.id) {
             broker.state = BrokerState::Unreachable;
         }

@@ -15,11 +15,14 @@ use super::brokers::{Broker, BrokerState, Volume};
 use super::findings::{AffectedReplica, AffectedReplicas, Findings, SetAsideDirectory};
 use super::layout::name_of;
 use super::moves::{MovingPartition, find_move};
+use super::tiering::Stall;
 use super::{Survey, grouped_digits};
 use crate::{Error, format_bytes};
 
 /// Partitions that a problem names: about one line of a page.
 const EXAMPLES: usize = 8;
+/// Reports that a problem of tiered storage quotes: as many as one broker sends.
+const MAX_DETAILS: usize = 10;
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 /// The state of a cluster, as far as the account may describe it.
@@ -71,6 +74,12 @@ pub enum ProblemKind {
     ReplicaDamaged,
     /// Partitions have replicas that are not in sync.
     UnderReplicated,
+    /// Brokers cannot use their object store.
+    ObjectStoreFailed,
+    /// Uploads and deletions are stopped until a person lets the cluster adopt its bucket.
+    TieredStorageStalled,
+    /// Brokers report other problems of tiered storage, such as unreadable objects.
+    TieredStorageDegraded,
     /// At least 90% of a volume are used.
     VolumeNearlyFull,
     /// A broker keeps directories without using them, for example because their topics are unknown.
@@ -86,6 +95,11 @@ impl ProblemKind {
     /// Whether all partitions have all of their copies in spite of the problem.
     pub fn is_warning(self) -> bool {
         self >= Self::VolumeNearlyFull
+    }
+
+    /// Whether the problem concerns the object store or its content.
+    pub fn is_of_tiered_storage(self) -> bool {
+        matches!(self, Self::ObjectStoreFailed | Self::TieredStorageStalled | Self::TieredStorageDegraded)
     }
 }
 
@@ -105,7 +119,7 @@ pub struct Problem {
     pub partitions: usize,
     /// The first of them.
     pub examples: Vec<PartitionName>,
-    /// What the broker reports about each of the first replicas or directories, such as the damaged file.
+    /// What the broker reports about each of the first replicas, directories or objects, such as the damaged file.
     pub details: Vec<String>,
     /// Since when the problem exists. Only the console observes it.
     pub since: Option<Since>,
@@ -319,6 +333,7 @@ fn problems(
     ];
     let mut problems: Vec<_> = of_partitions.into_iter().flatten().collect();
     problems.extend(brokers.iter().flat_map(broker_problems));
+    problems.extend(tiering_problems(brokers));
     problems.sort_by_key(|problem| problem.kind);
     problems
 }
@@ -412,6 +427,59 @@ fn finding_problems(id: i32, findings: &Findings) -> Vec<Problem> {
     [refusing, unrepaired, repairing, set_aside].into_iter().flatten().collect()
 }
 
+/// The problems of tiered storage. All brokers share one store, so their reports are combined.
+fn tiering_problems(brokers: &[Broker]) -> Vec<Problem> {
+    let (mut failing, mut errors, mut stall) = (Vec::new(), Vec::new(), None);
+    let (mut count, mut sentences) = (0, Vec::new());
+    for broker in brokers {
+        let Some(report) = &broker.tiered_storage else { continue };
+        let id = broker.id;
+        if let Some(error) = &report.store_error {
+            failing.push(id);
+            errors.push(format!("broker {id}: {error}"));
+        }
+        stall = stall.or(report.stall.as_ref());
+        count += report.problem_count;
+        sentences.extend(report.problems.iter().map(|sentence| format!("broker {id}: {sentence}")));
+    }
+    let mut problems = Vec::new();
+    let mut add = |kind, summary, next_step, mut details: Vec<String>| {
+        details.truncate(MAX_DETAILS);
+        let examples = Vec::new();
+        problems.push(Problem {
+            kind,
+            summary,
+            next_step,
+            broker: None,
+            partitions: 0,
+            examples,
+            details,
+            since: None,
+        });
+    };
+    if !failing.is_empty() {
+        let summary = format!("The object store fails for {}", broker_names(&failing));
+        let step = "Consumers wait for records that are only in the bucket, and new records accumulate on the volumes. \
+                    Check the store, its address and the credentials; the brokers retry by themselves.";
+        add(ProblemKind::ObjectStoreFailed, summary, step.to_owned(), errors);
+    }
+    if let Some(Stall { id, reason }) = stall {
+        let step = format!(
+            "Nothing is uploaded to the bucket or deleted from it, so new records accumulate on the volumes. To let this \
+             cluster continue with the bucket's content, run `odradek tiered-storage adopt`. {}",
+            Stall::ADOPTION_WARNING
+        );
+        let details = vec![format!("stall {id}: {reason}")];
+        add(ProblemKind::TieredStorageStalled, "Tiered storage is stalled".to_owned(), step, details);
+    }
+    if let Some(count) = counted(count, "problem", "problems") {
+        let step = "Before you change anything in the bucket, follow the steps in the guide to alerts. It covers \
+                    unreadable objects, blocked partitions, gaps and objects that are kept.";
+        add(ProblemKind::TieredStorageDegraded, format!("Tiered storage reports {count}"), step.to_owned(), sentences);
+    }
+    problems
+}
+
 /// `1 directory` or `1,204 directories`; `None` for zero.
 fn counted(count: usize, one: &str, many: &str) -> Option<String> {
     (count > 0).then(|| format!("{} {}", grouped_digits(count as i64), if count == 1 { one } else { many }))
@@ -436,8 +504,8 @@ fn summary(problems: &[Problem], partitions: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::overview::NewReplica;
     use crate::overview::layout::examples::topic;
+    use crate::overview::{NewReplica, StoreReport};
 
     const ALL: &[i32] = &[0, 1, 2];
 
@@ -530,5 +598,31 @@ mod tests {
         };
         assert_eq!(with_free(101), []);
         assert_eq!(sentences(&with_free(100)), ["A volume of broker 0 is 90% full"]);
+    }
+
+    #[test]
+    fn the_reports_of_all_brokers_about_tiered_storage_are_combined() {
+        let mut brokers = brokers(&[]);
+        brokers[0].tiered_storage = Some(StoreReport::default());
+        assert_eq!(problems(&[], &brokers, &[], &HashMap::new()), []);
+        for broker in &mut brokers[1..] {
+            broker.tiered_storage = Some(StoreReport {
+                probed: true,
+                store_error: Some("access denied".to_owned()),
+                stall: Some(Stall { id: 7, reason: "unknown snapshot".to_owned() }),
+                problem_count: 12,
+                problems: vec!["an object is missing".to_owned(); 10],
+            });
+        }
+        let found = problems(&[], &brokers, &[], &HashMap::new());
+        assert_eq!(
+            summary(&found, 2),
+            "All 2 partitions are available, but the object store fails for brokers 1 and 2"
+        );
+        assert_eq!(sentences(&found)[1..], ["Tiered storage is stalled", "Tiered storage reports 24 problems"]);
+        assert_eq!(found[0].details, ["broker 1: access denied", "broker 2: access denied"]);
+        assert_eq!(found[1].details, ["stall 7: unknown snapshot"]);
+        assert_eq!(found[2].details.len(), MAX_DETAILS);
+        assert!(found.iter().all(|problem| problem.kind.is_of_tiered_storage() && !problem.kind.is_warning()));
     }
 }

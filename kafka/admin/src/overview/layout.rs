@@ -12,6 +12,7 @@ use odradek_wire::messages::{
     MetadataResponseTopic,
 };
 
+use super::tiering::TieredSizes;
 use super::{Survey, refused};
 use crate::Error;
 
@@ -24,8 +25,24 @@ pub struct PartitionEnd {
     pub offset: Option<Offset>,
 }
 
-/// Bytes of replicas by topic, partition and broker.
-pub(super) type Sizes = HashMap<(Text, i32, i32), i64>;
+/// The sizes that a broker reports for one replica.
+#[derive(Debug)]
+pub(super) struct ReplicaSize {
+    /// Bytes on the broker's volume.
+    pub(super) bytes: i64,
+    /// Boxed, so that the table of a cluster without tiered topics stays small.
+    pub(super) tiered: Option<Box<TieredSizes>>,
+}
+
+impl ReplicaSize {
+    /// The local bytes that are not in the bucket. A new replica copies only these.
+    pub(super) fn bytes_to_copy(&self) -> i64 {
+        self.tiered.as_ref().and_then(|tiered| tiered.pending_bytes).unwrap_or(self.bytes)
+    }
+}
+
+/// Sizes of replicas by topic, partition and broker.
+pub(super) type Sizes = HashMap<(Text, i32, i32), ReplicaSize>;
 
 pub(super) fn name_of(topic: &MetadataResponseTopic) -> &str {
     topic.name.as_deref().unwrap_or_default()
@@ -155,7 +172,9 @@ impl Survey<'_> {
         for (broker, directories) in self.log_directories(requests.collect()).await {
             for topic in directories.iter().flat_map(|directory| &directory.topics) {
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
-                    sizes.insert((topic.name.clone(), replica.partition_index, broker), replica.partition_size);
+                    let tiered = TieredSizes::new(&replica.tiered).map(Box::new);
+                    let size = ReplicaSize { bytes: replica.partition_size, tiered };
+                    sizes.insert((topic.name.clone(), replica.partition_index, broker), size);
                 }
             }
         }

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Survey;
-use super::layout::{Sizes, find_topic};
+use super::layout::{ReplicaSize, Sizes, find_topic};
 
 /// Time for the active controller to answer the forwarded request. Below the time for a response, so that the broker
 /// does not count as silent while there is no controller.
@@ -24,7 +24,7 @@ pub struct MovingPartition {
     pub adding: Vec<NewReplica>,
     /// Brokers that lose their replica when the new ones are in sync.
     pub removing: Vec<i32>,
-    /// Size of the leader's replica; null if the leader has not reported it.
+    /// Size of the leader's replica, without records that are in the bucket; null if the leader has not reported it.
     pub bytes: Option<i64>,
     /// Milliseconds until the new replicas have caught up, at their recent speed. Only the console measures it.
     pub time_left_ms: Option<i64>,
@@ -82,7 +82,7 @@ impl Survey<'_> {
         let mut moves = Vec::new();
         for (topic, leader, reassignment) in reassignments {
             let partition = reassignment.partition_index;
-            let size = |broker| sizes.get(&(topic.clone(), partition, broker)).copied();
+            let size = |broker| sizes.get(&(topic.clone(), partition, broker)).map(ReplicaSize::bytes_to_copy);
             let bytes = size(leader);
             let new = |&broker| NewReplica {
                 broker,

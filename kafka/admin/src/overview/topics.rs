@@ -14,6 +14,7 @@ use serde::Serialize;
 use super::health::lagging_replicas;
 use super::layout::{Sizes, name_of};
 use super::moves::{MovingPartition, find_move};
+use super::tiering::TieredSizes;
 use super::{Rows, Survey, matches, refused, search_words};
 use crate::Error;
 use crate::rights::Rights;
@@ -48,12 +49,14 @@ pub struct TopicSummary {
     pub under_replicated: usize,
     /// End minus start offsets; null if one is unknown. Compacted and transactional topics have fewer records.
     pub records: Option<i64>,
-    /// Size of one replica of each partition; null if one is unknown.
+    /// Local size of one replica of each partition; null if one is unknown.
     pub bytes: Option<i64>,
     /// Records a second that are written. Only the console measures it.
     pub records_per_second: Option<f64>,
     /// Groups with committed offsets. Only the console collects them.
     pub groups: Option<Vec<String>>,
+    /// The sizes in tiered storage; null unless a broker reports the topic as tiered.
+    pub tiered: Option<TieredSizes>,
     /// The end of each partition.
     #[serde(skip)]
     pub ends: Vec<Option<Offset>>,
@@ -92,10 +95,12 @@ pub struct PartitionReplicas {
     pub start_offset: Option<Offset>,
     /// The high watermark; null if no leader has reported it.
     pub end_offset: Option<Offset>,
-    /// Size of the leader's replica, or of the largest one that is known.
+    /// Local size of the leader's replica, or of the largest one that is known.
     pub bytes: Option<i64>,
     /// Records a second that are written. Only the console measures it.
     pub records_per_second: Option<f64>,
+    /// The sizes in tiered storage; null unless a broker reports the partition as tiered.
+    pub tiered: Option<TieredSizes>,
 }
 
 /// A replica of a partition.
@@ -157,7 +162,7 @@ impl Survey<'_> {
         let sizes = self.sizes(topics).await;
         let of_topic = |topic: &MetadataResponseTopic| {
             let on_leader = |one: &MetadataResponsePartition| {
-                sizes.get(&(topic.name.clone()?, one.partition_index, one.leader_id)).copied()
+                sizes.get(&(topic.name.clone()?, one.partition_index, one.leader_id)).map(|size| size.bytes)
             };
             (name_of(topic).to_owned(), topic.partitions.iter().map(on_leader).collect())
         };
@@ -170,6 +175,7 @@ impl Survey<'_> {
         let sizes = self.sizes(topics).await;
         let summaries = topics.iter().zip(starts).zip(ends).map(|((topic, starts), ends)| {
             let led = || topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
+            let tiered: Vec<_> = topic.partitions.iter().map(|one| tiered_sizes(&sizes, topic, one)).collect();
             TopicSummary {
                 name: name_of(topic).to_owned(),
                 internal: topic.is_internal,
@@ -181,6 +187,7 @@ impl Survey<'_> {
                 bytes: topic.partitions.iter().map(|partition| size(&sizes, topic, partition)).sum(),
                 records_per_second: None,
                 groups: None,
+                tiered: TieredSizes::total(&tiered),
                 ends,
             }
         });
@@ -231,6 +238,7 @@ impl Survey<'_> {
                 end_offset,
                 bytes: size(&sizes, &topic, one),
                 records_per_second: None,
+                tiered: tiered_sizes(&sizes, &topic, one),
             });
         let partitions = partitions.collect();
         let brokers = layout.brokers.iter().map(|one| (one.node_id, one.rack.as_ref().map(String::from))).collect();
@@ -247,8 +255,25 @@ fn check_found(name: &TopicName, found: &[MetadataResponseTopic]) -> Result<(), 
 }
 
 fn size(sizes: &Sizes, topic: &MetadataResponseTopic, partition: &MetadataResponsePartition) -> Option<i64> {
-    let on = |broker: &i32| sizes.get(&(topic.name.clone()?, partition.partition_index, *broker)).copied();
+    let on =
+        |broker: &i32| sizes.get(&(topic.name.clone()?, partition.partition_index, *broker)).map(|size| size.bytes);
     on(&partition.leader_id).or_else(|| partition.replica_nodes.iter().filter_map(on).max())
+}
+
+/// Only the leader knows what remains to be uploaded. Without its report, the other replicas show whether the partition
+/// is tiered.
+fn tiered_sizes(
+    sizes: &Sizes,
+    topic: &MetadataResponseTopic,
+    partition: &MetadataResponsePartition,
+) -> Option<TieredSizes> {
+    let on = |broker: &i32| sizes.get(&(topic.name.clone()?, partition.partition_index, *broker));
+    match on(&partition.leader_id) {
+        Some(leader) => leader.tiered.as_deref().copied(),
+        None => {
+            partition.replica_nodes.iter().filter_map(on).any(|size| size.tiered.is_some()).then(TieredSizes::default)
+        }
+    }
 }
 
 fn replicas(
@@ -277,6 +302,7 @@ fn replicas(
 mod tests {
     use super::*;
     use crate::overview::NewReplica;
+    use crate::overview::layout::ReplicaSize;
     use crate::overview::layout::examples::topic;
 
     #[test]
@@ -291,5 +317,18 @@ mod tests {
         };
         assert_eq!(states(0), [InSync, Leader, OutOfSync, Copying, Offline]);
         assert_eq!(states(1), [Offline]);
+    }
+
+    #[test]
+    fn tiered_sizes_come_only_from_the_leader() {
+        let topic = topic("orders", &[(1, &[0, 1], &[0, 1])]);
+        let pending = |bytes| TieredSizes { pending_bytes: Some(bytes), ..TieredSizes::default() };
+        let mut sizes = Sizes::new();
+        assert_eq!(tiered_sizes(&sizes, &topic, &topic.partitions[0]), None);
+        for (broker, bytes, expected) in [(0, 3, TieredSizes::default()), (1, 5, pending(5))] {
+            let size = ReplicaSize { bytes: 100, tiered: Some(Box::new(pending(bytes))) };
+            sizes.insert(("orders".into(), 0, broker), size);
+            assert_eq!(tiered_sizes(&sizes, &topic, &topic.partitions[0]), Some(expected));
+        }
     }
 }

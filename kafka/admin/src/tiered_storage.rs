@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Reads the state of tiered storage, and lets a stalled cluster adopt its bucket.
+
+use odradek_client::Client;
+use odradek_model::ADOPT_STALL_ID;
+use serde::Serialize;
+
+use crate::error::Error;
+use crate::overview::{Broker, Health, Problem, Rows, Stall, Survey, TopicSummary};
+
+/// The state of tiered storage in a cluster.
+#[derive(Clone, Debug, Serialize)]
+pub struct Status {
+    /// The brokers, ordered by id.
+    pub brokers: Vec<BrokerStore>,
+    /// Set while uploads and deletions are stopped.
+    pub stall: Option<Stall>,
+    /// The problems of tiered storage, the worst first.
+    pub problems: Vec<Problem>,
+    /// The tiered topics that the account may describe.
+    pub topics: Vec<TopicSummary>,
+    /// What this result lacks, and why.
+    pub missing: Vec<String>,
+}
+
+/// A broker's access to the object store.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct BrokerStore {
+    /// Id of the broker.
+    pub id: i32,
+    /// Whether the broker can use the store.
+    pub store: StoreState,
+}
+
+/// Whether a broker can use the object store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum StoreState {
+    /// The last probe succeeded.
+    Available,
+    /// The last probe failed.
+    Failing,
+    /// No probe has finished yet. A directory is probed only once a topic is tiered.
+    NotProbed,
+    /// The broker reports no store.
+    NotConfigured,
+    /// The broker has sent no report.
+    Unknown,
+}
+
+impl StoreState {
+    fn of(broker: &Broker) -> Self {
+        match &broker.tiered_storage {
+            Some(report) if report.store_error.is_some() => Self::Failing,
+            Some(report) if report.probed => Self::Available,
+            Some(_) => Self::NotProbed,
+            // The report is a part of the description of the volumes.
+            None if broker.volumes.is_empty() => Self::Unknown,
+            None => Self::NotConfigured,
+        }
+    }
+}
+
+/// Reads the state of the object store and the sizes of the tiered topics. Needs Describe on the cluster.
+///
+/// # Errors
+/// Fails if no broker reports its state. Other requests that fail only leave the result incomplete.
+pub async fn status(client: &mut Client) -> Result<Status, Error> {
+    let mut survey = Survey::new(client);
+    let health = survey.health().await?;
+    let stall = reported_stall(&health)?;
+    let list = survey.topics("", Rows::ALL).await?;
+    Ok(Status {
+        brokers: health.brokers.iter().map(|one| BrokerStore { id: one.id, store: StoreState::of(one) }).collect(),
+        stall,
+        problems: health.problems.into_iter().filter(|problem| problem.kind.is_of_tiered_storage()).collect(),
+        topics: list.topics.into_iter().filter(|topic| topic.tiered.is_some()).collect(),
+        missing: list.missing,
+    })
+}
+
+/// Returns the current stall, or `None` if tiered storage is not stalled. Needs Describe on the cluster.
+///
+/// # Errors
+/// Fails if no broker reports its state.
+pub async fn find_stall(client: &mut Client) -> Result<Option<Stall>, Error> {
+    reported_stall(&Survey::new(client).health().await?)
+}
+
+fn reported_stall(health: &Health) -> Result<Option<Stall>, Error> {
+    if health.brokers.iter().all(|broker| StoreState::of(broker) == StoreState::Unknown) {
+        let causes = health.missing.join(" ");
+        return Err(Error::Conflict(format!("no broker has reported the state of tiered storage. {causes}")));
+    }
+    Ok(health.brokers.iter().find_map(|broker| broker.tiered_storage.as_ref()?.stall.clone()))
+}
+
+/// Approves that the cluster adopts the content of its bucket, which the controller then does in the background. The
+/// approval applies only to this stall. Needs AlterConfigs on the cluster.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached, or if the account may not change the cluster's settings.
+pub async fn adopt(client: &mut Client, stall: &Stall) -> Result<(), Error> {
+    Ok(client.set_cluster_setting(ADOPT_STALL_ID, &stall.id.to_string()).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::overview::{StoreReport, Volume};
+
+    #[test]
+    fn missing_reports_are_not_taken_for_the_absence_of_a_stall() {
+        let missing = vec!["Broker 0 does not respond.".to_owned()];
+        let mut health = Health { brokers: vec![Broker::default(); 2], missing, ..Health::default() };
+        assert!(reported_stall(&health).unwrap_err().to_string().ends_with("Broker 0 does not respond."));
+        health.brokers[1].volumes.push(Volume::default());
+        assert_eq!(reported_stall(&health).unwrap(), None);
+        let stall = Some(Stall { id: 7, reason: String::new() });
+        health.brokers[1].tiered_storage = Some(StoreReport { stall: stall.clone(), ..StoreReport::default() });
+        assert_eq!(reported_stall(&health).unwrap(), stall);
+    }
+}
