@@ -189,7 +189,7 @@ fn verdict(health: &Health) -> Markup {
                     @if let Some(since) = problem.since {
                         span.muted { "since " (start(since)) " (" (ago(since.timestamp)) ")" }
                     }
-                    p { (problem.next_step) }
+                    p { (message(&problem.next_step)) }
                     @for detail in &problem.details { p.mono.muted { (detail) } }
                     @if !problem.examples.is_empty() { p.examples { (examples(problem)) } }
                 }

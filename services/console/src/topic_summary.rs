@@ -35,7 +35,11 @@ fn sizes(topic: &TopicSummary) -> Vec<String> {
         |records: i64| format!("{}{}", if records > 0 { "up to " } else { "" }, format::count(records, "record"));
     let records = topic.records.map(up_to);
     let layout = [format::count(topic.partitions, "partition"), format::count(topic.replicas, "replica")];
-    records.into_iter().chain(topic.bytes.map(format::bytes)).chain(layout).collect()
+    let tiered = topic.tiered.unwrap_or_default();
+    let local = if topic.tiered.is_some() { " local" } else { "" };
+    let amounts = [(topic.bytes, local), (tiered.remote_bytes, " remote"), (tiered.pending_bytes, " not uploaded")];
+    let amounts = amounts.into_iter().filter_map(|(bytes, label)| Some(format::bytes(bytes?) + label));
+    records.into_iter().chain(amounts).chain(layout).collect()
 }
 
 fn cleanup(settings: &[Setting]) -> Option<String> {

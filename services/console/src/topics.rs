@@ -143,11 +143,20 @@ fn table(topics: &[TopicSummary], hides_records: bool) -> Table<'static> {
             format::number(topic.partitions).render(),
             topic.replicas.render(),
             optional(topic.records.map(format::number)),
-            optional(topic.bytes.map(format::bytes)),
+            size(topic),
             optional(topic.records_per_second.map(format::rate)),
             optional(topic.groups.as_deref().filter(|groups| !groups.is_empty()).map(|groups| readers(topic, groups))),
         ]
     }))
+}
+
+fn size(topic: &TopicSummary) -> Markup {
+    html! {
+        (optional(topic.bytes.map(format::bytes)))
+        @if let Some(tiered) = topic.tiered {
+            " local " div.muted { (optional(tiered.remote_bytes.map(format::bytes))) " remote" }
+        }
+    }
 }
 
 fn state(topic: &TopicSummary) -> Markup {

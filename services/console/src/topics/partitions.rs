@@ -152,6 +152,9 @@ fn columns(topic: &TopicPartitions) -> BTreeSet<BrokerColumn<'_>> {
 
 fn picture(topic: &TopicPartitions) -> Markup {
     let columns = columns(topic);
+    let is_tiered = topic.partitions.iter().any(|partition| partition.tiered.is_some());
+    let sizes: &[&str] = if is_tiered { &["Local", "Remote", "Not uploaded", "Upload lag"] } else { &["Size"] };
+    let labels = [&["Start offset", "End offset"][..], sizes, &["Records/s"]].concat();
     html! {
         div.replicas role="region" aria-label="Partitions" tabindex="0" {
             table {
@@ -165,17 +168,17 @@ fn picture(topic: &TopicPartitions) -> Markup {
                             @if let Some(zone) = column.zone { " " div { (zone) } }
                         }
                     }
-                    @for label in ["Start offset", "End offset", "Size", "Records/s"] {
+                    @for label in labels {
                         th.number scope="col" { (label) }
                     }
                 } }
-                tbody { @for partition in &topic.partitions { (row(partition, &columns)) } }
+                tbody { @for partition in &topic.partitions { (row(partition, &columns, is_tiered)) } }
             }
         }
     }
 }
 
-fn row(partition: &PartitionReplicas, columns: &BTreeSet<BrokerColumn<'_>>) -> Markup {
+fn row(partition: &PartitionReplicas, columns: &BTreeSet<BrokerColumn<'_>>, is_tiered: bool) -> Markup {
     let has_leader = partition.replicas.iter().any(|replica| replica.state == ReplicaState::Leader);
     html! {
         tr {
@@ -195,6 +198,12 @@ fn row(partition: &PartitionReplicas, columns: &BTreeSet<BrokerColumn<'_>>) -> M
             td.number { (optional(partition.start_offset)) }
             td.number { (optional(partition.end_offset)) }
             td.number { (optional(partition.bytes.map(format::bytes))) }
+            @if is_tiered {
+                @let tiered = partition.tiered.unwrap_or_default();
+                td.number { (optional(tiered.remote_bytes.map(format::bytes))) }
+                td.number { (optional(tiered.pending_bytes.map(format::bytes))) }
+                td.number { (optional(tiered.pending_age_ms.map(format::duration))) }
+            }
             td.number { (optional(partition.records_per_second.map(format::rate))) }
         }
     }
@@ -202,7 +211,7 @@ fn row(partition: &PartitionReplicas, columns: &BTreeSet<BrokerColumn<'_>>) -> M
 
 #[cfg(test)]
 mod tests {
-    use odradek_admin::overview::Replica;
+    use odradek_admin::overview::{Replica, TieredSizes};
 
     use super::*;
 
@@ -228,5 +237,15 @@ mod tests {
     fn states_are_words() {
         let text = picture(&topic(1, &[(0, ReplicaState::OutOfSync), (1, ReplicaState::Offline)])).0;
         assert!(["no leader", "Not in sync", "Offline", ">down<"].iter().all(|word| text.contains(word)), "{text}");
+    }
+
+    #[test]
+    fn only_a_tiered_topic_has_the_columns_of_tiered_storage() {
+        let mut topic = topic(1, &[(0, ReplicaState::Leader)]);
+        assert!(!picture(&topic).0.contains("Remote"));
+        topic.partitions[0].tiered =
+            Some(TieredSizes { remote_bytes: Some(2048), pending_bytes: Some(7), pending_age_ms: Some(5000) });
+        let text = picture(&topic).0;
+        assert!([">Remote<", ">2.0 KiB<", ">7 B<", ">5 s<"].iter().all(|word| text.contains(word)), "{text}");
     }
 }
