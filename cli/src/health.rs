@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use clap::Args;
-use odradek_admin::overview::{BrokerState, Health, Survey};
+use odradek_admin::overview::{BrokerState, Health, Problem, Survey};
 use odradek_admin::position::now_ms;
 
 use crate::connection::ClusterOptions;
@@ -52,7 +52,13 @@ fn text(health: &Health) -> String {
         let _ = write!(text, ", {} moving", count(health.moves.len(), "partition"));
     }
     text.push('\n');
-    for problem in &health.problems {
+    text + &problems_text(&health.problems) + &output::notes(&health.missing)
+}
+
+/// A paragraph for each problem, which ends with the next step.
+pub(crate) fn problems_text(problems: &[Problem]) -> String {
+    let mut text = String::new();
+    for problem in problems {
         let _ = writeln!(text, "\n{}", problem.summary);
         if !problem.examples.is_empty() {
             let names: Vec<_> = problem.examples.iter().map(|one| format!("{}:{}", one.topic, one.partition)).collect();
@@ -65,5 +71,5 @@ fn text(health: &Health) -> String {
         }
         let _ = writeln!(text, "  {}", problem.next_step);
     }
-    text + &output::notes(&health.missing)
+    text
 }

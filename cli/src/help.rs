@@ -10,7 +10,10 @@ const START: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Run", &["dev", "console", "registry", "rest-proxy"]),
     ("Records", &["produce", "consume", "copy", "queue", "schema"]),
-    ("Administration", &["health", "broker", "topic", "group", "client", "transaction", "user", "acl", "volume"]),
+    (
+        "Administration",
+        &["health", "broker", "topic", "group", "client", "transaction", "user", "acl", "volume", "tiered-storage"],
+    ),
     ("Kubernetes", &["status", "restart", "rebalance", "pause", "resume", "connector", "client-files", "convert"]),
     ("Other", &[]),
 ];

@@ -42,6 +42,7 @@ mod settings;
 #[cfg(test)]
 mod shown_commands;
 mod status;
+mod tiered_storage;
 mod topic;
 mod transaction;
 mod user;
@@ -90,6 +91,8 @@ enum Command {
     Acl(acl::Arguments),
     /// Check the data directory of a broker.
     Volume(volume::Arguments),
+    /// Show the state of tiered storage, and end a stall.
+    TieredStorage(tiered_storage::Arguments),
     /// Write lines from the standard input to a topic.
     Produce(produce::Arguments),
     /// Read the records of a topic.
@@ -143,6 +146,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::User(arguments) => runtime()?.block_on(user::run(arguments)),
         Command::Acl(arguments) => runtime()?.block_on(acl::run(arguments)),
         Command::Volume(arguments) => volume::run(arguments),
+        Command::TieredStorage(arguments) => runtime()?.block_on(tiered_storage::run(arguments)),
         Command::Produce(arguments) => runtime()?.block_on(produce::run(arguments)),
         Command::Consume(arguments) => runtime()?.block_on(consume::run(arguments)),
         Command::Copy(arguments) => runtime()?.block_on(copy::run(arguments)),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek topic`: lists, describes, creates, changes and deletes topics, and moves their replicas.
 mod moves;
-mod sizes;
+pub(crate) mod sizes;
 mod trim;
 
 use std::collections::BTreeSet;
@@ -71,7 +71,7 @@ enum Command {
         #[arg(value_parser = TopicName::new)]
         topic: TopicName,
     },
-    /// Show records and bytes of all topics, or of the partitions of one.
+    /// Show records and bytes of all topics, or of the partitions of one. Includes the sizes in tiered storage.
     #[command(after_help = "Examples:\n  odradek topic sizes\n  odradek topic sizes orders")]
     Sizes {
         /// Name of the topic.

@@ -163,6 +163,7 @@ fn is_ok(type_: &str, status: &str) -> Option<bool> {
         | "BrokersReady"
         | "StorageReady"
         | "AutoGrowReady"
+        | "TieredStorageReady"
         | "ConfigurationApplied"
         | "CertificatesValid"
         | "ListenersReady"

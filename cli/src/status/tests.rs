@@ -155,6 +155,15 @@ fn a_service_is_shown_with_its_problem() {
 }
 
 #[test]
+fn the_error_of_the_object_store_is_shown_although_the_cluster_is_ready() {
+    let mut resource = fixture("healthy");
+    let failed = json!({"type": "TieredStorageReady", "status": "False", "reason": "StoreError", "message": "denied"});
+    resource["status"]["conditions"].as_array_mut().unwrap().push(failed);
+    let text = render(&summary(resource), false, None);
+    assert!(text.contains("denied"), "{text}");
+}
+
+#[test]
 fn a_connect_counts_workers_and_a_connector_tasks() {
     for (kind, status, expected) in [
         ("Connect", json!({"workersReady": "1/2"}), "Connect a, 1/2 workers ready"),

@@ -9,7 +9,7 @@ use crate::terminal::{PROGRAMS, Terminal};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
 /// In an order in which no example deletes what a later one needs.
-const CLIENT_COMMANDS: [&str; 18] = [
+const CLIENT_COMMANDS: [&str; 19] = [
     "health",
     "broker",
     "produce",
@@ -21,6 +21,7 @@ const CLIENT_COMMANDS: [&str; 18] = [
     "transaction",
     "topic",
     "convert",
+    "tiered-storage",
     "user",
     "acl",
     "console",

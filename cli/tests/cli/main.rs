@@ -36,6 +36,7 @@ mod security;
 mod status;
 mod streams_groups;
 mod terminal;
+mod tiered_storage;
 mod tokens;
 mod topics;
 mod transactions;
@@ -241,6 +242,9 @@ fn every_command_has_examples_and_completions() {
         &["acl", "access"],
         &["acl", "create"],
         &["acl", "delete"],
+        &["tiered-storage"],
+        &["tiered-storage", "status"],
+        &["tiered-storage", "adopt"],
         &["produce"],
         &["consume"],
         &["copy"],

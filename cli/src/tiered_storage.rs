@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `odradek tiered-storage`: shows the state of the object store, and lets a stalled cluster adopt its bucket.
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use odradek_admin::overview::Stall;
+use odradek_admin::tiered_storage::{self, Status, StoreState};
+use odradek_client::Client;
+use serde_json::json;
+
+use crate::connection::ClusterOptions;
+use crate::health::problems_text;
+use crate::output::{self, Output, escaped};
+use crate::topic::sizes::topics_table;
+
+const EXAMPLES: &str = "\
+Examples:
+  Keep the records of a topic for a year, but only the last hour on the volumes:
+    odradek topic create archive --set remote.storage.enable=true --set retention.ms=31536000000 --set local.retention.ms=3600000
+    odradek tiered-storage status";
+
+const STATUS_EXAMPLES: &str = "\
+Example:
+  odradek tiered-storage status --output json
+
+The exit code is 1 if tiered storage has a problem.";
+
+const ADOPT_EXAMPLES: &str = "\
+Example:
+  odradek tiered-storage adopt
+
+A cluster stalls if its bucket may be newer than its metadata, as after a restore of its volumes.
+Stop the producers, and any other cluster with the same id, before you adopt the bucket. Its records
+replace those that this cluster has written at the same offsets, and the replaced records are lost.";
+
+/// Show the state of tiered storage, and end a stall.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value_t = Output::Text, global = true)]
+    output: Output,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show whether the brokers can use the object store, and what each tiered topic has uploaded.
+    #[command(after_help = STATUS_EXAMPLES)]
+    Status,
+    /// Let a stalled cluster continue with the content of its bucket. This can discard records.
+    #[command(after_help = ADOPT_EXAMPLES)]
+    Adopt {
+        /// Do not ask for a confirmation.
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+    let mut client = arguments.cluster.connect().await?;
+    match arguments.command {
+        Command::Status => {
+            let status = tiered_storage::status(&mut client).await?;
+            output::print_result(arguments.output, &status, text)?;
+            Ok(if status.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        }
+        Command::Adopt { yes } => adopt(&mut client, arguments.output, yes).await.map(|()| ExitCode::SUCCESS),
+    }
+}
+
+fn text(status: &Status) -> String {
+    let rows = status.brokers.iter().map(|broker| {
+        let state = match broker.store {
+            StoreState::Available => "available",
+            StoreState::Failing => "failing",
+            StoreState::NotProbed => "not probed yet",
+            StoreState::NotConfigured => "none",
+            StoreState::Unknown => "unknown",
+        };
+        [broker.id.to_string(), state.to_owned()]
+    });
+    let brokers = output::table(["BROKER", "STORE"], rows);
+    let topics = if !status.topics.is_empty() {
+        topics_table(&status.topics)
+    } else if status.brokers.iter().any(|broker| broker.store == StoreState::NotConfigured) {
+        "Brokers report no object store. On Kubernetes, set spec.tieredStorage of the Cluster.\n".to_owned()
+    } else {
+        "Found no tiered topic. Switch one on with `odradek topic alter TOPIC --set remote.storage.enable=true`.\n"
+            .to_owned()
+    };
+    format!("{brokers}\n{topics}{}{}", problems_text(&status.problems), output::notes(&status.missing))
+}
+
+async fn adopt(client: &mut Client, output: Output, yes: bool) -> anyhow::Result<()> {
+    let stall = tiered_storage::find_stall(client).await?;
+    let mut outcome = "tiered storage is not stalled; nothing was changed\n";
+    if let Some(stall) = &stall {
+        let cause = format!("Tiered storage is stalled: {}", escaped(&stall.reason));
+        output::confirm_plan(&cause, &format!("{} Adopt the bucket?", Stall::ADOPTION_WARNING), yes)?;
+        tiered_storage::adopt(client, stall).await?;
+        outcome = "approved the adoption; start producers once `odradek tiered-storage status` shows no stall\n";
+    }
+    output::print_result(output, &json!({"approved": stall.is_some(), "stall": stall}), |_| outcome.to_owned())
+}
