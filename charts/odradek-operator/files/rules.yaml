@@ -265,6 +265,86 @@ groups:
     annotations:
       summary: "Broker {{ $labels.instance }} finds the controller Lease missing, replaced or rolled back."
       runbook_url: docs/guides/alerts.md#odradekleaselost
+# Without the labels of a broker, since all brokers share one bucket, and leaders and the controller move between them.
+- name: odradek-tiered-storage
+  rules:
+  - alert: OdradekObjectStoreDown
+    expr: count by (namespace, odradek_cluster) (odradek_tiered_store_up == 0)
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: "Brokers of cluster {{ $labels.odradek_cluster }} cannot use the object store."
+      runbook_url: docs/guides/alerts.md#odradekobjectstoredown
+  # A busy broker has a due upload at most scrapes, and a topic may delay its uploads on purpose. So both conditions must hold.
+  - alert: OdradekUploadsLate
+    expr: |
+      max by (namespace, odradek_cluster) (
+        odradek_tiered_pending_age_seconds > 1800
+        and on (namespace, odradek_cluster, instance) odradek_tiered_overdue_partitions > 0
+      )
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has records that have waited more than 30 minutes for their upload."
+      runbook_url: docs/guides/alerts.md#odradekuploadslate
+  - alert: OdradekTieredStorageStalled
+    expr: max by (namespace, odradek_cluster) (odradek_tiered_stalled) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has stopped its uploads, because the bucket may be newer than its metadata."
+      runbook_url: docs/guides/alerts.md#odradektieredstoragestalled
+  - alert: OdradekTieredPartitionsBlocked
+    expr: sum by (namespace, odradek_cluster) (odradek_tiered_blocked_partitions) > 0
+    for: 10m
+    labels:
+      severity: critical
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has tiered partitions whose leader lacks records or waits for the bucket."
+      runbook_url: docs/guides/alerts.md#odradektieredpartitionsblocked
+  # This counter and the next can rise before the first scrape of a new process, where increase() misses it.
+  - alert: OdradekTieredRecordsLost
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        increase(odradek_tiered_gaps_total[1h]) > 0
+        or
+        odradek_tiered_gaps_total and time() - process_start_time_seconds < 3600
+      ) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has left a gap in a tiered partition, because no available replica had the records."
+      runbook_url: docs/guides/alerts.md#odradektieredrecordslost
+  - alert: OdradekObjectUnreadable
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        increase(odradek_tiered_unreadable_objects_total[1h]) > 0
+        or
+        odradek_tiered_unreadable_objects_total and time() - process_start_time_seconds < 3600
+      ) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has found a missing or damaged object in its bucket."
+      runbook_url: docs/guides/alerts.md#odradekobjectunreadable
+  - alert: OdradekMetadataSnapshotOld
+    expr: max by (namespace, odradek_cluster) (odradek_tiered_snapshot_age_seconds) > 1800
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has uploaded no snapshot of its metadata for 30 minutes."
+      runbook_url: docs/guides/alerts.md#odradekmetadatasnapshotold
+  - alert: OdradekObjectsKept
+    expr: max by (namespace, odradek_cluster) (odradek_tiered_kept_objects) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "The bucket of cluster {{ $labels.odradek_cluster }} contains unused objects that may be the only copy of their records."
+      runbook_url: docs/guides/alerts.md#odradekobjectskept
 # Without the labels of the operator's pod, so that an alert continues when another pod becomes the leader.
 - name: odradek-operator
   rules:

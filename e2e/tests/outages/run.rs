@@ -167,6 +167,7 @@ impl ScenarioRun {
         let options = ClusterOptions {
             cluster_id: name.to_owned(),
             coordination,
+            tiered_storage: Value::Null,
             has_racks: true,
             settings: &SETTINGS,
             log_level: "info",

@@ -61,6 +61,8 @@ pub struct ClusterOptions {
     pub cluster_id: String,
     /// `coordination` of Odradek's configuration file; null for a single broker.
     pub coordination: Value,
+    /// `tieredStorage` of Odradek's configuration file; null for brokers without an object store.
+    pub tiered_storage: Value,
     /// Whether the brokers are in the racks a, b, c.
     pub has_racks: bool,
     /// Kafka's broker settings.
@@ -81,6 +83,7 @@ impl Default for ClusterOptions {
         Self {
             cluster_id,
             coordination: Value::Null,
+            tiered_storage: Value::Null,
             has_racks: false,
             settings: &[],
             log_level: "warn",
@@ -178,7 +181,7 @@ impl BrokerProcesses {
         listeners.extend(host.authenticated.map(
             |address| json!({"name": "authenticated", "bind": address, "sasl": {"mechanisms": ["SCRAM-SHA-256"]}}),
         ));
-        let config = json!({
+        let mut config = json!({
             "clusterId": self.options.cluster_id,
             "brokerId": id,
             "listeners": listeners,
@@ -190,6 +193,10 @@ impl BrokerProcesses {
             "log": {"format": "text", "level": level},
             "config": settings,
         });
+        // Older versions of the broker reject the key.
+        if !self.options.tiered_storage.is_null() {
+            config["tieredStorage"] = self.options.tiered_storage.clone();
+        }
         BrokerBuilder::new(self.folder.join(name)).configure(config)
     }
 

@@ -792,3 +792,147 @@ tests:
       exp_annotations:
         summary: A volume of Cluster bad needs more space, and has reached maxSize or does not grow.
         runbook_url: docs/guides/alerts.md#odradekvolumecannotgrow
+
+- name: the object store fails for one broker, or only briefly
+  interval: 1m
+  input_series:
+  - {series: 'odradek_tiered_store_up{odradek_cluster="bad",instance="bad-0-0"}', values: 1 0x20}
+  - {series: 'odradek_tiered_store_up{odradek_cluster="bad",instance="bad-1-0"}', values: 1x20}
+  - {series: 'odradek_tiered_store_up{odradek_cluster="good",instance="good-0-0"}', values: 1x3 0x2 1x20}
+  alert_rule_test:
+  - {alertname: OdradekObjectStoreDown, eval_time: 5m, exp_alerts: []}
+  - alertname: OdradekObjectStoreDown
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad}
+      exp_annotations:
+        summary: Brokers of cluster bad cannot use the object store.
+        runbook_url: docs/guides/alerts.md#odradekobjectstoredown
+
+- name: uploads are overdue, frequent, or delayed on purpose
+  interval: 1m
+  input_series:
+  - {series: 'odradek_tiered_pending_age_seconds{odradek_cluster="bad",instance="bad-0-0",topic="t"}', values: 0+60x60}
+  - {series: 'odradek_tiered_overdue_partitions{odradek_cluster="bad",instance="bad-0-0"}', values: 1x60}
+  - {series: 'odradek_tiered_pending_age_seconds{odradek_cluster="busy",instance="busy-0-0",topic="t"}', values: 900x60}
+  - {series: 'odradek_tiered_overdue_partitions{odradek_cluster="busy",instance="busy-0-0"}', values: 5x60}
+  - {series: 'odradek_tiered_pending_age_seconds{odradek_cluster="delayed",instance="delayed-0-0",topic="t"}', values: 0+60x60}
+  - {series: 'odradek_tiered_overdue_partitions{odradek_cluster="delayed",instance="delayed-0-0"}', values: 0x60}
+  alert_rule_test:
+  - {alertname: OdradekUploadsLate, eval_time: 45m, exp_alerts: []}
+  - alertname: OdradekUploadsLate
+    eval_time: 46m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has records that have waited more than 30 minutes for their upload.
+        runbook_url: docs/guides/alerts.md#odradekuploadslate
+
+- name: tiered storage is stalled until an adoption
+  interval: 1m
+  input_series:
+  - {series: 'odradek_tiered_stalled{odradek_cluster="bad",instance="bad-0-0"}', values: 0 1x3 0x5}
+  - {series: 'odradek_tiered_stalled{odradek_cluster="bad",instance="bad-1-0"}', values: 0 1x3 0x5}
+  - {series: 'odradek_tiered_stalled{odradek_cluster="good",instance="good-0-0"}', values: 0x10}
+  alert_rule_test:
+  - {alertname: OdradekTieredStorageStalled, eval_time: 0m, exp_alerts: []}
+  - {alertname: OdradekTieredStorageStalled, eval_time: 6m, exp_alerts: []}
+  - alertname: OdradekTieredStorageStalled
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has stopped its uploads, because the bucket may be newer than its metadata.
+        runbook_url: docs/guides/alerts.md#odradektieredstoragestalled
+
+- name: a partition stays blocked under two leaders, or only until a handover
+  interval: 1m
+  input_series:
+  - {series: 'odradek_tiered_blocked_partitions{odradek_cluster="bad",instance="bad-0-0"}', values: 1x4 0x20}
+  - {series: 'odradek_tiered_blocked_partitions{odradek_cluster="bad",instance="bad-1-0"}', values: 0x4 1x20}
+  - {series: 'odradek_tiered_blocked_partitions{odradek_cluster="good",instance="good-0-0"}', values: 0x8 1x2 0x20}
+  alert_rule_test:
+  - {alertname: OdradekTieredPartitionsBlocked, eval_time: 9m, exp_alerts: []}
+  - alertname: OdradekTieredPartitionsBlocked
+    eval_time: 10m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has tiered partitions whose leader lacks records or waits for the bucket.
+        runbook_url: docs/guides/alerts.md#odradektieredpartitionsblocked
+
+- name: a gap is uploaded, even before the first scrape
+  interval: 1m
+  input_series:
+  - {series: 'odradek_tiered_gaps_total{odradek_cluster="bad",instance="bad-0-0"}', values: 0x4 1x90}
+  - {series: 'odradek_tiered_gaps_total{odradek_cluster="good",instance="good-0-0"}', values: 3x95}
+  - {series: 'process_start_time_seconds{odradek_cluster="good",instance="good-0-0"}', values: -9000x95}
+  - {series: 'odradek_tiered_gaps_total{odradek_cluster="new",instance="new-0-0"}', values: _x5 1x90}
+  - {series: 'process_start_time_seconds{odradek_cluster="new",instance="new-0-0"}', values: _x5 290x90}
+  alert_rule_test:
+  - {alertname: OdradekTieredRecordsLost, eval_time: 4m, exp_alerts: []}
+  - {alertname: OdradekTieredRecordsLost, eval_time: 70m, exp_alerts: []}
+  - alertname: OdradekTieredRecordsLost
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has left a gap in a tiered partition, because no available replica had the records.
+        runbook_url: docs/guides/alerts.md#odradektieredrecordslost
+    - exp_labels: {severity: critical, odradek_cluster: new}
+      exp_annotations:
+        summary: Cluster new has left a gap in a tiered partition, because no available replica had the records.
+        runbook_url: docs/guides/alerts.md#odradektieredrecordslost
+
+- name: an object cannot be read, even before the first scrape
+  interval: 1m
+  input_series:
+  - {series: 'odradek_tiered_unreadable_objects_total{odradek_cluster="bad",instance="bad-0-0"}', values: 0x4 1x90}
+  - {series: 'odradek_tiered_unreadable_objects_total{odradek_cluster="good",instance="good-0-0"}', values: 3x95}
+  - {series: 'process_start_time_seconds{odradek_cluster="good",instance="good-0-0"}', values: -9000x95}
+  - {series: 'odradek_tiered_unreadable_objects_total{odradek_cluster="new",instance="new-0-0"}', values: _x5 1x90}
+  - {series: 'process_start_time_seconds{odradek_cluster="new",instance="new-0-0"}', values: _x5 290x90}
+  alert_rule_test:
+  - {alertname: OdradekObjectUnreadable, eval_time: 4m, exp_alerts: []}
+  - {alertname: OdradekObjectUnreadable, eval_time: 70m, exp_alerts: []}
+  - alertname: OdradekObjectUnreadable
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has found a missing or damaged object in its bucket.
+        runbook_url: docs/guides/alerts.md#odradekobjectunreadable
+    - exp_labels: {severity: critical, odradek_cluster: new}
+      exp_annotations:
+        summary: Cluster new has found a missing or damaged object in its bucket.
+        runbook_url: docs/guides/alerts.md#odradekobjectunreadable
+
+- name: snapshots of the metadata stop
+  interval: 1m
+  input_series:
+  - {series: 'odradek_tiered_snapshot_age_seconds{odradek_cluster="bad",instance="bad-0-0"}', values: 0+60x60}
+  - {series: 'odradek_tiered_snapshot_age_seconds{odradek_cluster="good",instance="good-0-0"}', values: 300x60}
+  alert_rule_test:
+  - {alertname: OdradekMetadataSnapshotOld, eval_time: 35m, exp_alerts: []}
+  - alertname: OdradekMetadataSnapshotOld
+    eval_time: 36m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has uploaded no snapshot of its metadata for 30 minutes.
+        runbook_url: docs/guides/alerts.md#odradekmetadatasnapshotold
+
+- name: objects are kept
+  interval: 1m
+  input_series:
+  - {series: 'odradek_tiered_kept_objects{odradek_cluster="bad",instance="bad-0-0"}', values: 0 2x20}
+  - {series: 'odradek_tiered_kept_objects{odradek_cluster="good",instance="good-0-0"}', values: 0x20}
+  alert_rule_test:
+  - {alertname: OdradekObjectsKept, eval_time: 15m, exp_alerts: []}
+  - alertname: OdradekObjectsKept
+    eval_time: 16m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: The bucket of cluster bad contains unused objects that may be the only copy of their records.
+        runbook_url: docs/guides/alerts.md#odradekobjectskept

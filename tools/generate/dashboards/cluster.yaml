@@ -260,6 +260,71 @@ rows:
     queries:
     - legend: "{{instance}}"
       expr: odradek_set_aside_bytes{$scope}
+- title: Tiered storage
+  panels:
+  - title: Remote size
+    description: Records in the bucket, and objects that wait for their deletion. This row is empty without an object store.
+    unit: bytes
+    queries:
+    - legend: records
+      expr: sum(kafka_server_brokertopicmetrics_remotelogsizebytes{$scope})
+    - legend: to be deleted
+      expr: sum(kafka_server_brokertopicmetrics_remotedeletelagbytes{$scope})
+  - title: Not uploaded
+    description: Records of tiered topics that are only on the volumes, by leader.
+    unit: bytes
+    queries:
+    - legend: "{{instance}}"
+      expr: sum by (instance) (kafka_server_brokertopicmetrics_remotecopylagbytes{$scope})
+  - title: Upload lag
+    description: By default, records are uploaded within 15 minutes, and a snapshot of the metadata every 5 minutes.
+    unit: s
+    queries:
+    - legend: oldest waiting record
+      expr: max(odradek_tiered_pending_age_seconds{$scope})
+    - legend: last snapshot
+      expr: max(odradek_tiered_snapshot_age_seconds{$scope})
+  - title: Object store traffic
+    description: Bytes that all brokers write to the bucket and read from it.
+    unit: Bps
+    queries:
+    - legend: upload
+      expr: sum(rate(kafka_server_brokertopicmetrics_remotecopybytes_total{$scope}[$__rate_interval]))
+    - legend: read
+      expr: sum(rate(kafka_server_brokertopicmetrics_remotefetchbytes_total{$scope}[$__rate_interval]))
+  - title: Object store requests
+    description: Requests of all brokers. Most providers charge for each request.
+    unit: reqps
+    queries:
+    - legend: upload
+      expr: sum(rate(kafka_server_brokertopicmetrics_remotecopyrequests_total{$scope}[$__rate_interval]))
+    - legend: read
+      expr: sum(rate(kafka_server_brokertopicmetrics_remotefetchrequests_total{$scope}[$__rate_interval]))
+    - legend: delete
+      expr: sum(rate(kafka_server_brokertopicmetrics_remotedeleterequests_total{$scope}[$__rate_interval]))
+    - legend: list
+      expr: sum(rate(odradek_tiered_list_requests_total{$scope}[$__rate_interval]))
+    - legend: failed upload
+      expr: sum(rate(kafka_server_brokertopicmetrics_remotecopyerrors_total{$scope}[$__rate_interval]))
+    - legend: failed read
+      expr: sum(rate(kafka_server_brokertopicmetrics_remotefetcherrors_total{$scope}[$__rate_interval]))
+    - legend: failed delete
+      expr: sum(rate(kafka_server_brokertopicmetrics_remotedeleteerrors_total{$scope}[$__rate_interval]))
+  - title: Problems of tiered storage
+    description: All of these are normally 0. `odradek tiered-storage status` shows the details.
+    queries:
+    - legend: brokers whose store fails
+      expr: sum(1 - odradek_tiered_store_up{$scope})
+    - legend: stalled
+      expr: max(odradek_tiered_stalled{$scope})
+    - legend: blocked partitions
+      expr: sum(odradek_tiered_blocked_partitions{$scope})
+    - legend: gaps in the last hour
+      expr: sum(increase(odradek_tiered_gaps_total{$scope}[1h]))
+    - legend: unreadable objects in the last hour
+      expr: sum(increase(odradek_tiered_unreadable_objects_total{$scope}[1h]))
+    - legend: kept objects
+      expr: max(odradek_tiered_kept_objects{$scope})
 - title: Rebalance
   panels:
   - title: Replicas

@@ -2,7 +2,7 @@
 //! Each expression of our dashboards and of Strimzi's has data in a real Prometheus.
 
 use anyhow::{Context, Result, ensure};
-use odradek_harness::{DevBuilder, eventually, ports};
+use odradek_harness::{BrokerProcesses, ClusterOptions, DevBuilder, Flavor, eventually, ports};
 use serde_json::{Value, json};
 
 use crate::prometheus::Prometheus;
@@ -49,8 +49,8 @@ fn expect_all(prometheus: &Prometheus, panels: &[Panel]) -> Result<()> {
 
 /// Puts load on a cluster, and waits until our dashboards have data. The clients run until the result is dropped.
 fn show_load(bootstrap: &str, replicas: i32, job: &Value) -> Result<(Prometheus, [load::Client; 2])> {
-    // Otherwise there would be no fsync to measure.
-    load::create_topic(bootstrap, replicas, &[("flush.messages", "20")])?;
+    // Otherwise there would be no fsync to measure, and no series of tiered topics.
+    load::create_topic(bootstrap, replicas, &[("flush.messages", "20"), ("remote.storage.enable", "true")])?;
     let clients = [load::producer(bootstrap)?, load::consumer(bootstrap)?];
     for group in IDLE_GROUPS {
         load::create_idle_group(bootstrap, group)?;
@@ -65,7 +65,10 @@ fn show_load(bootstrap: &str, replicas: i32, job: &Value) -> Result<(Prometheus,
 #[test]
 #[ignore = "needs Prometheus: make test-all"]
 fn our_dashboards_and_those_of_strimzi_show_three_brokers() -> Result<()> {
-    let brokers = brokers::start(brokers::FAST_SETTINGS)?;
+    let bucket = tempfile::tempdir()?;
+    let tiered_storage = json!({"url": format!("file://{}", bucket.path().display())});
+    let options = ClusterOptions { settings: brokers::FAST_SETTINGS, tiered_storage, ..ClusterOptions::default() };
+    let brokers = BrokerProcesses::start_local(Flavor::Odradek, options)?;
     let (prometheus, _clients) = show_load(&brokers.bootstrap(), 3, &brokers::job(&brokers)?)?;
     eventually(PATIENCE, || expect_all(&prometheus, &strimzi::kafka_panels())).context("Strimzi's Kafka dashboard")?;
     eventually(PATIENCE, || expect_all(&prometheus, &strimzi::exporter_panels(load::GROUP)))
