@@ -25,6 +25,7 @@ use crate::schema;
 use crate::security::{Authorization, CertificateAuthority, ListenerAuthentication};
 use crate::storage::Storage;
 use crate::template::{HostSpread, Resources, Template};
+use crate::tiered_storage::TieredStorage;
 
 /// Maximum number of certificates of a listener in the status.
 pub const MAX_LISTENER_CERTIFICATES: usize = 8;
@@ -53,6 +54,7 @@ pub const MAX_CLUSTER_NAME_LENGTH: usize = 32;
     doc = "A Kafka cluster managed by Odradek.",
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.listeners) || oldSelf.status.listeners.all(s, s.bootstrapServers == '' || s.bootstrapServers.contains('.svc:') || oldSelf.spec.listeners.all(o, o.name != s.name || self.spec.listeners.all(l, l.name != s.name || (l.type == o.type && (!has(l.configuration) || !has(l.configuration.class) || (has(o.configuration) && has(o.configuration.class) && l.configuration.class == o.configuration.class))))))").message("type and class of a listener cannot change once it has an address outside of Kubernetes, since its clients would be locked out; add a listener with another name, move the clients, and remove the old one"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && self.metadata.name.size() <= 32").message("metadata.name must begin with a letter, contain only a-z, 0-9 and -, and have at most 32 characters"),
+    validation = Rule::new("!has(oldSelf.spec.tieredStorage) || has(self.spec.tieredStorage)").message("tieredStorage cannot be removed, since the bucket may hold the only copy of records; to stop using the bucket, switch off remote.storage.enable in each topic"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Available", type_ = "string", json_path = ".status.conditions[?(@.type==\"Available\")].status"),
     printcolumn(name = "Brokers", type_ = "string", json_path = ".status.brokersReady", description = "Ready and desired brokers."),
@@ -112,6 +114,11 @@ pub struct ClusterSpec {
 
     /// Storage of the brokers.
     pub storage: Storage,
+
+    /// A bucket in which topics with remote.storage.enable keep their older records. It can be added to an existing Cluster,
+    /// but cannot be removed. The condition TieredStorageReady says whether the brokers can use it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tiered_storage: Option<TieredStorage>,
 
     /// Distributes the brokers over zones.
     #[serde(default, skip_serializing_if = "Option::is_none")]

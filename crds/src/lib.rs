@@ -36,6 +36,7 @@ mod schema;
 pub mod security;
 pub mod storage;
 pub mod template;
+pub mod tiered_storage;
 pub mod topic;
 mod truncation;
 pub mod user;

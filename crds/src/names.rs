@@ -45,6 +45,8 @@ pub const BROKER_STATE_ANNOTATION: &str = "odradek.dev/broker-state";
 pub const VERSION_ANNOTATION: &str = "odradek.dev/version";
 /// Annotation of a PersistentVolumeClaim with the StorageClass in the spec of its Cluster; empty for the default one.
 pub const CLASS_ANNOTATION: &str = "odradek.dev/storage-class";
+/// Annotation of a claim with the URL of the bucket that holds the volume's older records.
+pub const BUCKET_ANNOTATION: &str = "odradek.dev/bucket";
 /// Annotation of a PersistentVolumeClaim and a StatefulSet with the zone of the broker.
 pub const ZONE_ANNOTATION: &str = "odradek.dev/zone";
 /// Annotation of a Cluster. Each new value restarts all brokers, one after the other.

@@ -47,6 +47,9 @@ pub struct Template {
     /// Additions to the PersistentVolumeClaims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent_volume_claim: Option<ObjectTemplate>,
+    /// Additions to the brokers' ServiceAccount <cluster>-broker, for example the annotations for workload identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_account: Option<ObjectTemplate>,
 }
 
 /// Additional labels and annotations of an object.

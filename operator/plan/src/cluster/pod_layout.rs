@@ -11,6 +11,10 @@ pub(super) const CONFIG_FOLDER: &str = "/etc/odradek";
 pub(super) const SECRET_FOLDER: &str = "/etc/odradek-secret";
 /// Mount path of the certificates.
 pub(super) const CERTIFICATES_FOLDER: &str = "/etc/odradek-certificates";
+/// Mount path of the credentials for the bucket.
+pub(super) const BUCKET_CREDENTIALS_FOLDER: &str = "/etc/odradek-bucket-credentials";
+/// Mount path of the CAs that the brokers trust for the bucket.
+pub(super) const BUCKET_CA_FOLDER: &str = "/etc/odradek-bucket-ca";
 /// Mount path of the data volume.
 pub(super) const DATA_FOLDER: &str = "/var/lib/odradek";
 /// Where Kubernetes clients find the pod's identity.
@@ -19,8 +23,16 @@ pub(crate) const IDENTITY_FOLDER: &str = "/var/run/secrets/kubernetes.io/service
 pub const NODE_IP_VARIABLE: &str = "NODE_IP";
 /// Name of the volume with the broker's records.
 pub(super) const DATA_VOLUME: &str = "data";
-/// The volumes that the operator gives to each pod.
-pub(super) const RESERVED_VOLUMES: [&str; 5] = [DATA_VOLUME, "config", SECRET_VOLUME, CERTIFICATES_VOLUME, "identity"];
+/// The volumes that the operator may give to a pod.
+pub(super) const RESERVED_VOLUMES: [&str; 7] = [
+    DATA_VOLUME,
+    "config",
+    SECRET_VOLUME,
+    CERTIFICATES_VOLUME,
+    "identity",
+    BUCKET_CREDENTIALS_VOLUME,
+    BUCKET_CA_VOLUME,
+];
 /// The variables that the operator sets, and those by which a broker finds its Leases.
 pub(super) const RESERVED_VARIABLES: [&str; 7] = [
     "POD_NAME",
@@ -32,12 +44,14 @@ pub(super) const RESERVED_VARIABLES: [&str; 7] = [
     "KUBERNETES_SERVICE_PORT",
 ];
 /// The files and folders that a broker needs: its mounts, its program, and those of the kernel.
-pub(super) const RESERVED_PATHS: [&str; 9] = [
+pub(super) const RESERVED_PATHS: [&str; 11] = [
     DATA_FOLDER,
     CONFIG_FOLDER,
     SECRET_FOLDER,
     CERTIFICATES_FOLDER,
     IDENTITY_FOLDER,
+    BUCKET_CREDENTIALS_FOLDER,
+    BUCKET_CA_FOLDER,
     "/usr/bin/odradek-broker",
     "/dev/termination-log",
     "/proc",
@@ -47,6 +61,10 @@ pub(super) const RESERVED_PATHS: [&str; 9] = [
 pub(super) const SECRET_VOLUME: &str = "secret";
 /// Name of the volume with the broker's certificate and what it trusts.
 pub(super) const CERTIFICATES_VOLUME: &str = "certificates";
+/// Name of the volume with the credentials for the bucket.
+pub(super) const BUCKET_CREDENTIALS_VOLUME: &str = "bucket-credentials";
+/// Name of the volume with the CAs that the brokers trust for the bucket.
+pub(super) const BUCKET_CA_VOLUME: &str = "bucket-ca";
 
 /// The configuration file in a ConfigMap: the part whose change needs a restart.
 pub fn file_of(config_map: &ConfigMap) -> Option<&str> {

@@ -47,7 +47,8 @@ pub struct Broker {
     pub present_spec_hash: Option<String>,
     /// Version of the image that it has now, or gets first.
     pub version: Option<String>,
-    /// The image; `None` if the version was refused and no broker has one yet.
+    /// The image; `None` if the version was refused and no broker has one yet, or if the spec lacks the bucket of the
+    /// volumes. The broker's ConfigMap and StatefulSet are then neither created nor changed.
     pub image: Option<Image>,
     /// Kafka's broker settings in its configuration file: those that need a restart.
     pub config: BTreeMap<String, String>,
@@ -57,6 +58,8 @@ pub struct Broker {
     pub requested_class: String,
     /// The class and the access modes of its existing volume.
     pub volume_kind: Option<(Option<String>, Option<Vec<String>>)>,
+    /// The value of [`odradek_crds::names::BUCKET_ANNOTATION`].
+    pub bucket: Option<String>,
     /// A problem with the volume. Until it is fixed, the broker is neither started nor restarted.
     pub volume_fault: Option<PhaseFailure>,
     /// The value of [`odradek_crds::names::CLAIM_UID_ANNOTATION`].

@@ -20,6 +20,7 @@ const OPERATOR_SETTINGS: &[(&str, &str)] = &[
     ("log.dirs", "spec.storage"),
     ("node.id", "the operator"),
     ("process.roles", "the operator"),
+    ("remote.log.storage.system.enable", "spec.tieredStorage"),
     ("super.users", "spec.authorization"),
 ];
 

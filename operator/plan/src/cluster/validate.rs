@@ -91,6 +91,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     let external = ExternalAddresses { cluster: &name, listeners: &spec.listeners, observed };
     let external_hosts = external.bootstrap_hosts();
     let mut brokers = resolve_brokers(&set, &settings, &storage, &images, &external);
+    errors.extend(assign_bucket(cluster, &mut brokers).err());
     let pause = pause(cluster);
     if pause == Pause::Everything {
         // There will be no new ones.
@@ -116,6 +117,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         cluster_ca,
         clients_ca,
         storage,
+        tiered_storage: spec.tiered_storage.clone(),
         zone_label: spec.rack.is_some().then(|| zone_label(cluster)),
         host_spread: spec.host_spread.unwrap_or_default(),
         pod_additions,
@@ -222,6 +224,7 @@ fn resolve_brokers(
                     .chain(observed.stateful_sets.get(id).map(ResourceExt::annotations))
                     .find_map(|annotations| annotations.get(names::RELEASED_ANNOTATION).cloned()),
                 releasing: None,
+                bucket: claim.and_then(|claim| claim.annotations().get(names::BUCKET_ANNOTATION)).cloned(),
                 replacement_claim: volume::replacement_claim(*id, observed),
                 claim_created_by: is_own.then(|| volume::creation_record(images.cluster, claim)),
                 held_back: volume_fault.is_some() && !is_scheduled,
@@ -231,6 +234,37 @@ fn resolve_brokers(
             }
         })
         .collect()
+}
+
+/// Gives the brokers the bucket of the spec, unless a claim records another one. The API server prevents a change of the bucket
+/// only within one Cluster resource, but the volumes outlive it. Brokers with another bucket could not read their older
+/// records, and would spread each partition over two buckets.
+fn assign_bucket(cluster: &Cluster, brokers: &mut [Broker]) -> Result<(), ValidationError> {
+    let wanted = cluster.spec.tiered_storage.as_ref().map(|spec| spec.url.trim_end_matches('/'));
+    let other = brokers
+        .iter()
+        .find_map(|broker| Some((broker.id, broker.bucket.clone().filter(|url| Some(url.as_str()) != wanted)?)));
+    let Some((id, url)) = other else {
+        for broker in brokers {
+            broker.bucket = wanted.map(str::to_owned);
+        }
+        return Ok(());
+    };
+    let step = if wanted.is_some() {
+        "set spec.deletionPolicy to Retain, delete the Cluster, and create it again with that URL"
+    } else {
+        "add spec.tieredStorage with that URL"
+    };
+    let message = format!(
+        "spec.tieredStorage.url: the older records of volume {} are in {url}; {step}; if no topic uses that bucket, or if you \
+         have copied all its objects to the new one, remove the annotation {} from each claim instead",
+        names::volume_claim(&cluster.name_any(), id),
+        names::BUCKET_ANNOTATION
+    );
+    for broker in brokers {
+        broker.image = None;
+    }
+    Err(invalid("BucketChanged", message))
 }
 
 /// The label of the nodes with their zone.

@@ -10,6 +10,7 @@ use odradek_crds::cluster::Listener;
 use odradek_crds::network::NetworkPolicyPeer;
 use odradek_crds::security::Authorization;
 use odradek_crds::template::{HostSpread, Template};
+use odradek_crds::tiered_storage::TieredStorage;
 
 use super::authority_source::AuthoritySource;
 use super::broker_settings::BrokerSettings;
@@ -70,6 +71,8 @@ pub struct ValidatedCluster {
     pub clients_ca: AuthoritySource,
     /// Storage of the brokers.
     pub storage: Storage,
+    /// The bucket for the older records of topics.
+    pub tiered_storage: Option<TieredStorage>,
     /// Label of the nodes with their zone; `None` if the brokers are not distributed over zones.
     pub zone_label: Option<String>,
     /// Whether two brokers may share a node.

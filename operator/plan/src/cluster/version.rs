@@ -12,7 +12,7 @@ use super::ObservedCluster;
 use crate::failure::ValidationError;
 
 /// The highest feature level that brokers support, by the first minor version that has it.
-const FEATURE_LEVELS: [([u64; 2], i32); 1] = [([0, 1], 8)];
+const FEATURE_LEVELS: [([u64; 2], i32); 1] = [([0, 1], 9)];
 
 /// The version of a Cluster's brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]

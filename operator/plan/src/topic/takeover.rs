@@ -16,6 +16,9 @@ use crate::kafka::TopicView;
 use crate::managed::resource::WOULD_DELETE_RECORDS;
 use crate::ownership::may_adopt;
 
+/// The topic setting that switches tiered storage on.
+const TIERED: &str = "remote.storage.enable";
+
 /// The outcome for a Topic whose takeover needs a person's confirmation. `is_managed` says whether its status has the topic's id.
 pub(super) fn refusal(
     topic: &Topic,
@@ -51,6 +54,12 @@ pub(super) fn refusal(
 
 /// A setting whose change could delete records. The brokers' defaults are unknown here, so they could have any value.
 fn deleting_setting(wanted: &BTreeMap<String, String>, current: &BTreeMap<String, String>) -> Option<&'static str> {
+    // Switching tiered storage off deletes the records in the bucket.
+    let is_tiered =
+        |config: &BTreeMap<String, String>| config.get(TIERED).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if is_tiered(current) && !is_tiered(wanted) {
+        return Some(TIERED);
+    }
     // A negative value means that there is no limit.
     let limit = |value: Option<&String>| Some(u64::try_from(value?.parse::<i64>().ok()?).unwrap_or(u64::MAX));
     let settings =
@@ -76,6 +85,10 @@ mod tests {
             ("retention.bytes", Some("9"), None, true),
             ("cleanup.policy", Some("compact"), Some("compact"), false),
             ("cleanup.policy", Some("compact"), Some("delete"), true),
+            (TIERED, Some("true"), Some("false"), true),
+            (TIERED, Some("true"), None, true),
+            (TIERED, None, Some("true"), false),
+            ("local.retention.ms", Some("10"), Some("9"), false),
             ("segment.ms", Some("10"), Some("9"), false),
         ] {
             let config = |value: Option<&str>| BTreeMap::from_iter(value.map(|value| (setting.into(), value.into())));

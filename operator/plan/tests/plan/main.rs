@@ -19,5 +19,6 @@ mod real_broker;
 mod rest_proxy;
 mod routes;
 mod schema_registry;
+mod tiered_storage;
 mod users;
 mod volume_growth;

@@ -29,6 +29,13 @@ spec:
     onScaleIn: Retain
     autoGrow: {maxSize: 2048Mi}
     volumes: [{id: 0, size: 1024Mi, class: fast}]
+  tieredStorage:
+    url: s3://records/kafka/
+    endpoint: https://minio.example.com:9000
+    region: eu-central-1
+    credentialsSecret: bucket
+    caSecret: company-ca
+    proxy: http://proxy.example.com:3128
   authorization: {type: simple, superUsers: [root, admin]}
   access:
   - namespaces: {from: Names, names: [team-b, team-a]}
@@ -114,6 +121,7 @@ spec:
     persistentVolumeClaim: &template
       metadata: {labels: {team: a}, annotations: {example.com/owner: a}}
     service: *template
+    serviceAccount: *template
     pod:
       metadata: {labels: {team: a}, annotations: {example.com/owner: a}}
       nodeSelector: {disk: fast}

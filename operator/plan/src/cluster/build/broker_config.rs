@@ -6,14 +6,17 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::ConfigMap;
 use odradek_crds::cluster::{Listener, ListenerType};
 use odradek_crds::names;
+use odradek_crds::tiered_storage::TieredStorage;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::access::SECRET_FILE;
-use super::listener_security::{self, Sasl, Tls};
+use super::listener_security::{self, AUTHORITY_FILE, Sasl, Tls};
 use super::owned_metadata;
 use crate::cluster::external::to_text;
-use crate::cluster::pod_layout::{CONFIG_FOLDER, DATA_FOLDER, FILE, SECRET_FOLDER, file_of};
+use crate::cluster::pod_layout::{
+    BUCKET_CA_FOLDER, BUCKET_CREDENTIALS_FOLDER, CONFIG_FOLDER, DATA_FOLDER, FILE, SECRET_FOLDER, file_of,
+};
 use crate::cluster::resolved::Broker;
 use crate::cluster::validated::ValidatedCluster;
 
@@ -37,6 +40,8 @@ struct BrokerConfig<'a> {
     coordination: Coordination<'a>,
     discovery: Discovery,
     log: LogConfig,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiered_storage: Option<StoreConfig<'a>>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     config: BTreeMap<String, String>,
 }
@@ -76,6 +81,34 @@ struct Discovery {
 struct LogConfig {
     format: &'static str,
     level_file: String,
+}
+
+/// How a broker reaches the bucket, in the format of `kafka/objects/src/config.rs`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct StoreConfig<'a> {
+    url: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    endpoint: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    region: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    credentials_directory: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ca_file: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proxy: Option<&'a str>,
+}
+
+fn store_config(spec: &TieredStorage) -> StoreConfig<'_> {
+    StoreConfig {
+        url: &spec.url,
+        endpoint: spec.endpoint.as_deref(),
+        region: spec.region.as_deref(),
+        credentials_directory: spec.credentials_secret.is_some().then_some(BUCKET_CREDENTIALS_FOLDER),
+        ca_file: spec.ca_secret.is_some().then(|| format!("{BUCKET_CA_FOLDER}/{AUTHORITY_FILE}")),
+        proxy: spec.proxy.as_deref(),
+    }
 }
 
 /// The listeners for clients that a broker has, with the address that it advertises. A listener for clients outside of
@@ -123,6 +156,7 @@ pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker) -> ConfigMap
         coordination: Coordination { kubernetes: KubernetesCoordination { cluster_name: &valid.name } },
         discovery: Discovery { host: names::brokers_host(&valid.name, &valid.namespace), port: names::PRIVATE_PORT },
         log: LogConfig { format: "json", level_file: format!("{CONFIG_FOLDER}/{LOG_LEVEL_FILE}") },
+        tiered_storage: valid.tiered_storage.as_ref().map(store_config),
         config: listener_security::with_authorization(&broker.config, valid),
     };
     let yaml = serde_yaml::to_string(&file).expect("texts and numbers are always valid YAML");

@@ -79,11 +79,12 @@ pub struct Workload {
 
 /// Builds the objects of the whole Cluster.
 pub fn cluster(valid: &ValidatedCluster) -> ClusterObjects {
-    let account = owned_metadata(valid, names::service_account(&valid.name), None);
+    let account = names::service_account(&valid.name);
+    let additions = valid.template.service_account.as_ref().and_then(|template| template.metadata.as_ref());
     ClusterObjects {
-        service_account: access::service_account(account.clone()),
+        service_account: access::service_account(owned_metadata(valid, account.clone(), additions)),
         role: access::role(valid),
-        role_binding: access::role_binding(account),
+        role_binding: access::role_binding(owned_metadata(valid, account, None)),
         network_policy: network_policy::network_policy(valid),
         services: services::cluster_services(valid),
     }

@@ -19,6 +19,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube_core::ResourceExt;
 use odradek_crds::names;
 use odradek_crds::template::PodTemplate;
+use odradek_crds::tiered_storage::TieredStorage;
 
 use super::broker_config::client_listeners;
 use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE};
@@ -28,8 +29,9 @@ use crate::cluster::external::advertises_node;
 use crate::cluster::pod::CONTAINER;
 use crate::cluster::pod_additions::{ADDITIONS_ANNOTATION, PodAdditions};
 use crate::cluster::pod_layout::{
-    CERTIFICATES_FOLDER, CERTIFICATES_VOLUME, CONFIG_FOLDER, DATA_FOLDER, DATA_VOLUME, FILE, IDENTITY_FOLDER,
-    NODE_IP_VARIABLE, SECRET_FOLDER, SECRET_VOLUME, file_of,
+    BUCKET_CA_FOLDER, BUCKET_CA_VOLUME, BUCKET_CREDENTIALS_FOLDER, BUCKET_CREDENTIALS_VOLUME, CERTIFICATES_FOLDER,
+    CERTIFICATES_VOLUME, CONFIG_FOLDER, DATA_FOLDER, DATA_VOLUME, FILE, IDENTITY_FOLDER, NODE_IP_VARIABLE,
+    SECRET_FOLDER, SECRET_VOLUME, file_of,
 };
 use crate::cluster::resolved::{Broker, Image, Storage};
 use crate::cluster::validated::ValidatedCluster;
@@ -38,6 +40,8 @@ use crate::request_history::RequestHistory;
 
 /// Annotation of the pod template with a hash of the configuration, so that a change creates a new revision.
 const CONFIG_ANNOTATION: &str = "odradek.dev/config";
+/// Annotation of the pod template with a hash of the ServiceAccount's annotations, if the brokers use workload identity.
+const IDENTITY_ANNOTATION: &str = "odradek.dev/workload-identity";
 /// Annotation of the StatefulSet with a hash of its pod template as the operator built it.
 const SPEC_ANNOTATION: &str = "odradek.dev/spec";
 /// Annotation of the StatefulSet with the field that determined the image.
@@ -64,6 +68,9 @@ pub(super) fn stateful_set(
 ) -> StatefulSet {
     let selector = broker_selector(valid, broker.id);
     let mut template = pod_template(valid, broker, image, config_map);
+    if let Some(bucket) = &valid.tiered_storage {
+        mount_bucket_secrets(template.spec.get_or_insert_default(), bucket);
+    }
     add_to_pod(template.spec.get_or_insert_default(), valid, broker, additions);
     // An earlier operator set no default requests. They must not be the only reason for a restart.
     if valid.resources.is_none() && broker.present_spec_hash != Some(template_hash(&template)) {
@@ -169,6 +176,13 @@ fn config_hash(config_map: &ConfigMap) -> String {
     fingerprint::of(&serde_json::Value::from(file_of(config_map)))
 }
 
+/// The webhooks of EKS and AKS read the ServiceAccount's annotations only when a pod is created, so a change needs new pods.
+fn identity_hash(valid: &ValidatedCluster) -> Option<String> {
+    let uses_identity = valid.tiered_storage.as_ref()?.credentials_secret.is_none();
+    let annotations = &valid.template.service_account.as_ref()?.metadata.as_ref()?.annotations;
+    (uses_identity && !annotations.is_empty()).then(|| fingerprint::of(&serde_json::json!(annotations)))
+}
+
 fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config_map: &ConfigMap) -> PodTemplateSpec {
     let given = valid.template.pod.clone().unwrap_or_default();
     let additions = given.options.metadata.clone().unwrap_or_default();
@@ -178,6 +192,7 @@ fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config
     all_labels.extend(scheduling::host_spread_label(valid));
     let mut annotations = additions.annotations;
     annotations.insert(CONFIG_ANNOTATION.into(), config_hash(config_map));
+    annotations.extend(identity_hash(valid).map(|hash| (IDENTITY_ANNOTATION.to_owned(), hash)));
     annotations.extend(valid.restarts.last.clone().map(|value| (names::RESTART_ANNOTATION.to_owned(), value)));
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
@@ -216,6 +231,31 @@ fn pod_spec(valid: &ValidatedCluster, broker: &Broker, image: &Image, given: &Po
             identity_volume(),
         ]),
         ..restricted_pod(valid.assigns_users, given)
+    }
+}
+
+/// Mounts the Secrets for the bucket. They are optional, since a problem with the store must not keep a broker from starting.
+fn mount_bucket_secrets(pod: &mut PodSpec, bucket: &TieredStorage) {
+    // The Secret of a CA may also contain its private key.
+    let certificates = Some(vec![key_to_path("ca.crt", AUTHORITY_FILE)]);
+    for (name, volume, path, items) in [
+        (&bucket.credentials_secret, BUCKET_CREDENTIALS_VOLUME, BUCKET_CREDENTIALS_FOLDER, None),
+        (&bucket.ca_secret, BUCKET_CA_VOLUME, BUCKET_CA_FOLDER, certificates),
+    ] {
+        if name.is_some() {
+            let source = SecretVolumeSource {
+                secret_name: name.clone(),
+                items,
+                optional: Some(true),
+                ..SecretVolumeSource::default()
+            };
+            pod.volumes.get_or_insert_default().push(Volume {
+                name: volume.into(),
+                secret: Some(source),
+                ..Volume::default()
+            });
+            pod.containers[0].volume_mounts.get_or_insert_default().push(read_only(volume, path));
+        }
     }
 }
 

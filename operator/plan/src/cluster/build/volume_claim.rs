@@ -37,6 +37,7 @@ pub(super) fn volume_claim(valid: &ValidatedCluster, broker: &Broker) -> Option<
     let released = broker.releasing.as_ref().or(broker.released.as_ref());
     annotations.extend(released.cloned().map(|request| (names::RELEASED_ANNOTATION.to_owned(), request)));
     annotations.extend(broker.zone.clone().map(|zone| (names::ZONE_ANNOTATION.to_owned(), zone)));
+    annotations.extend(broker.bucket.clone().map(|url| (names::BUCKET_ANNOTATION.to_owned(), url)));
     Some(PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(names::volume_claim(&valid.name, broker.id)),
