@@ -36,8 +36,16 @@ struct Sizes {
     is_cordoned: bool,
     /// `None` if the broker has not described its log directory.
     findings: Option<LogDirFindings>,
-    /// Bytes by topic and partition.
-    replicas: HashMap<(Text, i32), u64>,
+    /// Sizes by topic and partition.
+    replicas: HashMap<(Text, i32), ReplicaSize>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct ReplicaSize {
+    /// Bytes on the volume.
+    local: u64,
+    /// The part of these bytes that is not in the bucket, and that a new replica therefore copies.
+    pending: u64,
 }
 
 impl WireKafka {
@@ -223,8 +231,12 @@ fn sizes_of(response: DescribeLogDirsResponse) -> Sizes {
         sizes.findings = Some(folder.findings);
         for topic in folder.topics {
             for partition in topic.partitions {
-                let bytes = u64::try_from(partition.partition_size).unwrap_or(0);
-                sizes.replicas.insert((topic.name.clone(), partition.partition_index), bytes);
+                let local = u64::try_from(partition.partition_size).unwrap_or(0);
+                let pending = match u64::try_from(partition.tiered.pending_bytes) {
+                    Ok(pending) if partition.tiered.is_tiered => pending.min(local),
+                    _ => local,
+                };
+                sizes.replicas.insert((topic.name.clone(), partition.partition_index), ReplicaSize { local, pending });
             }
         }
     }
@@ -242,18 +254,21 @@ fn layout_partition(
     let (adding, removing) = reassignment
         .map(|ongoing| (ongoing.adding_replicas.clone(), ongoing.removing_replicas.clone()))
         .unwrap_or_default();
-    let size_on = |broker: &i32| sizes.get(broker).and_then(|sizes| sizes.replicas.get(key)).copied().unwrap_or(0);
-    let bytes = replicas.iter().map(size_on).max().unwrap_or(0);
+    let size_on =
+        |broker: &i32| sizes.get(broker).and_then(|sizes| sizes.replicas.get(key)).copied().unwrap_or_default();
+    let bytes = replicas.iter().map(|broker| size_on(broker).local).max().unwrap_or(0);
+    let pending = replicas.iter().map(|broker| size_on(broker).pending).max().unwrap_or(0);
     replicas.retain(|broker| !removing.contains(broker));
     LayoutPartition {
         topic: Arc::clone(topic),
         index: key.1,
         replicas,
-        bytes_to_copy: adding.iter().map(|broker| bytes.saturating_sub(size_on(broker))).sum(),
+        bytes_to_copy: adding.iter().map(|broker| pending.saturating_sub(size_on(broker).pending)).sum(),
         adding,
         removing,
         has_leader,
         bytes,
+        uploaded_bytes: bytes - pending,
     }
 }
 
@@ -264,8 +279,11 @@ mod tests {
     #[test]
     fn a_partition_that_moves_counts_as_where_it_goes() {
         let key = (Text::from("t"), 0);
-        let on = |bytes: u64| Sizes { replicas: [(key.clone(), bytes)].into(), ..Sizes::default() };
-        let sizes = [(0, on(100)), (2, on(40))].into();
+        let on = |local: u64, pending: u64| Sizes {
+            replicas: [(key.clone(), ReplicaSize { local, pending })].into(),
+            ..Sizes::default()
+        };
+        let sizes = [(0, on(100, 100)), (2, on(40, 40))].into();
         let ongoing = OngoingPartitionReassignment {
             partition_index: 0,
             replicas: vec![2, 1, 0],
@@ -279,5 +297,9 @@ mod tests {
         // It has ended since the list was read.
         let done = layout_partition(&topic, &key, vec![2, 1], true, Some(&ongoing), &sizes);
         assert_eq!(done.replicas, [2, 1]);
+
+        let sizes = [(0, on(100, 10)), (2, on(4, 4))].into();
+        let tiered = layout_partition(&topic, &key, vec![2, 1, 0], true, Some(&ongoing), &sizes);
+        assert_eq!((tiered.bytes, tiered.uploaded_bytes, tiered.bytes_to_copy), (100, 90, 6));
     }
 }

@@ -75,6 +75,8 @@ pub struct LayoutPartition {
     pub has_leader: bool,
     /// Size of the largest replica in bytes.
     pub bytes: u64,
+    /// The part of `bytes` that is also in the bucket. A new replica does not copy it, but grows to the same size over time.
+    pub uploaded_bytes: u64,
     /// Bytes that the replicas in `adding` still have to copy.
     pub bytes_to_copy: u64,
 }
@@ -107,7 +109,7 @@ pub struct Move {
     pub from: Vec<i32>,
     /// Replicas after it, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Size of the partition in bytes. Each added replica copies as much.
+    /// Bytes that each added replica copies: the size of the partition without the records that are in the bucket.
     pub partition_bytes: u64,
 }
 

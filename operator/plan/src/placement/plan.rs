@@ -161,7 +161,8 @@ impl<'a> Planner<'a> {
             // What is being copied takes space that the broker still reports as free.
             for id in &partition.adding {
                 let room = &mut planner.brokers[position(id)].room;
-                *room = room.map(|room| room.saturating_sub(partition.bytes_to_copy / partition.adding.len() as u64));
+                let growth = partition.bytes_to_copy / partition.adding.len() as u64 + partition.uploaded_bytes;
+                *room = room.map(|room| room.saturating_sub(growth));
             }
         }
         planner
@@ -346,7 +347,7 @@ impl<'a> Planner<'a> {
                 index: partition.index,
                 from: partition.replicas.clone(),
                 replicas: self.replicas[at].iter().map(|broker| self.brokers[*broker].id).collect(),
-                partition_bytes: partition.bytes,
+                partition_bytes: partition.bytes.saturating_sub(partition.uploaded_bytes),
             }
         });
         Plan { moves: moves.collect(), obstacles: self.obstacles }

@@ -270,3 +270,18 @@ fn a_large_cluster_is_planned() {
     assert!((25_000..=33_000).contains(&copied), "{copied}");
     assert!((all_bytes / 12..=all_bytes / 9).contains(&grow.bytes()), "{} of {all_bytes}", grow.bytes());
 }
+
+#[test]
+fn a_tiered_replica_copies_only_its_tail_and_needs_space_for_its_local_size() {
+    let tiered = |index| LayoutPartition { uploaded_bytes: 10 * GIB - 1000, ..partition("t", index, &[0], 10 * GIB) };
+    let mut layout =
+        Layout { brokers: vec![broker(0, None), broker(1, None)], partitions: (0..3).map(tiered).collect() };
+    let all = plan(&layout, &leave(&[0]));
+    assert_eq!((all.bytes(), next_step(&layout, &all).len()), (3000, 3));
+
+    // The volume has space for two replicas, and a move in progress takes one of these places.
+    layout.brokers[1].space = Some(Space { total: 30 * GIB, free: 30 * GIB });
+    layout.partitions[0] = LayoutPartition { replicas: vec![1], adding: vec![1], removing: vec![0], ..tiered(0) };
+    let limited = plan(&layout, &leave(&[0]));
+    assert_eq!(limited.obstacles, [Obstacle::TooLittleSpace { partition: "t-2".into(), bytes: 10 * GIB }]);
+}
