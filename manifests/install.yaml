@@ -2207,7 +2207,91 @@ spec:
                             type: object
                         type: object
                     type: object
+                  serviceAccount:
+                    description: >-
+                      Additions to the brokers' ServiceAccount <cluster>-broker, for example the
+                      annotations for workload identity.
+                    properties:
+                      metadata:
+                        description: Labels and annotations.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Annotations.
+                            maxProperties: 64
+                            type: object
+                          labels:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Labels.
+                            maxProperties: 64
+                            type: object
+                        type: object
+                    type: object
                 type: object
+              tieredStorage:
+                description: |-
+                  A bucket in which topics with remote.storage.enable keep their older records. It can be added to an existing Cluster,
+                  but cannot be removed. The condition TieredStorageReady says whether the brokers can use it.
+                properties:
+                  caSecret:
+                    description: |-
+                      Secret whose ca.crt contains CAs that the brokers trust for the store, in addition to the public ones. A change of its
+                      content needs no restart.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  credentialsSecret:
+                    description: |-
+                      Secret with the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
+                      AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the brokers use the workload
+                      identity that template.serviceAccount sets up.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  endpoint:
+                    description: |-
+                      URL of the store's server, without the bucket. Defaults to the server of the cloud that url names. For Azure, the host
+                      ACCOUNT.blob.core.windows.net also names the storage account.
+                    maxLength: 512
+                    pattern: >-
+                      ^https?://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[-A-Za-z0-9_./]*)?$
+                    type: string
+                  proxy:
+                    description: |-
+                      URL of an HTTP proxy for requests to the store. If the proxy needs a login, set HTTPS_PROXY in template.pod.env from a
+                      Secret instead.
+                    maxLength: 512
+                    pattern: ^http://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                    type: string
+                  region:
+                    description: >-
+                      Region of an S3 bucket. Defaults to AWS_REGION in the brokers' environment, or
+                      else to us-east-1.
+                    maxLength: 63
+                    pattern: ^[A-Za-z0-9][-A-Za-z0-9_.]*$
+                    type: string
+                  url:
+                    description: |-
+                      An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It cannot
+                      change.
+                    maxLength: 255
+                    pattern: >-
+                      ^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$
+                    type: string
+                required:
+                - url
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    tieredStorage.url cannot change, since the bucket may hold the only copy of
+                    records; create another Cluster and copy the data
+                  rule: self.url == oldSelf.url
               version:
                 description: |-
                   Version of the brokers, such as 0.1.0. If unset, a new Cluster gets the newest version that the operator knows,
@@ -2653,6 +2737,10 @@ spec:
           rule: >-
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') &&
             self.metadata.name.size() <= 32
+        - message: >-
+            tieredStorage cannot be removed, since the bucket may hold the only copy of
+            records; to stop using the bucket, switch off remote.storage.enable in each topic
+          rule: "!has(oldSelf.spec.tieredStorage) || has(self.spec.tieredStorage)"
     served: true
     storage: true
     subresources:

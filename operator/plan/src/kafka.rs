@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
 pub use odradek_status_api::{BrokerView, ClusterView, DynamicSettingView, LeaderlessView, StopBlocker, StopCheck};
-pub use odradek_wire::messages::{LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir};
+pub use odradek_wire::messages::{
+    LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir, TieredStorageReport,
+};
 use thiserror::Error;
 
 use self::users::KafkaUsers;
@@ -74,6 +76,15 @@ pub struct NewTopic {
     pub replicas: Option<i32>,
     /// Topic settings.
     pub config: BTreeMap<String, String>,
+}
+
+/// What a broker reports about the places where it keeps records.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BrokerFindings {
+    /// The damage on its volume.
+    pub volume: LogDirFindings,
+    /// Whether it can use the bucket.
+    pub bucket: TieredStorageReport,
 }
 
 /// A pending request.
@@ -224,12 +235,12 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
     /// # Errors
     /// The implementation for real brokers never fails: it leaves out the brokers that do not respond.
     fn space<'a>(&'a self, cluster: &'a ClusterKey, brokers: &'a [i32]) -> KafkaFuture<'a, BTreeMap<i32, Space>>;
-    /// The damage that each of these brokers has found on its volume. A broker that does not answer has no entry.
+    /// What each of these brokers has found on its volume and in the bucket. A broker that does not answer has no entry.
     fn findings<'a>(
         &'a self,
         cluster: &'a ClusterKey,
         brokers: &'a [i32],
-    ) -> BoxFuture<'a, BTreeMap<i32, LogDirFindings>>;
+    ) -> BoxFuture<'a, BTreeMap<i32, BrokerFindings>>;
     /// Starts reassignments. Returns the refused ones, each with the reason. Unless `changes_replication` is true, a
     /// partition must have as many replicas afterwards as before.
     ///

@@ -16,9 +16,11 @@ mod rollout;
 mod scaling;
 mod settings;
 mod startup;
+mod tiered_storage;
 mod volume_growth;
 mod volumes;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +36,7 @@ use odradek_plan::cluster::findings::{self, DIRECTORIES_SET_ASIDE, REPLICA_DAMAG
 use odradek_plan::cluster::http_service::condition as service_condition;
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::ReconcileReport;
+use odradek_plan::cluster::tiered_storage::{CONDITION as TIERED_STORAGE_READY, awaits_probe};
 use odradek_plan::cluster::validated::{Pause, ValidatedCluster};
 use odradek_plan::cluster::volume_growth::{CONDITION as AUTO_GROW_READY, GROWING};
 use odradek_plan::cluster::{ObservedCluster, route, status, validate, warnings};
@@ -103,7 +106,8 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     report.http_services = Box::pin(writer.reconcile_http_services(&report)).await;
     // No watch reports their progress.
     let needs_polling = report.http_services.iter().any(|service| service.status == ConditionStatus::False)
-        || report.auto_grow.as_ref().is_some_and(|growth| growth.reason == GROWING);
+        || report.auto_grow.as_ref().is_some_and(|growth| growth.reason == GROWING)
+        || report.tiered_storage.as_ref().is_some_and(awaits_probe);
     let status = status::status(cluster, &valid, &report, &Context::now());
     let settled = status::is_settled(&status) && !matches!(report.view, Some(Err(_)));
     let is_stalled = conditions::find(&status.conditions, "Stalled").is_some_and(|stalled| stalled.status == "True");
@@ -172,18 +176,21 @@ async fn reconcile_objects(
         context.certificate_checks.check_soon(&key);
     }
     let view = response.as_ref().and_then(|response| response.as_ref().ok());
+    let mut found = BTreeMap::new();
     if let Some(view) = view
         && may_write(all)
     {
         report.fail(settings::apply(cluster, all, view, context).await);
         let scaler = Scaler { cluster, valid: all, observed: &report.observed, context, ask: &ask };
         // Both ask each broker. Side by side, a broker that does not respond delays the status only once.
-        ((report.scaling, report.nearly_full), report.findings) =
+        ((report.scaling, report.nearly_full), found) =
             Box::pin(join(scaler.scale(view), context.kafka.findings(&key, &ask))).await;
     } else if view.is_some() {
-        report.findings = context.kafka.findings(&key, &ask).await;
+        found = context.kafka.findings(&key, &ask).await;
     }
     let mut valid = scaling::without_retiring(all, &report.scaling.retiring);
+    report.tiered_storage = Box::pin(Writer { cluster, valid: &valid, context }.bucket_condition(view, &found)).await;
+    report.findings = found.into_iter().map(|(id, found)| (id, found.volume)).collect();
     if report.observed.volume_claims.is_empty()
         && let Some(failure) = &report.certificates.failure
     {
@@ -279,7 +286,9 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
     match (condition.type_.as_str(), condition.status.as_str()) {
         ("ListenersReady", "False") if !condition.reason.starts_with("Waiting") => Some(EventType::Warning),
         // A new load balancer takes minutes.
-        ("Ready" | "Available" | "Paused", "True") | ("ListenersReady", "False") => Some(EventType::Normal),
+        ("Ready" | "Available" | "Paused" | TIERED_STORAGE_READY, "True") | ("ListenersReady", "False") => {
+            Some(EventType::Normal)
+        }
         // A new Cluster is not available yet.
         ("Available", "False") if condition.reason == "Deleting" || !was_available => None,
         (
@@ -305,7 +314,7 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
         (type_, "False") if service_condition::is_of_service(type_) => {
             service_condition::needs_attention(&condition.reason).then_some(EventType::Warning)
         }
-        ("CertificatesValid", "False") => Some(EventType::Warning),
+        ("CertificatesValid" | TIERED_STORAGE_READY, "False") => Some(EventType::Warning),
         (AUTO_GROW_READY, "False") if condition.reason != GROWING => Some(EventType::Warning),
         ("StorageReady", "False") if condition.reason != "Pending" => Some(EventType::Warning),
         ("Reconciling", "True") if condition.reason == status::VOLUME_MOUNTED => Some(EventType::Warning),

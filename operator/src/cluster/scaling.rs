@@ -183,7 +183,7 @@ impl Scaler<'_> {
         let mut step = removal::next_step(broker, self.observed, &check, layout);
         if step == RemovalStep::Stop && self.deletes_volumes() {
             let findings = self.context.kafka.findings(&key(self.cluster), &[broker]).await;
-            step = removal::step_before_deletion(broker, findings.get(&broker));
+            step = removal::step_before_deletion(broker, findings.get(&broker).map(|found| &found.volume));
         }
         let done = match &step {
             RemovalStep::Keep { reason } => {

@@ -232,6 +232,10 @@ pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Con
     });
     let is_reader = |cluster: &Cluster| cluster.metadata.namespace == *namespace && reads(cluster, secret);
     check_certificates(context, is_reader);
+    context.clusters.trigger(|cluster| {
+        cluster.metadata.namespace == *namespace
+            && cluster.spec.tiered_storage.as_ref().is_some_and(|bucket| bucket.secrets().any(|own| own == name))
+    });
     let signers = context.clusters.select(is_reader).into_iter().filter(|cluster| {
         let authority = clients_authority(cluster);
         [authority.secret, authority.published].contains(name)

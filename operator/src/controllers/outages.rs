@@ -78,13 +78,16 @@ async fn due_volumes(key: &ClusterKey, brokers: &[i32], context: &Context) -> Ve
     spaces.into_iter().filter(|(_, space)| is_due(*space)).map(|(id, space)| (id, space.total)).collect()
 }
 
-/// A hash of what the status says about the availability.
+/// A hash of what the status says about the availability of the brokers and of the bucket.
 fn state(view: &Result<ClusterView, KafkaError>) -> u64 {
     let state = view.as_ref().ok().map(|view| {
         let fenced: BTreeSet<i32> =
             view.brokers.iter().filter(|broker| broker.fenced).map(|broker| broker.id).collect();
         let counts = view.partitions;
-        (fenced, counts.leaderless > 0, counts.under_min_in_sync > 0, view.controller.map(|controller| controller.id))
+        let controller = view.controller.map(|controller| controller.id);
+        // The text of the error is left out, since it may contain the id of a request.
+        let bucket = view.tiered_storage.as_ref().map(|bucket| (bucket.store_error.is_some(), bucket.stall_id));
+        (fenced, counts.leaderless > 0, counts.under_min_in_sync > 0, controller, bucket)
     });
     triggers::hash(&state)
 }

@@ -30,6 +30,7 @@ mod schema_registry;
 mod settings;
 mod support;
 mod tenants;
+mod tiered_storage;
 mod topics;
 mod users;
 mod volume_growth;

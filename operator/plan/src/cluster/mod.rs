@@ -31,6 +31,7 @@ pub mod route;
 pub mod service_step;
 pub mod settings;
 pub mod status;
+pub mod tiered_storage;
 pub mod validate;
 pub mod validated;
 pub mod version;

@@ -64,6 +64,8 @@ pub struct ReconcileReport {
     pub findings: BTreeMap<i32, LogDirFindings>,
     /// The condition of `spec.storage.autoGrow`, if the Cluster has that field.
     pub auto_grow: Option<NewCondition>,
+    /// The condition of `spec.tieredStorage`, if the Cluster has that field.
+    pub tiered_storage: Option<NewCondition>,
     /// The conditions of the HTTP services that the Cluster has.
     pub http_services: Vec<NewCondition>,
 }
@@ -252,6 +254,7 @@ fn new_conditions(
     all.extend(listeners_ready);
     all.extend(report.http_services.clone());
     all.extend(report.auto_grow.clone());
+    all.extend(report.tiered_storage.clone());
     all.extend(balanced);
     all.extend(scaling::blocked(valid, report));
     all.extend(placement::warnings(valid, &report.observed));

@@ -15,7 +15,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Request, Text};
 
 use super::wire::{WireKafka, check_error};
-use super::{ClusterKey, KafkaError, LogDirFindings};
+use super::{BrokerFindings, ClusterKey, KafkaError};
 use crate::placement::{Layout, LayoutBroker, LayoutPartition, Move, Space};
 
 /// Maximum number of brokers that are asked for the sizes of their replicas at the same time.
@@ -35,7 +35,7 @@ struct Sizes {
     space: Option<Space>,
     is_cordoned: bool,
     /// `None` if the broker has not described its log directory.
-    findings: Option<LogDirFindings>,
+    findings: Option<BrokerFindings>,
     /// Sizes by topic and partition.
     replicas: HashMap<(Text, i32), ReplicaSize>,
 }
@@ -123,8 +123,8 @@ impl WireKafka {
         sizes.into_iter().filter_map(|(id, sizes)| Some((id, sizes.space?))).collect()
     }
 
-    /// What these brokers have found on their volumes.
-    pub(super) async fn read_findings(&self, cluster: &ClusterKey, brokers: &[i32]) -> BTreeMap<i32, LogDirFindings> {
+    /// What these brokers have found on their volumes and in the bucket.
+    pub(super) async fn read_findings(&self, cluster: &ClusterKey, brokers: &[i32]) -> BTreeMap<i32, BrokerFindings> {
         let sizes = self.all_sizes(cluster, brokers.iter().copied(), Some(Vec::new())).await;
         sizes.into_iter().filter_map(|(id, sizes)| Some((id, sizes.findings?))).collect()
     }
@@ -228,7 +228,7 @@ fn sizes_of(response: DescribeLogDirsResponse) -> Sizes {
             sizes.space = Some(Space { total, free });
         }
         sizes.is_cordoned |= folder.is_cordoned;
-        sizes.findings = Some(folder.findings);
+        sizes.findings = Some(BrokerFindings { volume: folder.findings, bucket: folder.tiered_storage });
         for topic in folder.topics {
             for partition in topic.partitions {
                 let local = u64::try_from(partition.partition_size).unwrap_or(0);

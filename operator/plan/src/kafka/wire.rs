@@ -27,7 +27,7 @@ use odradek_wire::{ErrorCode, Request, requests};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::connect::{LoadedCertificate, NOT_FOUND, unreachable};
-use super::{ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, LogDirFindings, NewTopic, StopCheck, TopicView};
+use super::{BrokerFindings, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, NewTopic, StopCheck, TopicView};
 use crate::placement::{Layout, Move, Space};
 
 /// How long calls fail at once after one without a response. Shorter than the minimum requeue interval.
@@ -371,7 +371,7 @@ impl Kafka for WireKafka {
         &'a self,
         cluster: &'a ClusterKey,
         brokers: &'a [i32],
-    ) -> BoxFuture<'a, BTreeMap<i32, LogDirFindings>> {
+    ) -> BoxFuture<'a, BTreeMap<i32, BrokerFindings>> {
         Box::pin(self.read_findings(cluster, brokers))
     }
 

@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
 use odradek_plan::kafka::{
-    BrokerView, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, LogDirFindings, NewTopic, StopCheck, TopicView,
+    BrokerFindings, BrokerView, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, LogDirFindings, NewTopic,
+    StopCheck, TieredStorageReport, TopicView,
 };
 use odradek_plan::placement::{Layout, LayoutBroker, LayoutPartition, Move, Space};
 
@@ -28,7 +29,7 @@ struct FakeState {
     serving: HashMap<ClusterKey, ClusterView>,
     topics: HashMap<(ClusterKey, String), TopicView>,
     layouts: HashMap<ClusterKey, Layout>,
-    findings: HashMap<ClusterKey, LogDirFindings>,
+    findings: HashMap<ClusterKey, BrokerFindings>,
     users: HashMap<(ClusterKey, String), users::FakeUser>,
     drops_passwords: bool,
     groups: HashMap<(ClusterKey, String), groups::FakeGroup>,
@@ -99,7 +100,12 @@ impl FakeKafka {
 
     /// Sets what each broker reports about its volume.
     pub(crate) fn report_findings(&self, namespace: &str, name: &str, findings: LogDirFindings) {
-        self.state.lock().unwrap().findings.insert(key(namespace, name), findings);
+        self.state.lock().unwrap().findings.entry(key(namespace, name)).or_default().volume = findings;
+    }
+
+    /// Sets what each broker reports about the bucket.
+    pub(crate) fn report_bucket(&self, namespace: &str, name: &str, report: TieredStorageReport) {
+        self.state.lock().unwrap().findings.entry(key(namespace, name)).or_default().bucket = report;
     }
 
     /// Makes the brokers unreachable.
@@ -305,7 +311,7 @@ impl Kafka for FakeKafka {
         &'a self,
         cluster: &'a ClusterKey,
         brokers: &'a [i32],
-    ) -> BoxFuture<'a, BTreeMap<i32, LogDirFindings>> {
+    ) -> BoxFuture<'a, BTreeMap<i32, BrokerFindings>> {
         let found = self.state.lock().unwrap().findings.get(cluster).cloned().unwrap_or_default();
         Box::pin(async move { brokers.iter().map(|id| (*id, found.clone())).collect() })
     }

@@ -1,0 +1,225 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Derives the condition `TieredStorageReady` from what the brokers report about their bucket. Does no I/O.
+//!
+//! The condition affects neither `Ready` nor a rollout: producers work without the store, and a restart may be what repairs the
+//! access to it.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+use crate::conditions::{ConditionStatus, NewCondition, new_condition};
+use crate::kafka::TieredStorageReport;
+
+/// Type of the condition.
+pub const CONDITION: &str = "TieredStorageReady";
+
+const PROBING: &str = "Probing";
+const STORE_ERROR: &str = "StoreError";
+/// The feature level from which topics can be tiered.
+const MIN_FEATURE_LEVEL: i32 = 9;
+/// Maximum number of characters that a message quotes of one text. A message has at most three quotes, so that it fits into
+/// its 2,048 characters.
+const MAX_QUOTE_LENGTH: usize = 500;
+/// Maximum number of brokers of which a message quotes a problem.
+const MAX_PROBLEMS: usize = 2;
+
+/// What the operator has found out about the bucket of a Cluster.
+#[derive(Clone, Debug, Default)]
+pub struct ObservedBucket {
+    /// A Secret that the spec names, and that does not exist.
+    pub missing_secret: Option<String>,
+    /// The report of each broker of the Cluster; `None` if the broker has not responded.
+    pub reports: BTreeMap<i32, Option<TieredStorageReport>>,
+    /// The feature level of the cluster; 0 if it is unknown.
+    pub feature_level: i32,
+}
+
+impl ObservedBucket {
+    /// The condition for the bucket at `url`. `previous` is the condition in the present status.
+    pub fn condition(&self, url: &str, previous: Option<&Condition>) -> NewCondition {
+        if let Some(name) = &self.missing_secret {
+            let message = format!(
+                "spec.tieredStorage: Secret {name} does not exist; create it in the Cluster's namespace, and the brokers \
+                 will read it without a restart"
+            );
+            return new_condition(CONDITION, false, "SecretMissing", message);
+        }
+        if let Some(message) = self.store_error() {
+            let same = previous.filter(|before| stable_words(&before.message).eq(stable_words(&message)));
+            return new_condition(CONDITION, false, STORE_ERROR, same.map_or(message, |before| before.message.clone()));
+        }
+        if let Some(message) = self.stall() {
+            return new_condition(CONDITION, false, "Stalled", message);
+        }
+        if (1..MIN_FEATURE_LEVEL).contains(&self.feature_level) {
+            let message = format!(
+                "spec.tieredStorage: needs feature level {MIN_FEATURE_LEVEL}, but the cluster is at level {}; raise it with \
+                 kafka-features.sh upgrade --feature odradek.level={MIN_FEATURE_LEVEL}",
+                self.feature_level
+            );
+            return new_condition(CONDITION, false, "FeatureLevelTooLow", message);
+        }
+        if let Some(awaited) = self.awaited(previous.is_some_and(|before| before.status == "True")) {
+            return new_condition(CONDITION, ConditionStatus::Unknown, PROBING, format!("waiting for {awaited}"));
+        }
+        let message = format!("the brokers can write, read and list objects in {url}{}", self.problems());
+        new_condition(CONDITION, true, "Available", message)
+    }
+
+    fn responses(&self) -> impl Iterator<Item = (i32, &TieredStorageReport)> {
+        self.reports.iter().filter_map(|(id, report)| Some((*id, report.as_ref()?)))
+    }
+
+    fn store_error(&self) -> Option<String> {
+        let mut failing = self.responses().filter(|(_, report)| !report.store_error.is_empty());
+        let (id, first) = failing.next()?;
+        Some(format!(
+            "the store fails for {} of {} brokers; broker {id} reports: {}; check spec.tieredStorage, the credentials, and \
+             the network between the brokers and the store",
+            failing.count() + 1,
+            self.reports.len(),
+            quote(&first.store_error)
+        ))
+    }
+
+    fn stall(&self) -> Option<String> {
+        let (_, report) = self.responses().find(|(_, report)| report.stall_id != 0)?;
+        // The id is in quotes, since Helm would write a large number with an exponent.
+        Some(format!(
+            "uploads and deletions have stopped: {}; make sure that no other copy of this cluster uses the bucket, and then \
+             add `remote.log.adopt.stall.id: \"{}\"` to spec.config; the cluster then adopts the records in the bucket, and \
+             gives up any other records that it has written at the same offsets{}",
+            quote(&report.stall_reason),
+            report.stall_id,
+            self.problems()
+        ))
+    }
+
+    /// What has to happen before the bucket counts as available. A silent broker may be the one that cannot reach the store, so
+    /// the condition does not become true without it. But a true condition stays true while a broker restarts.
+    fn awaited(&self, was_available: bool) -> Option<String> {
+        if self.responses().next().is_none() {
+            return Some("the brokers to respond".to_owned());
+        }
+        self.reports.iter().find_map(|(id, report)| match report {
+            None => (!was_available).then(|| format!("broker {id} to respond")),
+            Some(report) if !report.is_configured => Some(format!("broker {id} to restart with spec.tieredStorage")),
+            Some(report) => (!report.is_probed).then(|| format!("the store to respond to broker {id}")),
+        })
+    }
+
+    /// The problems with single partitions or objects, as a continuation of a message; empty if there are none.
+    fn problems(&self) -> String {
+        let first = self.responses().filter_map(|(id, report)| Some((id, report.problems.first()?))).take(MAX_PROBLEMS);
+        let mut parts: Vec<String> =
+            first.map(|(id, text)| format!("; broker {id} reports: {}", quote(text))).collect();
+        let count: i64 = self.responses().map(|(_, report)| i64::from(report.problem_count)).sum();
+        if count > parts.len() as i64 {
+            parts.push(format!("; there are {count} problems in all, see `odradek health`"));
+        }
+        parts.concat()
+    }
+}
+
+/// Whether the condition can change with the next probe of any broker, which no watch reports.
+pub fn awaits_probe(condition: &NewCondition) -> bool {
+    [PROBING, STORE_ERROR].contains(&condition.reason.as_str())
+}
+
+/// Shortens a text that may come from the store's server, and removes the characters that would control a terminal.
+fn quote(text: &str) -> String {
+    let shortened = text.trim_end_matches('.').chars().take(MAX_QUOTE_LENGTH);
+    shortened.map(|character| if character.is_control() { ' ' } else { character }).collect()
+}
+
+/// The words of a message without request ids, times and durations, which differ with each probe. These are the words with a
+/// digit, except for URLs and for small numbers such as an HTTP status or a broker id.
+fn stable_words(message: &str) -> impl Iterator<Item = &str> {
+    let words = message.split([' ', '<', '>', '(', ')', '"', ',', ';']).map(|word| word.trim_end_matches(':'));
+    words.filter(|word| {
+        let digits = word.bytes().filter(u8::is_ascii_digit).count();
+        digits == 0 || (digits == word.len() && digits <= 3) || word.contains("://")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use k8s_openapi::jiff::Timestamp;
+
+    use super::*;
+    use crate::conditions;
+
+    fn probed(error: &str) -> TieredStorageReport {
+        TieredStorageReport {
+            is_configured: true,
+            is_probed: true,
+            store_error: error.into(),
+            ..TieredStorageReport::default()
+        }
+    }
+
+    /// The condition for a healthy broker 0, and for broker 1 with this report.
+    fn next(previous: Option<&Condition>, report: Option<TieredStorageReport>) -> Condition {
+        let observed =
+            ObservedBucket { reports: [(0, Some(probed(""))), (1, report)].into(), ..ObservedBucket::default() };
+        let new = observed.condition("s3://records", previous);
+        conditions::merge(&[], vec![new], None, &Time(Timestamp::UNIX_EPOCH)).remove(0)
+    }
+
+    #[test]
+    fn the_bucket_becomes_available_only_when_each_broker_has_used_it() {
+        let available = next(None, Some(probed("")));
+        assert_eq!((&*available.status, &*available.reason), ("True", "Available"));
+        assert_eq!(next(Some(&available), None), available, "a broker restarts");
+        let failed = next(Some(&available), Some(probed("denied")));
+        let unprobed = TieredStorageReport { is_probed: false, ..probed("") };
+        for report in [None, Some(TieredStorageReport::default()), Some(unprobed)] {
+            let found = next(Some(&failed), report);
+            assert!(found.status == "Unknown" && found.message.contains("broker 1"), "{found:?}");
+        }
+        assert_eq!(ObservedBucket::default().condition("s3://records", Some(&available)).reason, PROBING);
+    }
+
+    #[test]
+    fn the_error_is_quoted_and_another_request_id_changes_nothing() {
+        let error = "cannot put s3://records/probes/1: 403: InvalidAccessKeyId <RequestId>18A2F</RequestId> after 1.2s";
+        let first = next(None, Some(probed(error)));
+        assert!(first.message.contains(&format!("1 of 2 brokers; broker 1 reports: {error};")), "{first:?}");
+        for (from, to, is_same) in [
+            ("18A2F", "9c/Bd+x=", true),
+            ("1.2s", "87ms", true),
+            ("403", "503", false),
+            ("InvalidAccessKeyId", "AccessDenied", false),
+        ] {
+            assert_eq!(next(Some(&first), Some(probed(&error.replace(from, to)))) == first, is_same, "{to}");
+        }
+    }
+
+    #[test]
+    fn a_hostile_store_can_neither_hide_the_next_step_nor_control_the_terminal() {
+        let message = next(None, Some(probed(&"\u{1b}[2J\né".repeat(5000)))).message;
+        assert!(message.ends_with("and the store") && !message.contains(char::is_control), "{message}");
+    }
+
+    #[test]
+    fn problems_are_named_and_a_stall_gives_the_setting_that_ends_it() {
+        let troubled =
+            TieredStorageReport { problem_count: 3, problems: vec!["An object is missing.".into()], ..probed("") };
+        let stalled = TieredStorageReport { stall_id: 42, stall_reason: "x".repeat(5000).into(), ..troubled.clone() };
+        let [troubled, stalled] = [troubled, stalled].map(|report| next(None, Some(report)));
+        assert_eq!((&*troubled.reason, &*stalled.reason), ("Available", "Stalled"));
+        assert!(stalled.message.contains("`remote.log.adopt.stall.id: \"42\"`"), "{stalled:?}");
+        for Condition { message, .. } in [troubled, stalled] {
+            assert!(message.contains("broker 1 reports: An object is missing; there are 3 problems"), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_cluster_from_an_older_version_has_to_raise_its_feature_level() {
+        assert_eq!(MIN_FEATURE_LEVEL, odradek_metadata::Feature::TieredStorage as i32);
+        let observed = ObservedBucket { feature_level: MIN_FEATURE_LEVEL - 1, ..ObservedBucket::default() };
+        assert_eq!(observed.condition("s3://records", None).reason, "FeatureLevelTooLow");
+    }
+}

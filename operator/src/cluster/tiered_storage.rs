@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Collects the facts for the condition `TieredStorageReady`, which `odradek_plan::cluster::tiered_storage` derives.
+//!
+//! The operator never connects to the store, and reads only the metadata of its Secrets. So the author of a Cluster cannot use
+//! the operator's network or identity, and the credentials cannot get into its log.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::Api;
+use odradek_crds::tiered_storage::TieredStorage;
+use odradek_plan::cluster::tiered_storage::{CONDITION, ObservedBucket};
+use odradek_plan::conditions::{self, NewCondition};
+use odradek_plan::kafka::{BrokerFindings, ClusterView};
+use tracing::warn;
+
+use super::objects::Writer;
+use crate::calls::with_timeout;
+
+impl Writer<'_> {
+    /// The condition of the bucket; `None` if the Cluster has none.
+    pub(super) async fn bucket_condition(
+        &self,
+        view: Option<&ClusterView>,
+        findings: &BTreeMap<i32, BrokerFindings>,
+    ) -> Option<NewCondition> {
+        let spec = self.valid.tiered_storage.as_ref()?;
+        let missing_secret = self.missing_bucket_secret(spec).await;
+        let ids = self.valid.brokers.iter().map(|broker| broker.id);
+        let observed = ObservedBucket {
+            missing_secret,
+            reports: ids.map(|id| (id, findings.get(&id).map(|found| found.bucket.clone()))).collect(),
+            feature_level: view.map_or(0, |view| view.feature_level),
+        };
+        let previous = self.cluster.status.as_ref().and_then(|status| conditions::find(&status.conditions, CONDITION));
+        Some(observed.condition(&spec.url, previous))
+    }
+
+    async fn missing_bucket_secret(&self, spec: &TieredStorage) -> Option<String> {
+        let secrets: Api<Secret> = Api::namespaced(self.context.client.clone(), &self.valid.namespace);
+        let names: Vec<String> = spec.secrets().cloned().collect();
+        for name in names {
+            let found = with_timeout(format!("get Secret {name}"), secrets.get_metadata_opt(&name)).await;
+            match found {
+                Ok(Some(_)) => {}
+                Ok(None) => return Some(name),
+                Err(error) => warn!(
+                    cluster = self.valid.name,
+                    namespace = self.valid.namespace,
+                    %error,
+                    "cannot check whether a Secret for the bucket exists; the condition shows only what the brokers report"
+                ),
+            }
+        }
+        None
+    }
+}
