@@ -127,6 +127,9 @@ fn report_cluster(source: &Source, options: &Options, conversion: &mut Conversio
             ("allow.everyone.if.no.acl.found", _) => "if it is true, give the clients that rely on it rules of their \
                  own; in spec.config it would also open each resource whose ACLs the new cluster lacks"
                 .to_owned(),
+            ("remote.log.storage.system.enable", Some(value)) if value == "true" => {
+                "is true; give the Cluster a bucket in spec.tieredStorage".to_owned()
+            }
             // Kafka 4.1 and later set this themselves (KIP-966). Odradek's default is safer.
             ("min.insync.replicas", Some(value)) if value == "1" => continue,
             (_, Some(value)) if validate::broker_setting(name, &json!(value), brokers).is_ok() => {
@@ -230,6 +233,9 @@ fn convert_topic(topic: &SourceTopic, has_mirror_maker: bool, options: &Options,
         return conversion.report(Severity::Lost, &object, "", message);
     };
     let config = convert_settings(Kind::Topic, &object, settings, conversion);
+    if config["remote.storage.enable"] == "true" {
+        conversion.report(Severity::Note, &object, "remote.storage.enable", "needs spec.tieredStorage in the Cluster");
+    }
     let resource_name = names::resource_name(name);
     let topic_name = (resource_name != *name).then_some(name);
     if topic_name.is_some() {

@@ -16,7 +16,7 @@ pub enum Severity {
     Note,
     /// The new cluster behaves differently.
     Lost,
-    /// A loss that concerns authentication, authorization, TLS or network peers.
+    /// A loss that concerns authentication, authorization, TLS, network peers or the encryption of objects.
     Security,
 }
 

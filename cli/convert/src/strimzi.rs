@@ -24,6 +24,7 @@ mod setting;
 mod template;
 #[cfg(test)]
 mod tests;
+mod tiered_storage;
 mod topic;
 mod user;
 
@@ -82,8 +83,7 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
     }
     let managed = topic::oldest(&topics);
     for context in &topics {
-        let brokers = specs.get(&context.kafka_key()).and_then(|spec| spec["replicas"].as_i64());
-        output.add(context, topic::convert(context, brokers, &managed))?;
+        output.add(context, topic::convert(context, specs.get(&context.kafka_key()), &managed))?;
     }
     user::note_taken_secrets(&users);
     let rules =

@@ -81,16 +81,16 @@ fn a_topic_keeps_its_name_its_size_and_the_settings_that_odradek_has() {
     let conversion = convert(&source, &Options { target, ..Options::default() });
     let [orders, audit] = conversion.resources() else { panic!("{conversion:?}") };
     assert_eq!(orders["metadata"], json!({"name": "orders", "namespace": "shop"}));
-    let spec =
-        json!({"clusterRef": {"name": "events"}, "partitions": 6, "replicas": 2, "config": {"retention.ms": "-1"}});
+    let config = json!({"remote.storage.enable": "true", "retention.ms": "-1"});
+    let spec = json!({"clusterRef": {"name": "events"}, "partitions": 6, "replicas": 2, "config": config});
     assert_eq!(orders["spec"], spec);
     assert_eq!(audit["spec"]["topicName"], "Audit_Log");
     check_findings(
         &conversion,
         &[
             "note: topic orders: leader.replication.throttled.replicas: is omitted",
-            "lost: topic orders: remote.storage.enable: is omitted",
             "lost: topic orders: vendor.placement: is omitted",
+            "note: topic orders: remote.storage.enable: needs spec.tieredStorage",
             "note: topic Audit_Log: is no name for Kubernetes, so its Topic is audit-log-",
         ],
     );

@@ -12,7 +12,7 @@ use super::brokers::Brokers;
 use super::context::Context;
 use super::field::Field;
 use super::secrets::Part;
-use super::{listener, metadata, services, setting, template};
+use super::{listener, metadata, services, setting, template, tiered_storage};
 use crate::resource::compact;
 use crate::{Severity, names, validate};
 
@@ -60,6 +60,7 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, users: &BTre
         "clusterCa": authority(context, &spec.get("clusterCa"), "cluster-ca", trusts_cluster_ca),
         "clientsCa": authority(context, &spec.get("clientsCa"), "clients-ca", has_client_certificates),
         "template": template::convert(context, brokers, &service),
+        "tieredStorage": tiered_storage::convert(context, &kafka.get("tieredStorage")),
         "deletionPolicy": "Retain",
     });
     report_others(&spec, brokers);
@@ -124,7 +125,6 @@ fn report_others(spec: &Field<'_>, brokers: &Brokers<'_>) {
     kafka
         .get("quotas")
         .lose("a Cluster has no default quotas; set them with kafka-configs.sh (docs/guides/security.md)");
-    kafka.get("tieredStorage").lose("Odradek has no tiered storage; make the volumes large enough for all records");
     spec.get("maintenanceTimeWindows").lose("Odradek has no such windows; spec.rollout.paused postpones restarts");
 }
 
@@ -170,6 +170,8 @@ fn config(kafka: &Field<'_>, brokers: i64) -> Value {
             );
         } else if ["inter.broker.protocol.version", "log.message.format.version"].contains(&name) {
             field.note("not needed, since the operator manages versions");
+        } else if name == "remote.log.storage.system.enable" {
+            field.note("not needed, since spec.tieredStorage switches tiered storage on");
         } else if let Some(value) =
             setting::convert(name, &field, |value| validate::broker_setting(name, value, brokers))
         {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Converts the templates of pods and volumes, and reports templates for objects that Odradek does not create.
 
-use odradek_crds::Kind;
+use odradek_crds::{Kind, names};
 use serde_json::{Value, json};
 
 use super::brokers::Brokers;
@@ -42,6 +42,7 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, service: &Va
         "pod": pod(context, brokers, &brokers.shared("template.pod")),
         "service": service,
         "persistentVolumeClaim": object(&brokers.shared("template.persistentVolumeClaim")),
+        "serviceAccount": service_account(context, &context.spec().at("kafka.template.serviceAccount")),
     });
     for given in brokers.each("template") {
         given.report_each(
@@ -51,12 +52,22 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, service: &Va
             "not needed, since the operator creates no such object from a template",
         );
         given.report_each(
-            "podDisruptionBudget serviceAccount clusterCaCert",
+            "podDisruptionBudget clusterCaCert",
             Severity::Lost,
             "the operator creates this object without a template; check whether other programs depend on these values",
         );
     }
     compact(template)
+}
+
+fn service_account(context: &Context<'_>, given: &Field<'_>) -> Value {
+    let template = object(given);
+    if !template.is_null() {
+        let name = names::service_account(&context.cluster);
+        let message = format!("the new ServiceAccount is {name}; for workload identity, let the cloud's role trust it");
+        given.remark(Severity::Note, &message);
+    }
+    template
 }
 
 fn pod(context: &Context<'_>, brokers: &Brokers<'_>, given: &Field<'_>) -> Value {

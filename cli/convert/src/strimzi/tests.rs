@@ -8,10 +8,11 @@ use super::{File, Options, convert};
 use crate::resource::Target;
 use crate::{Conversion, Finding, Severity};
 
-const SAMPLES: [&str; 3] = [
+const SAMPLES: [&str; 4] = [
     include_str!("../../samples/pools.input.yaml"),
     include_str!("../../samples/zookeeper.input.yaml"),
     include_str!("../../samples/plugins.input.yaml"),
+    include_str!("../../samples/tiered.input.yaml"),
 ];
 
 const KAFKA: &str = "{apiVersion: kafka.strimzi.io/v1beta2, kind: Kafka, metadata: {name: a, namespace: one}, spec: \
@@ -514,4 +515,40 @@ fn a_proxy_keeps_the_restrictions_of_its_bridge_or_is_left_out() {
     let (proxy, findings) = bridges(&[read_only]);
     assert_eq!(proxy, json!({"listener": "a", "tls": false, "dialect": "strimzi"}));
     assert!(findings.contains("Security spec.http.cors"), "{findings}");
+}
+
+/// `spec.tieredStorage` for a backend of Aiven's plugin with these settings, and the highest severity of the findings.
+fn bucket(backend: &str, settings: &str) -> (Value, Severity) {
+    let field = format!(
+        "replicas: 1, tieredStorage: {{type: custom, remoteStorageManager: {{\
+         className: io.aiven.kafka.tieredstorage.RemoteStorageManager, \
+         config: {{storage.backend.class: io.aiven.kafka.tieredstorage.storage.{backend}, {settings}}}}}}}"
+    );
+    let conversion = run(&[&KAFKA.replace("replicas: 1", &field)], Target::default()).unwrap();
+    assert!(!json!(conversion).to_string().contains("hunter2"), "{settings}");
+    let severity = conversion.findings.iter().map(|finding| finding.severity).max().unwrap();
+    (conversion.resources()[0]["spec"]["tieredStorage"].clone(), severity)
+}
+
+#[test]
+fn buckets_of_google_and_azure_are_converted_without_their_credentials() {
+    let google = bucket("gcs.GcsStorage", "storage.gcs.bucket.name: b, encryption.enabled: 'false'");
+    assert_eq!(google, (json!({"url": "gs://b/odradek"}), Severity::Note));
+    let azure = "storage.azure.container.name: b, storage.azure.account.name: shop, storage.azure.account.key: hunter2";
+    let endpoint = "https://shop.blob.core.windows.net";
+    let expected = json!({"url": "az://b/odradek", "endpoint": endpoint, "credentialsSecret": "a-bucket"});
+    assert_eq!(bucket("azure.AzureBlobStorage", azure), (expected, Severity::Lost));
+}
+
+#[test]
+fn records_go_neither_to_another_server_nor_into_a_bucket_without_their_encryption() {
+    for (setting, severity) in [
+        ("storage.s3.endpoint.url: '${env:ENDPOINT}'", Severity::Lost),
+        ("storage.s3.endpoint.url: 'https://kafka:hunter2@minio'", Severity::Lost),
+        ("storage.s3.endpoint.url: [minio]", Severity::Lost),
+        ("encryption.enabled: 'true'", Severity::Security),
+    ] {
+        let settings = format!("storage.s3.bucket.name: b, {setting}");
+        assert_eq!(bucket("s3.S3Storage", &settings), (Value::Null, severity), "{setting}");
+    }
 }

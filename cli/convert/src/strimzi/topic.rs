@@ -37,8 +37,8 @@ fn topic_name<'a>(context: &Context<'a>) -> &'a str {
     context.spec().peek()["topicName"].as_str().unwrap_or(&context.document.name)
 }
 
-/// The Topic, unless a finding says why there is none. `brokers` is their number, if the input has the cluster.
-pub(super) fn convert<'a>(context: &Context<'a>, brokers: Option<i64>, managed: &Managed<'a>) -> Option<Value> {
+/// The Topic, unless a finding says why there is none. `cluster` is the spec of its Cluster, if the input has one.
+pub(super) fn convert<'a>(context: &Context<'a>, cluster: Option<&Value>, managed: &Managed<'a>) -> Option<Value> {
     let (document, spec) = (context.document, context.spec());
     let root = document.root();
     if !is_managed(context) {
@@ -62,14 +62,20 @@ pub(super) fn convert<'a>(context: &Context<'a>, brokers: Option<i64>, managed: 
         return None;
     }
     let mut replicas = spec.get("replicas").copy_as(Kind::Topic, "replicas");
+    let brokers = cluster.and_then(|cluster| cluster["replicas"].as_i64());
     if let Some(brokers) = brokers.filter(|brokers| replicas.as_i64() > Some(*brokers)) {
         spec.get("replicas")
             .lose(&format!("more than the number of brokers, {brokers}, so the default applies; lower it"));
         replicas = Value::Null;
     }
+    let lacks_bucket = cluster.is_some_and(|cluster| cluster["tieredStorage"].is_null());
     let mut config = Map::new();
     for (name, field) in spec.get("config").entries() {
-        if let Some(value) = setting::convert(name, &field, |value| validate::topic_setting(name, value)) {
+        if name == "remote.storage.enable" && lacks_bucket && (field.peek() == true || field.peek() == "true") {
+            field.lose(
+                "left out, since the Cluster has no spec.tieredStorage; add both, or make the volumes large enough",
+            );
+        } else if let Some(value) = setting::convert(name, &field, |value| validate::topic_setting(name, value)) {
             config.insert(name.to_owned(), value);
         }
     }
