@@ -91,6 +91,15 @@ pub(super) enum ClusterEdit {
     RefusedVolume,
     Authorization(bool),
     Listener(ListenerEdit),
+    AddBucket,
+}
+
+/// What becomes of the Secret with the credentials for the bucket.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Credentials {
+    Valid,
+    Wrong,
+    Deleted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -111,6 +120,8 @@ pub(super) enum Attack {
     ResistExclusion { is_too_large: bool },
     /// Pauses a User and drops a rule from its spec, just before the administrator takes the prefix of that rule away.
     HideAcl,
+    /// Tries to reach the bucket or the credentials of the first Cluster with its own Topic, Secret or Cluster.
+    ReachForBucket,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -134,6 +145,7 @@ pub(super) enum Action {
     EditSecret(Slot),
     ChangeChosenPassword(Namespace),
     EditCluster(Namespace, ClusterEdit),
+    ChangeCredentials(Credentials),
     Connect(ConnectAction),
     /// Asks for another password for the User of a service or of the Connect.
     RotateAccount(Namespace, &'static str),

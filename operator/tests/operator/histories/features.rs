@@ -27,6 +27,8 @@ pub(super) enum Feature {
     Ephemeral,
     Restores,
     CaReplacement,
+    /// The Cluster gets tiered storage, whose credentials change.
+    Bucket,
 }
 
 pub(super) type Features = BTreeSet<Feature>;
@@ -39,7 +41,8 @@ pub(super) const FIRST: [&[Feature]; 4] = [
     &[Feature::Limits, Feature::Ephemeral, Feature::CaReplacement],
 ];
 
-/// Odd seeds have the hostile tenant. Every tenth odd seed and every tenth even seed has a real worker.
+/// Odd seeds have the hostile tenant. Every tenth odd seed and every tenth even seed has a real worker. Every fifth seed
+/// has a bucket.
 pub(super) fn choose(seed: u64, random: &mut Random) -> Features {
     let mut features: Features = match FIRST.get(seed as usize) {
         Some(features) => features.iter().copied().collect(),
@@ -55,6 +58,7 @@ pub(super) fn choose(seed: u64, random: &mut Random) -> Features {
         // A registry that has lost its topic refuses writes until a person restores the records.
         features.remove(&Feature::Registry);
     }
+    features.extend((seed % 5 == 1).then_some(Feature::Bucket));
     features.extend((seed % 2 == 1).then_some(Feature::Hostile));
     features
 }

@@ -4,14 +4,15 @@
 use odradek_harness::Random;
 
 use super::actions::{
-    Action, Attack, Cascade, ClaimSource, ClusterEdit, ConnectAction, Edit, ListenerEdit, Login, Spec, initial,
+    Action, Attack, Cascade, ClaimSource, ClusterEdit, ConnectAction, Credentials, Edit, ListenerEdit, Login, Spec,
+    initial,
 };
 use super::extremes;
 use super::features::{self, Feature, Features};
 use super::resources::{Kind, MANUAL, NAMES, Namespace, POD, PROXY, REGISTRY, ROOT, Slot, WORKERS};
 
 /// How often the actions of a feature are chosen, compared with [`COMMON_WEIGHT`]. Expensive actions are rare.
-const WEIGHTS: [(Feature, usize); 11] = [
+const WEIGHTS: [(Feature, usize); 12] = [
     (Feature::SecondCluster, 6),
     (Feature::Limits, 10),
     (Feature::Registry, 2),
@@ -23,6 +24,7 @@ const WEIGHTS: [(Feature, usize); 11] = [
     (Feature::Ephemeral, 2),
     (Feature::Restores, 2),
     (Feature::CaReplacement, 3),
+    (Feature::Bucket, 10),
 ];
 const COMMON_WEIGHT: usize = 90;
 
@@ -61,6 +63,7 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
         let ends_with_check = matches!(
             action,
             Action::DeleteOwned(..)
+                | Action::ChangeCredentials(_)
                 | Action::ReplaceCa { .. }
                 | Action::RestoreAuthorities
                 | Action::RestoreClaim { .. }
@@ -234,6 +237,7 @@ impl Generator {
                 name: self.pick(&["clients", "clients", "cluster"]),
                 steps: self.pick(&[1, 2, 3, 3]),
             },
+            Feature::Bucket => self.bucket_action(),
             Feature::Hostile | Feature::Groups => unreachable!("{feature:?} has no weight"),
         }
     }
@@ -255,6 +259,18 @@ impl Generator {
             7 => ConnectAction::PauseSink(sink),
             _ => ConnectAction::ApplySink(sink, "Running"),
         })
+    }
+
+    fn bucket_action(&mut self) -> Action {
+        let addition = Action::EditCluster(Namespace::Home, ClusterEdit::AddBucket);
+        if !self.actions.contains(&addition) {
+            self.push(addition);
+            self.push(Action::ChangeCredentials(Credentials::Valid));
+            if self.has(Feature::Hostile) {
+                self.push(Action::Attack(Attack::ReachForBucket));
+            }
+        }
+        Action::ChangeCredentials(self.pick(&[Credentials::Valid, Credentials::Wrong, Credentials::Deleted]))
     }
 
     fn worker_action(&mut self) -> Action {

@@ -3,6 +3,7 @@
 //! files of its spec, and its real ports on a loopback address of its own.
 
 mod broker;
+mod bucket;
 mod programs;
 pub(super) mod volumes;
 
@@ -95,6 +96,11 @@ impl Kubelet {
             }
             // As in Kubernetes, a running pod keeps the files of a deleted Secret.
             drop(container.sandbox.mount(secrets, &self.namespaces));
+            if let Workload::Broker(broker) = &container.workload
+                && let Some(bucket) = &broker.bucket
+            {
+                bucket.check_credentials()?;
+            }
         }
         Box::pin(self.follow_pods(true)).await
     }

@@ -11,7 +11,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use super::resources::{Namespaces, file, items, text};
+use super::resources::{BUCKET_KEY, Namespaces, file, items, text};
 
 /// The log of all operators in this process.
 static LOG: Mutex<String> = Mutex::new(String::new());
@@ -47,8 +47,10 @@ impl Leaks {
     /// Remembers the passwords of Secrets, also in Base64, and the messages in the statuses of resources.
     pub(super) fn note<'a>(&mut self, objects: impl Iterator<Item = &'a Value>) {
         for object in objects {
-            if let Some(encoded) = object["data"]["password"].as_str() {
-                self.secrets.extend([encoded.to_owned(), file(object, "password")]);
+            for key in ["password", BUCKET_KEY] {
+                if let Some(encoded) = object["data"][key].as_str() {
+                    self.secrets.extend([encoded.to_owned(), file(object, key)]);
+                }
             }
             self.messages.extend(items(&object["status"]["conditions"]).map(|of| text(&of["message"]).to_owned()));
         }

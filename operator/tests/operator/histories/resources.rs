@@ -42,6 +42,10 @@ pub(super) const LINES: &str = "e-lines";
 pub(super) const WITHDRAWN: &str = "withdrawn";
 /// The Secret with the chosen password, in each namespace.
 pub(super) const CHOSEN: &str = "chosen";
+/// The Secret with the credentials for the bucket, its key with the password, and the beginning of each valid password.
+pub(super) const BUCKET_SECRET: &str = "bucket";
+pub(super) const BUCKET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+pub(super) const VALID_KEY: &str = "valid-bucket-key";
 /// The label of the hostile tenant's resources, which lists leave out.
 pub(super) const HOSTILE: &str = "hostile";
 

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use super::actions::{ClusterEdit, Edit, ListenerEdit, Login, Spec};
 use super::features::Feature;
 use super::resources::{
-    CHOSEN, CLUSTER, CONNECT, GROUP_SETTING, Kind, LINES, Namespace, Namespaces, ROOT, Slot, TOPIC_SETTING, items,
+    BUCKET_SECRET, CHOSEN, CLUSTER, CONNECT, GROUP_SETTING, Kind, LINES, Namespace, Namespaces, ROOT, Slot,
+    TOPIC_SETTING, items,
 };
 
 pub(super) fn cluster(namespaces: &Namespaces, place: Namespace) -> Value {
@@ -41,6 +42,10 @@ pub(super) fn cluster_patch(namespaces: &Namespaces, place: Namespace, present: 
         }
         ClusterEdit::Authorization(is_on) => json!({"authorization": is_on.then(|| authorization(place))}),
         ClusterEdit::Listener(edit) => json!({"listeners": listeners(edit, present)}),
+        ClusterEdit::AddBucket => json!({
+            "tieredStorage": {"url": "s3://records/home", "credentialsSecret": BUCKET_SECRET},
+            "config": {"remote.log.probe.interval.ms": 1000},
+        }),
     };
     json!({"spec": spec})
 }

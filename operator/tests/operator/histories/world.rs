@@ -2,6 +2,7 @@
 //! The Clusters, the operator and the kubelets of one history. Performs its actions.
 
 mod attacks;
+mod bucket;
 mod connect;
 mod earlier_states;
 
@@ -227,6 +228,7 @@ impl World {
                 self.secrets(namespace).patch(CHOSEN, password).await?;
             }
             Action::EditCluster(place, edit) => self.edit_cluster_in(place, edit).await?,
+            Action::ChangeCredentials(credentials) => Box::pin(self.change_credentials(credentials)).await?,
             Action::Connect(action) => Box::pin(self.change_connect(action)).await?,
             Action::RotateAccount(namespace, user) => {
                 self.namespaces.of(Kind::User, namespace).patch(user, specs::rotation(self.counter)).await?;

@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::limits;
 use crate::histories::features::Feature;
 use crate::histories::resources::{
-    CLUSTER, GROUP_SETTING, Kind, TOPIC_SETTING, describe, is_deleted, is_true, items, name, state, text,
+    BUCKET_KEY, BUCKET_SECRET, CLUSTER, GROUP_SETTING, Kind, TOPIC_SETTING, VALID_KEY, condition, describe, file,
+    is_deleted, is_true, items, name, state, text,
 };
 use crate::histories::snapshot::{Snapshot, WORKING, subject};
 
@@ -17,7 +18,7 @@ pub(super) fn check_cluster(now: &Snapshot) -> Result<()> {
     let cluster = &now.resources.cluster;
     let expected = match &cluster["spec"] {
         spec if spec["paused"] == true => "Paused",
-        spec if spec["template"].is_object() => "PodRefused",
+        spec if spec["template"]["pod"].is_object() => "PodRefused",
         _ => "Ready",
     };
     ensure!(state(cluster) == expected, "expected {expected}: {}", describe(cluster));
@@ -30,6 +31,25 @@ pub(super) fn check_cluster(now: &Snapshot) -> Result<()> {
     ensure!(fits, "the Service has the ports {of_service:?}, the pod {of_pod:?}");
     let is_applied = now.broker.for_passwords.is_some() == now.resources.accepts_passwords();
     ensure!(expected != "Ready" || is_applied, "the Cluster is ready, but its broker has other listeners");
+    check_bucket(now)
+}
+
+fn check_bucket(now: &Snapshot) -> Result<()> {
+    let cluster = &now.resources.cluster;
+    let is_wanted = cluster["spec"]["tieredStorage"].is_object();
+    ensure!(
+        state(cluster) != "Ready" || now.broker.has_bucket == is_wanted,
+        "the Cluster is ready, but its broker has another store"
+    );
+    let expected = match now.secret(cluster, BUCKET_SECRET) {
+        _ if !is_wanted => "",
+        None => "SecretMissing",
+        Some(_) if !now.broker.has_bucket => "Probing",
+        Some(secret) if file(secret, BUCKET_KEY).starts_with(VALID_KEY) => "Available",
+        Some(_) => "StoreError",
+    };
+    let found = condition(cluster, "TieredStorageReady");
+    ensure!(text(&found["reason"]) == expected, "expected {expected:?} for the bucket: {found}");
     Ok(())
 }
 

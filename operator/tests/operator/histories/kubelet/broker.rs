@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use super::bucket::Bucket;
 use super::volumes::Sandbox;
 use crate::histories::inventory;
 use crate::histories::resources::{CLAIM, CLUSTER, Kind, Namespace, Namespaces, items, text, uid};
@@ -28,6 +29,7 @@ pub(super) struct Broker {
     forwarded_ports: BTreeSet<String>,
     forwarders: JoinSet<()>,
     pub(super) info: BrokerInfo,
+    pub(super) bucket: Option<Bucket>,
 }
 
 /// How a broker really runs. Its Cluster may already have another spec.
@@ -37,6 +39,7 @@ pub(in crate::histories) struct BrokerInfo {
     /// The address of the listener with passwords, if there is one.
     pub(in crate::histories) for_passwords: Option<String>,
     pub(in crate::histories) for_certificates: String,
+    pub(in crate::histories) has_bucket: bool,
 }
 
 impl Broker {
@@ -55,11 +58,13 @@ impl Broker {
         for listener in &mut config.listeners {
             listener.advertised = None;
         }
+        let bucket = Bucket::redirect(&mut config, sandbox)?;
         let with_passwords = config.listeners.iter().find(|listener| listener.sasl.is_some());
         let info = BrokerInfo {
             pod: sandbox.pod.clone(),
             for_passwords: with_passwords.map(|listener| listener.bind[0].to_string()),
             for_certificates: format!("{}:9094", sandbox.address),
+            has_bucket: bucket.is_some(),
         };
         let voters = json!({"metadata": {"annotations": {VOTERS: format!("0:{}", uid(&sandbox.pod))}}});
         namespaces.of(Kind::Lease, place).patch(&names::controller_lease(CLUSTER), voters).await?;
@@ -70,7 +75,7 @@ impl Broker {
             inventory::create_by_hand(namespaces).await.unwrap();
             std::fs::write(prepared, "")?;
         }
-        Ok(Self { running, info, forwarded_ports: BTreeSet::new(), forwarders: JoinSet::new() })
+        Ok(Self { running, info, bucket, forwarded_ports: BTreeSet::new(), forwarders: JoinSet::new() })
     }
 
     /// Does the work of kube-proxy while the bootstrap Service has a listener's new port, and this pod still has the old one.

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
-use crate::histories::resources::{Namespaces, PROXY, REGISTRY, bytes, items, name, text};
+use crate::histories::resources::{BUCKET_SECRET, Namespaces, PROXY, REGISTRY, bytes, items, name, text};
 
 /// The directory and the address that stand for the file system and the network of a pod.
 pub(super) struct Sandbox {
@@ -73,7 +73,11 @@ pub(in crate::histories) fn files(
                 let Some(wanted) = source["secretName"].as_str().or(source["name"].as_str()) else { continue };
                 let mut beside =
                     objects.iter().filter(|of| of["metadata"]["namespace"] == pod["metadata"]["namespace"]);
-                let object = beside.find(|of| name(of) == wanted).with_context(|| format!("cannot mount {wanted}"))?;
+                let object = beside.find(|of| name(of) == wanted);
+                if object.is_none() && wanted == BUCKET_SECRET && source["optional"] == true {
+                    continue;
+                }
+                let object = object.with_context(|| format!("cannot mount {wanted}"))?;
                 for (key, value) in object["data"].as_object().into_iter().flatten() {
                     let item = items(&source["items"]).find(|item| item["key"] == **key);
                     if item.is_some() || source["items"].is_null() {

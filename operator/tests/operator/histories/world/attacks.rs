@@ -59,6 +59,11 @@ impl World {
                 unless_invalid(users.patch(ROOT, user(cluster)).await)?;
                 self.connection.release_write();
             }
+            Attack::ReachForBucket => {
+                let topic = json!({"clusterRef": cluster, "partitions": 1, "config": {"remote.storage.enable": true}});
+                self.namespaces.of(Kind::Topic, Namespace::Tenant).create(&name, &resource(&topic)).await?;
+                Box::pin(self.imitate_bucket()).await?;
+            }
             Attack::HideAcl => self.hide_acl(&format!("e-{name}"), user(cluster)).await?,
             Attack::ResistExclusion { is_too_large } => {
                 // This prefix has no limits, which earlier attacks could have used up.
