@@ -95,6 +95,7 @@ e2e-images: setup-images
 
 .PHONY: e2e
 e2e: setup-e2e e2e-images ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
+	@tools/setup/install minio
 	$(if $(filter-out -%,$(ARGS)),,$(BUILD) cargo_test --test e2e -- --ignored --test-threads=1 site:: teardown::)
 	$(BUILD) use_programs debug && cargo_test --test outages --test scenarios -- $(ARGS)
 

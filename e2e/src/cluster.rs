@@ -51,6 +51,8 @@ pub enum Need {
     IgnoredPolicies,
     /// A control plane and container runtimes that this crate has started.
     OwnComponents,
+    /// Pods that reach the servers of this machine at [`network::HOST`].
+    HostAddress,
 }
 
 /// A running cluster.
@@ -115,6 +117,7 @@ impl Cluster {
             (Source::Kind(..), Need::IgnoredPolicies) => {
                 Some("kind enforces NetworkPolicies, and the scenario's policy excludes its own clients")
             }
+            (Source::Kind(..), Need::HostAddress) => Some("this machine has no fixed address in kind's network"),
             (Source::Kind(..), Need::OwnComponents) => {
                 Some("kind's etcd and containerd are not under the test's control")
             }
