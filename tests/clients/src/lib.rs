@@ -21,6 +21,7 @@ pub mod keyed;
 pub mod kills;
 pub mod native;
 mod replica_verification;
+pub mod tiered;
 pub mod transactional;
 pub mod transcript;
 mod workload;

@@ -11,7 +11,7 @@ use crate::ports;
 use crate::process::{Process, ProcessUsage, launched_by, read_log};
 use crate::random::Random;
 use crate::test_folder::TestFolder;
-use crate::{apache_kafka, binary, metadata, requests};
+use crate::{apache_kafka, binary, http, metadata, requests};
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -459,6 +459,15 @@ impl BrokerProcesses {
     /// A broker has exited.
     pub fn cpu_seconds(&self) -> Result<f64> {
         self.running().into_iter().map(|id| Ok(self.usage(id)?.cpu_seconds)).sum()
+    }
+
+    /// The sum of all series of a metric, or `None` if the broker has no such metric.
+    pub fn metric(&self, id: i32, name: &str) -> Result<Option<u64>> {
+        let text = http::get(self.host(id)?.http, "/metrics")?.body;
+        let series =
+            text.lines().filter_map(|line| line.strip_prefix(name)).filter(|rest| rest.starts_with([' ', '{']));
+        let values = series.filter_map(|rest| rest.rsplit(' ').next()?.parse::<f64>().ok());
+        Ok(values.reduce(|sum, value| sum + value).map(|sum| sum as u64))
     }
 
     /// Waits until a running broker is the active controller, and returns its id.

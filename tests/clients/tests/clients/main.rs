@@ -25,6 +25,7 @@ mod rest_proxy;
 mod secured;
 mod streams;
 mod streams_groups;
+mod tiered;
 mod tokens;
 mod tools;
 mod volumes;

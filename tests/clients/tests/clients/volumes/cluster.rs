@@ -4,7 +4,7 @@
 use super::client::Client;
 use super::files::copy_tree;
 use anyhow::{Context, Result, ensure};
-use odradek_harness::{BrokerHost, BrokerProcesses, ClusterOptions, Flavor, TIMEOUT, eventually, http, ports};
+use odradek_harness::{BrokerHost, BrokerProcesses, ClusterOptions, Flavor, TIMEOUT, eventually, ports};
 use serde_json::{Value, json};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -139,22 +139,13 @@ impl Cluster {
         outcome
     }
 
-    /// The sum of all series of a metric, or `None` if the broker has no such metric.
-    pub(super) fn metric(&self, id: i32, name: &str) -> Result<Option<u64>> {
-        let text = http::get(self.brokers.host(id)?.http, "/metrics")?.body;
-        let series =
-            text.lines().filter_map(|line| line.strip_prefix(name)).filter(|rest| rest.starts_with([' ', '{']));
-        let values = series.filter_map(|rest| rest.rsplit(' ').next()?.parse::<f64>().ok());
-        Ok(values.reduce(|sum, value| sum + value).map(|sum| sum as u64))
-    }
-
     /// Waits until a metric of a broker has a wanted value. Fails at once if a broker exits.
     pub(super) fn wait_for_metric(&mut self, id: i32, name: &str, is_wanted: impl Fn(u64) -> bool) -> Result<()> {
         let outcome = eventually(TIMEOUT, || {
             if let Err(exit) = self.brokers.check_running() {
                 return Ok(Err(exit));
             }
-            let value = self.metric(id, name)?.context("the metric is missing")?;
+            let value = self.brokers.metric(id, name)?.context("the metric is missing")?;
             ensure!(is_wanted(value), "the value is {value}");
             Ok(Ok(()))
         });

@@ -31,7 +31,7 @@ impl Fixture {
         let ids = cluster.brokers.ids();
         cluster.start_all()?;
         cluster.wait_for_voters()?;
-        let has_scrubber = cluster.metric(0, SCRUBBER_ROUNDS)?.is_some();
+        let has_scrubber = cluster.brokers.metric(0, SCRUBBER_ROUNDS)?.is_some();
         let mut client = cluster.client();
         let mut ledger = Ledger::create(&mut client)?;
         cause_metadata_snapshot(&mut client)?;

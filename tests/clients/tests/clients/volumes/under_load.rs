@@ -66,7 +66,7 @@ fn flip_and_wait(cluster: &mut Cluster, copy: &Path, is_leader: bool) -> Result<
     let leader = eventually(TIMEOUT, || client.leader(TOPIC))?;
     // Broker 0 has led first, so the second flip hits a broker that has not been repaired before.
     let victim = if is_leader { leader } else { 1 + i32::from(leader == 1) };
-    let repairs = cluster.metric(victim, REPAIRS)?.with_context(|| format!("{REPAIRS} is missing"))?;
+    let repairs = cluster.brokers.metric(victim, REPAIRS)?.with_context(|| format!("{REPAIRS} is missing"))?;
     let segment = cluster.while_paused(victim, |data| {
         let segment = targets(data)?.remove(&format!("{TOPIC}-0/middle.log")).context("too few segments")?.remove(0);
         let file = std::fs::File::options().read(true).write(true).open(data.join(&segment))?;
