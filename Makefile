@@ -196,7 +196,7 @@ check-upgrade: setup-clients ## Upgrades three brokers of an earlier version und
 ##@ Other checks, and benchmarks
 
 .PHONY: check-volumes
-check-volumes: setup-base ## Damages or restores each kind of file of one broker and of three, and reads everything back; flips bits under load; ARGS=name.
+check-volumes: setup-base ## Damages or restores each kind of file and tiered object of one broker and of three, and reads everything back; flips bits under load; ARGS=name.
 	tools/checks/run volumes $(ARGS)
 
 .PHONY: check-stores

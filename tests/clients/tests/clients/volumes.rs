@@ -3,10 +3,12 @@
 //! acknowledged is read back. `docs/design/testing.md` describes the allowed outcomes and the variables.
 
 mod audit;
+mod bucket;
 mod case;
 mod client;
 mod cluster;
 mod damage;
+mod damaged_object;
 mod files;
 mod fixture;
 mod ledger;
@@ -37,8 +39,16 @@ const KNOWN_FAULTS: [&str; 8] = [
     "__metadata/last.log:Empty",
 ];
 
+/// Damage of tiered partitions. Both cases use the same single broker, which has no other copy of its records than the bucket.
+const TIERED_FAULTS: [&str; 2] = [
+    "bucket=true plain.isr1-0/first.object:Delete plain.isr2-0/last.object:Empty queue.isr1-0/middle.object:FlipBit \
+     transactional.isr1-0/middle.object:Truncate trimmed.isr1-0/middle.object:Older",
+    "bucket=true plain.isr1-0/middle.log:Delete transactional.isr1-0/first.log:FlipBit \
+     trimmed.isr1-0/leader-epoch-checkpoint:Delete",
+];
+
 fn run_cases(cases: Vec<Case>) -> Result<()> {
-    let needed = cases.iter().map(|case| (case.brokers, case.stop)).collect();
+    let needed = cases.iter().map(|case| (case.brokers, case.has_bucket, case.stop)).collect();
     in_directory(|directory| Sweep::prepare(directory, &needed)?.run(cases))
 }
 
@@ -48,17 +58,26 @@ fn damage_that_once_lost_records_is_repaired_or_reported() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes ten minutes; run by `make check-volumes`"]
+fn damaged_objects_are_reported_and_segments_are_repaired_from_the_bucket() -> Result<()> {
+    run_cases(TIERED_FAULTS.iter().map(|case| case.parse()).collect::<Result<_>>()?)
+}
+
+#[test]
+#[ignore = "takes more than ten minutes; run by `make check-volumes`"]
 fn every_file_with_every_damage_is_repaired_or_reported() -> Result<()> {
     if let Some(cases) = variable::<String>("CASE")? {
         return run_cases(cases.split(';').map(str::parse).collect::<Result<_>>()?);
     }
     let sizes = variable("BROKERS")?.map_or(vec![1, 3], |brokers| vec![brokers]);
     let (seed, filter) = (variable("SEED")?.unwrap_or(1), variable::<String>("KIND")?.unwrap_or_default());
-    let needed = sizes.iter().flat_map(|brokers| Stop::ALL.map(|stop| (*brokers, stop))).collect();
+    let buckets = variable("BUCKET")?.map_or(vec![false, true], |has_bucket| vec![has_bucket]);
+    let clusters: Vec<(usize, bool)> =
+        sizes.into_iter().flat_map(|brokers| buckets.iter().map(move |has_bucket| (brokers, *has_bucket))).collect();
+    let needed =
+        clusters.iter().flat_map(|&(brokers, has_bucket)| Stop::ALL.map(|stop| (brokers, has_bucket, stop))).collect();
     in_directory(|directory| {
         let sweep = Sweep::prepare(directory, &needed)?;
-        let cases = sizes.iter().map(|brokers| sweep.plan(*brokers, seed, &filter)).collect::<Result<Vec<_>>>()?;
-        sweep.run(cases.concat())
+        let cases = clusters.iter().map(|&(brokers, has_bucket)| sweep.plan(brokers, has_bucket, seed, &filter));
+        sweep.run(cases.collect::<Result<Vec<_>>>()?.concat())
     })
 }

@@ -49,6 +49,8 @@ impl Start {
 #[derive(Clone, Debug)]
 pub(super) struct Case {
     pub(super) brokers: usize,
+    /// Whether the brokers have an object store, and their topics are tiered.
+    pub(super) has_bucket: bool,
     pub(super) stop: Stop,
     pub(super) reboot: Reboot,
     /// The damaged broker. Broker 0 is the last leader, and the last one to stop.
@@ -57,15 +59,15 @@ pub(super) struct Case {
     pub(super) has_scrubber: bool,
     /// Chooses among the files of a target, and the position of the damage.
     pub(super) seed: u64,
-    /// Targets as [`super::files::targets`] names them, at most one in each partition.
+    /// Targets as [`super::files::targets`] names them, or else only objects. At most one is in each partition.
     pub(super) damages: Vec<(String, Damage)>,
 }
 
 impl Display for Case {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { brokers, stop, reboot, victim, start, has_scrubber, seed, damages } = self;
+        let Self { brokers, has_bucket, stop, reboot, victim, start, has_scrubber, seed, damages } = self;
         let choices = format!("stop={stop:?} reboot={reboot:?} victim={victim} start={start:?}").to_lowercase();
-        write!(formatter, "brokers={brokers} {choices} scrubber={has_scrubber} seed={seed}")?;
+        write!(formatter, "brokers={brokers} bucket={has_bucket} {choices} scrubber={has_scrubber} seed={seed}")?;
         damages.iter().try_for_each(|(target, damage)| write!(formatter, " {target}:{damage:?}"))
     }
 }
@@ -77,6 +79,7 @@ impl FromStr for Case {
     fn from_str(text: &str) -> Result<Self> {
         let mut case = Self {
             brokers: 1,
+            has_bucket: false,
             stop: Stop::Clean,
             reboot: Reboot::None,
             victim: 0,
@@ -88,6 +91,7 @@ impl FromStr for Case {
         for word in text.split_whitespace() {
             match (word.split_once('='), word.rsplit_once(':')) {
                 (Some(("brokers", value)), _) => case.brokers = value.parse()?,
+                (Some(("bucket", value)), _) => case.has_bucket = value.parse()?,
                 (Some(("stop", value)), _) => case.stop = named(&Stop::ALL, value)?,
                 (Some(("reboot", value)), _) => case.reboot = named(&Reboot::ALL, value)?,
                 (Some(("victim", value)), _) => case.victim = value.parse()?,

@@ -154,6 +154,16 @@ impl Client {
         Ok(leader)
     }
 
+    pub(super) fn topic_id(&mut self, topic: &str) -> Result<u128> {
+        let body = Writer::default().compact_length(1).compact_string(topic).end(1).int32(1).int8(-1);
+        let response = self.call_flexible(To::Any, (75, 0), &body)?;
+        let mut fields = Reader(&response);
+        fields.compact_length()?;
+        fields.success().context("DescribeTopicPartitions")?;
+        let _name = fields.compact_bytes()?;
+        Ok(u128::from_be_bytes(fields.take(16)?.try_into()?))
+    }
+
     /// Creates a topic with a replica on each broker. Broker 0 is its preferred leader.
     pub(super) fn create_topic(&mut self, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
         let body = Writer::default().int32(1).string(topic).int32(-1).int16(-1).int32(1).int32(0);
@@ -244,6 +254,18 @@ impl Client {
         let (_preferred_replica, length) = (fields.int32()?, fields.int32()?);
         let batches = fields.take(length.max(0) as usize)?.to_vec();
         Ok(Fetched { error, high_watermark, last_stable_offset, aborted, batches })
+    }
+
+    /// Sends ListOffsets to the leader, and returns the error code and the offset.
+    pub(super) fn list_offset(&mut self, topic: &str, timestamp: i64) -> Result<(i16, i64)> {
+        let body = Writer::default().int32(-1).int8(0).compact_length(1).compact_string(topic).compact_length(1);
+        let body = body.int32(0).int32(-1).int64(timestamp).end(2);
+        let response = self.call_flexible(To::LeaderOf(topic), (2, 9), &body)?;
+        let mut fields = Reader(&response);
+        let (_topics, _name, _partitions) =
+            (fields.compact_length()?, fields.compact_bytes()?, fields.compact_length()?);
+        let (_index, error, _timestamp) = (fields.int32()?, fields.int16()?, fields.int64()?);
+        Ok((error, fields.int64()?))
     }
 
     pub(super) fn commit_offset(&mut self, group: &str, topic: &str, offset: i64, metadata: &str) -> Result<()> {

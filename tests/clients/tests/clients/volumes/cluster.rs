@@ -2,7 +2,7 @@
 //! Broker processes with small segments, a boot id of their own, and a fast scrubber.
 
 use super::client::Client;
-use super::files::copy_tree;
+use super::files::{BUCKET, copy_tree};
 use anyhow::{Context, Result, ensure};
 use odradek_harness::{BrokerHost, BrokerProcesses, ClusterOptions, Flavor, TIMEOUT, eventually, ports};
 use serde_json::{Value, json};
@@ -24,6 +24,20 @@ const SETTINGS: [(&str, &str); 11] = [
     ("replica.fetch.backoff.ms", "200"),
     // Longer than a case delays a broker, and shorter than its timeout.
     ("unclean.recovery.timeout.ms", "20000"),
+];
+
+/// An object holds two batches, but not their two markers as well. So some transactions end in the next object.
+pub(super) const OBJECT_BYTES: usize = 3950;
+
+const BUCKET_SETTINGS: [(&str, usize); 6] = [
+    ("remote.log.object.bytes", OBJECT_BYTES),
+    ("remote.log.block.bytes", 1024),
+    // The way to most objects then leads through the lists of other objects.
+    ("remote.log.list.group.size", 3),
+    ("remote.log.manager.task.interval.ms", 100),
+    ("remote.log.read.expiry.ms", 3000),
+    // The sweep must not depend on how full this machine's disk is.
+    ("remote.log.early.deletion.percent", 100),
 ];
 
 pub(super) const SCRUBBER_ROUNDS: &str = "odradek_scrubber_rounds_total";
@@ -68,6 +82,24 @@ impl Cluster {
 
     pub(super) fn client(&self) -> Client {
         Client::new(self.addresses.clone())
+    }
+
+    pub(super) fn bucket(&self) -> PathBuf {
+        self.directory.join(BUCKET)
+    }
+
+    /// From the next start on, the brokers use the directory [`Self::bucket`] as their object store.
+    pub(super) fn add_bucket(&self) -> Result<()> {
+        std::fs::create_dir(self.bucket())?;
+        let url = format!("file://{}", self.bucket().display());
+        self.brokers.ids().into_iter().try_for_each(|id| {
+            self.brokers.change_config(id, |config| {
+                config["tieredStorage"] = json!({"url": url});
+                for (name, value) in BUCKET_SETTINGS {
+                    config["config"][name] = json!(value);
+                }
+            })
+        })
     }
 
     /// Sets the boot id that a broker finds at its next start.

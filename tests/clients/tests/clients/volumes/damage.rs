@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What can happen to a file or a directory of a stopped broker.
+//! What can happen to a file or a directory of a stopped broker, or to an object in its bucket.
 
 use super::files::{copy_tree, list_tree};
 use super::wire::valid_batches;
 use anyhow::Result;
+use odradek_client_tests::tiered::Object;
 use odradek_harness::Random;
 use std::path::{Path, PathBuf};
 
@@ -28,6 +29,8 @@ pub(super) enum Damage {
     Backup,
     /// Restores the copy that was taken during the last run.
     Snapshot,
+    /// Replaces an object with the previous one of its partition. Objects never change, so they have no older copies.
+    Older,
 }
 
 /// The data directory of a broker, and its older copies.
@@ -38,7 +41,7 @@ pub(super) struct Volume {
 }
 
 impl Damage {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Delete,
         Self::Empty,
         Self::Truncate,
@@ -48,6 +51,7 @@ impl Damage {
         Self::FlipBit,
         Self::Backup,
         Self::Snapshot,
+        Self::Older,
     ];
 
     /// Whether the file keeps its size, so that only a reader of all its bytes is sure to notice the damage.
@@ -59,6 +63,7 @@ impl Damage {
         match self {
             Self::Backup => Some(volume.backup.join(path)),
             Self::Snapshot => Some(volume.snapshot.join(path)),
+            Self::Older => previous_object(&volume.data.join(path)),
             _ => None,
         }
     }
@@ -80,7 +85,7 @@ impl Damage {
             Self::Shorten => valid_batches(&bytes).nth(1).is_some(),
             Self::ZeroBlock => bytes.len() > BLOCK_BYTES,
             Self::ZeroEnd => bytes.iter().any(|byte| *byte != 0),
-            Self::Backup | Self::Snapshot => {
+            Self::Backup | Self::Snapshot | Self::Older => {
                 older.and_then(|copy| std::fs::read(copy).ok()).is_some_and(|old| old != bytes)
             }
         }
@@ -106,7 +111,7 @@ impl Damage {
                 std::fs::remove_file(&current)?;
                 return Ok(format!("{size} bytes"));
             }
-            Self::Backup | Self::Snapshot => {
+            Self::Backup | Self::Snapshot | Self::Older => {
                 let older_size = std::fs::copy(older.unwrap_or_default(), &current)?;
                 return Ok(format!("{older_size} bytes instead of {size}"));
             }
@@ -131,4 +136,12 @@ impl Damage {
         std::fs::write(&current, bytes)?;
         Ok(format!("at byte {position} of {size}"))
     }
+}
+
+/// Returns `None` if the file is not an object, or is the first object of its partition.
+fn previous_object(file: &Path) -> Option<PathBuf> {
+    let offsets = |file: &Path| Object::parse(&file.to_string_lossy()).map(|object| object.offsets);
+    let (base, directory) = (offsets(file)?.start, file.parent()?);
+    let mut others = list_tree(directory).ok()?.into_iter().map(|name| directory.join(name));
+    others.find(|other| offsets(other).is_some_and(|range| range.end == base))
 }

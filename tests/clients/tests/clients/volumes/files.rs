@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 /// The name of the data directory itself among the targets.
 pub(super) const WHOLE_DIRECTORY: &str = "./";
+/// The directory of the object store, which is beside the data directories.
+pub(super) const BUCKET: &str = "bucket";
 
 /// The relative paths of all files and directories below `root`, in order. A directory precedes its content.
 pub(super) fn list_tree(root: &Path) -> Result<Vec<PathBuf>> {
@@ -55,16 +57,26 @@ pub(super) fn targets(data: &Path) -> Result<BTreeMap<String, Vec<PathBuf>>> {
     }
     for ((directory, extension), paths) in series {
         for (index, path) in paths.iter().enumerate() {
-            let position = match index {
-                _ if index + 1 == paths.len() => "last",
-                0 => "first",
-                _ => "middle",
-            };
+            let position = position_name(index, paths.len());
             let name = directory.join(format!("{position}{extension}"));
             targets.entry(name.display().to_string()).or_default().push(path.clone());
         }
     }
     Ok(targets)
+}
+
+/// How a target names the position of a file in a series of `count` files.
+pub(super) fn position_name(index: usize, count: usize) -> &'static str {
+    match index {
+        _ if index + 1 == count => "last",
+        0 => "first",
+        _ => "middle",
+    }
+}
+
+/// Whether a target, such as `plain.isr1-0/first.object`, or its kind stands for objects in the bucket.
+pub(super) fn is_object(target: &str) -> bool {
+    Path::new(target).extension() == Some("object".as_ref())
 }
 
 /// The topic whose partition a target or a relative path belongs to.

@@ -2,15 +2,17 @@
 //! The stopped cluster of which each case gets a copy, with two older copies of each data directory.
 
 use super::audit::audit_strictly;
+use super::bucket::{object_targets, wait_for_uploads};
 use super::case::Stop;
 use super::client::Client;
 use super::cluster::{Cluster, SCRUBBER_ROUNDS, free_hosts};
 use super::damage::Volume;
-use super::files::copy_tree;
+use super::files::{BUCKET, copy_tree};
 use super::ledger::{CONSUMED_TOPIC, Ledger, Usage};
 use super::reading::Reading;
 use anyhow::{Context as _, Result, ensure};
 use odradek_harness::{TIMEOUT, eventually};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// A cluster after two runs of each broker. The first runs have ended cleanly, in a rolling restart.
@@ -23,17 +25,22 @@ pub(super) struct Fixture {
     pub(super) ledger_of_snapshot: Ledger,
     /// False for versions from before the scrubber, which reject its settings.
     pub(super) has_scrubber: bool,
+    /// The targets in the bucket, if the cluster has one.
+    pub(super) objects: BTreeMap<String, Vec<PathBuf>>,
 }
 
 impl Fixture {
-    pub(super) fn build(directory: &Path, brokers: usize, stop: Stop) -> Result<Self> {
+    pub(super) fn build(directory: &Path, brokers: usize, has_bucket: bool, stop: Stop) -> Result<Self> {
         let mut cluster = Cluster::configure(directory, &free_hosts(brokers)?)?;
         let ids = cluster.brokers.ids();
+        if has_bucket {
+            cluster.add_bucket()?;
+        }
         cluster.start_all()?;
         cluster.wait_for_voters()?;
         let has_scrubber = cluster.brokers.metric(0, SCRUBBER_ROUNDS)?.is_some();
         let mut client = cluster.client();
-        let mut ledger = Ledger::create(&mut client)?;
+        let mut ledger = Ledger::create(&mut client, has_bucket)?;
         cause_metadata_snapshot(&mut client)?;
         ledger.write_rounds(&mut client, 9)?;
         ledger.trim(&mut client, 4)?;
@@ -65,6 +72,7 @@ impl Fixture {
         ledger.write_rounds(&mut client, 2)?;
         ledger.trim(&mut client, 10)?;
         settle(&mut cluster, &mut ledger)?;
+        let objects = if has_bucket { object_targets(&cluster, &ledger)? } else { BTreeMap::new() };
         if stop == Stop::Kill {
             // All end at one moment, so that no broker reacts to the end of another one.
             ids.iter().try_for_each(|id| cluster.brokers.pause(*id))?;
@@ -72,18 +80,29 @@ impl Fixture {
         } else {
             ids.iter().rev().try_for_each(|id| cluster.terminate(*id))?;
         }
-        Ok(Self { directory: directory.to_owned(), ledger, ledger_of_backup, ledger_of_snapshot, has_scrubber })
+        Ok(Self {
+            directory: directory.to_owned(),
+            ledger,
+            ledger_of_backup,
+            ledger_of_snapshot,
+            has_scrubber,
+            objects,
+        })
     }
 
     pub(super) fn volume(&self, id: i32) -> Volume {
         volume(&self.directory, id)
     }
 
-    /// Gives a configured cluster the data directories and the Lease.
+    /// Gives a configured cluster the data directories, the Lease and the bucket.
     pub(super) fn copy_to(&self, cluster: &Cluster) -> Result<()> {
         let ids = cluster.brokers.ids();
         if ids.len() > 1 {
             std::fs::copy(self.directory.join("lease"), cluster.brokers.lease_file())?;
+        }
+        if self.ledger.is_tiered {
+            cluster.add_bucket()?;
+            copy_tree(&self.directory.join(BUCKET), &cluster.bucket())?;
         }
         ids.into_iter().try_for_each(|id| copy_tree(&self.volume(id).data, &cluster.brokers.data_dir(id)))
     }
@@ -94,11 +113,12 @@ fn volume(directory: &Path, id: i32) -> Volume {
     Volume { data, backup, snapshot }
 }
 
-/// Waits until broker 0 leads, and all replicas have everything.
+/// Waits until broker 0 leads, all replicas have everything, and no upload is due.
 pub(super) fn settle(cluster: &mut Cluster, ledger: &mut Ledger) -> Result<()> {
     cluster.brokers.wait_until_in_sync(TIMEOUT)?;
     cluster.wait_for_preferred_leaders()?;
-    audit_strictly(cluster, ledger, TIMEOUT)
+    audit_strictly(cluster, ledger, TIMEOUT)?;
+    if ledger.is_tiered { wait_for_uploads(cluster, ledger, TIMEOUT) } else { Ok(()) }
 }
 
 /// Writes more than the 1 MiB of metadata after which a broker takes a snapshot. The setting has no effect without a rate.

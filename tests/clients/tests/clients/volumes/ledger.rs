@@ -20,6 +20,8 @@ pub(super) const DELETED_TOPIC: &str = "deleted";
 const RECORDS_PER_BATCH: i64 = 3;
 /// With this size, a segment covers several blocks of the file system.
 const VALUE_BYTES: usize = 600;
+/// The local retention of tiered topics. It exceeds two segments, so that a first, a middle and a last one stay on the volume.
+pub(super) const LOCAL_BYTES: usize = 24_000;
 
 /// How a topic is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,8 @@ pub(super) struct Ledger {
     pub(super) internal_ends: BTreeMap<&'static str, i64>,
     pub(super) transactional_producer: Producer,
     pub(super) has_deleted_topic: bool,
+    /// Whether all topics are tiered. There are no compacted ones then.
+    pub(super) is_tiered: bool,
     producer: Producer,
     first_timestamp: i64,
     rounds: i64,
@@ -68,14 +72,18 @@ pub(super) struct Ledger {
 
 impl Ledger {
     /// Creates the producers, and two topics for each usage: one with `min.insync.replicas=1`, and one with 2.
-    pub(super) fn create(client: &mut Client) -> Result<Self> {
+    pub(super) fn create(client: &mut Client, is_tiered: bool) -> Result<Self> {
         let mut ledger = Self {
             producer: eventually(TIMEOUT, || client.init_producer(None))?,
             transactional_producer: eventually(TIMEOUT, || client.init_producer(Some(TRANSACTIONAL_ID)))?,
             first_timestamp: SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64,
+            is_tiered,
             ..Self::default()
         };
         for usage in [Usage::Plain, Usage::Trimmed, Usage::Compacted, Usage::Transactional, Usage::Queue] {
+            if is_tiered && usage == Usage::Compacted {
+                continue;
+            }
             for min_isr in ["1", "2"] {
                 ledger.add_topic(client, &format!("{usage:?}.isr{min_isr}").to_lowercase(), usage, min_isr)?;
             }
@@ -85,7 +93,11 @@ impl Ledger {
     }
 
     pub(super) fn add_topic(&mut self, client: &mut Client, name: &str, usage: Usage, min_isr: &str) -> Result<()> {
+        let local_bytes = LOCAL_BYTES.to_string();
         let mut settings = vec![("min.insync.replicas", min_isr)];
+        if self.is_tiered {
+            settings.extend([("remote.storage.enable", "true"), ("local.retention.bytes", local_bytes.as_str())]);
+        }
         if usage == Usage::Compacted {
             settings.extend([("cleanup.policy", "compact"), ("delete.retention.ms", "1")]);
         }

@@ -3,7 +3,7 @@
 
 use super::case::{Case, Reboot, Start, Stop};
 use super::damage::Damage;
-use super::files::{WHOLE_DIRECTORY, kind_of, targets, topic_of};
+use super::files::{WHOLE_DIRECTORY, is_object, kind_of, targets, topic_of};
 use super::fixture::Fixture;
 use anyhow::Result;
 use odradek_harness::Random;
@@ -12,15 +12,22 @@ use std::collections::BTreeMap;
 /// Where a file exists: after which kind of stop, on which broker, and with which path.
 type Place = (Stop, i32, String);
 
-/// The cases for one size of cluster. `filter` lists parts of the wanted `KIND:DAMAGE`, separated by commas.
+/// The cases for one kind of cluster. `filter` lists parts of the wanted `KIND:DAMAGE`, separated by commas.
 pub(super) fn cases(brokers: usize, fixtures: &[(Stop, &Fixture)], seed: u64, filter: &str) -> Result<Vec<Case>> {
     let mut random = Random::new(seed ^ brokers as u64);
+    let has_bucket = fixtures.iter().any(|(_, fixture)| fixture.ledger.is_tiered);
     // Some files exist only after one kind of stop, or only on some brokers.
     let mut places: BTreeMap<(String, Damage), Vec<Place>> = BTreeMap::new();
     for (stop, fixture) in fixtures {
         for victim in 0..brokers as i32 {
             let volume = fixture.volume(victim);
-            for (target, paths) in targets(&volume.data)? {
+            let mut targets = targets(&volume.data)?;
+            targets.retain(|target, _| !has_bucket || concerns_tiered_logs(target));
+            // All brokers share the objects, so their cases need no particular victim.
+            if victim == 0 {
+                targets.extend(fixture.objects.clone());
+            }
+            for (target, paths) in targets {
                 for damage in Damage::ALL {
                     if paths.iter().any(|path| damage.changes(&volume, path)) {
                         places.entry((kind_of(&target), damage)).or_default().push((*stop, victim, target.clone()));
@@ -47,7 +54,8 @@ pub(super) fn cases(brokers: usize, fixtures: &[(Stop, &Fixture)], seed: u64, fi
                 (*stop, *victim) == (case.stop, case.victim) && topic_of(target).is_some_and(is_free)
             };
             let fitting: Vec<_> = places.iter().filter(fits).collect();
-            let is_possible = !fitting.is_empty() && (case.has_scrubber || !damage.needs_scrubber());
+            let is_alike = is_object(&case.damages[0].0) == is_object(&kind);
+            let is_possible = is_alike && !fitting.is_empty() && (case.has_scrubber || !damage.needs_scrubber());
             is_possible.then(|| (pick(&fitting, &mut random).2.clone(), case))
         });
         if let Some((target, case)) = shared {
@@ -59,7 +67,13 @@ pub(super) fn cases(brokers: usize, fixtures: &[(Stop, &Fixture)], seed: u64, fi
             cases.push(sample(brokers, *stop, *victim, (target.clone(), damage), &mut random));
         }
     }
-    Ok(cases)
+    Ok(cases.into_iter().map(|case| Case { has_bucket, ..case }).collect())
+}
+
+/// Whether a target contains files or checkpoints of tiered partitions. The clusters without a bucket cover the other targets.
+fn concerns_tiered_logs(target: &str) -> bool {
+    !target.starts_with("__")
+        && (target == WHOLE_DIRECTORY || topic_of(target).is_some() || target.contains("checkpoint"))
 }
 
 /// The whole directory is replaced after each kind of stop, on each broker, and with each order of the starts.
@@ -87,10 +101,12 @@ fn restores(brokers: usize, damage: Damage, random: &mut Random) -> Vec<Case> {
 fn sample(brokers: usize, stop: Stop, victim: i32, damage: (String, Damage), random: &mut Random) -> Case {
     Case {
         brokers,
+        has_bucket: false,
         stop,
         reboot: pick(&[Reboot::None, Reboot::None, Reboot::Victim, Reboot::All], random),
         victim,
-        start: if brokers == 1 { Start::Together } else { pick(&Start::ALL, random) },
+        // Brokers that kept running would serve a damaged object from their caches.
+        start: if brokers == 1 || is_object(&damage.0) { Start::Together } else { pick(&Start::ALL, random) },
         // Without the scrubber, the start or the first read has to notice the damage.
         has_scrubber: damage.1.needs_scrubber() || pick(&[false, true], random),
         seed: random.between(0, 1_000_000),

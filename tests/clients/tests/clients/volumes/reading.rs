@@ -47,7 +47,7 @@ pub(super) struct Reading {
     pub(super) errors: BTreeMap<i64, String>,
     pub(super) high_watermark: i64,
     /// The offset at which the consumer has stopped.
-    position: i64,
+    pub(super) position: i64,
 }
 
 impl Reading {
@@ -137,8 +137,8 @@ impl Reading {
     }
 }
 
-/// Reads a replica, and requires exactly the acknowledged records.
-pub(super) fn check_replica(client: &mut Client, broker: i32, topic: &Topic) -> Result<Reading, Fault> {
+/// Reads a replica, and fails if it deceives the consumer. The result may contain errors, and may end too early.
+pub(super) fn read_replica(client: &mut Client, broker: i32, topic: &Topic) -> Result<Reading, Fault> {
     let fault = |symptom, text: String| Fault::new(&topic.name, symptom, format!("broker {broker}: {text}"));
     let failed = |error: anyhow::Error| fault(Symptom::Error, format!("{error:#}"));
     let mut read = || Reading::of(client, broker, &topic.name, topic.start, topic.end).map_err(failed);
@@ -157,6 +157,14 @@ pub(super) fn check_replica(client: &mut Client, broker: i32, topic: &Topic) -> 
     if !skipped.is_empty() {
         return Err(fault(Symptom::Deceived, format!("a consumer skips the offsets {skipped:?} without an error")));
     }
+    Ok(reading)
+}
+
+/// Reads a replica, and requires exactly the acknowledged records.
+pub(super) fn check_replica(client: &mut Client, broker: i32, topic: &Topic) -> Result<Reading, Fault> {
+    let fault = |symptom, text: String| Fault::new(&topic.name, symptom, format!("broker {broker}: {text}"));
+    let failed = |error: anyhow::Error| fault(Symptom::Error, format!("{error:#}"));
+    let reading = read_replica(client, broker, topic)?;
     reading.check_reaches(topic.end).map_err(|(symptom, text)| fault(symptom, text))?;
     if topic.start > 0 && !client.fetch(broker, &topic.name, topic.start - 1).map_err(failed)?.batches.is_empty() {
         return Err(fault(Symptom::Resurrected, format!("the deleted records below {} are back", topic.start)));

@@ -29,10 +29,13 @@ pub(super) fn in_directory(test: impl FnOnce(PathBuf) -> Result<()>) -> Result<(
     outcome.with_context(|| format!("the brokers' data and logs are in {}", directory.path().display()))
 }
 
+/// The number of brokers, whether they have a bucket, and how they have stopped.
+type FixtureKind = (usize, bool, Stop);
+
 /// Fixtures, and the cases that run on copies of them.
 pub(super) struct Sweep {
     directory: PathBuf,
-    fixtures: BTreeMap<(usize, Stop), Fixture>,
+    fixtures: BTreeMap<FixtureKind, Fixture>,
     timeout: Duration,
 }
 
@@ -47,14 +50,17 @@ struct Progress {
 }
 
 impl Sweep {
-    /// Builds a fixture for each pair of a number of brokers and a stop.
-    pub(super) fn prepare(directory: PathBuf, needed: &BTreeSet<(usize, Stop)>) -> Result<Self> {
+    /// Builds a fixture of each kind.
+    pub(super) fn prepare(directory: PathBuf, needed: &BTreeSet<FixtureKind>) -> Result<Self> {
         let begun = Instant::now();
         let fixtures = std::thread::scope(|scope| {
-            let build = |&(brokers, stop): &(usize, Stop)| {
-                let directory = directory.join(format!("fixture-{brokers}-{stop:?}").to_lowercase());
-                let build = move || Fixture::build(&directory, brokers, stop).context(directory.display().to_string());
-                ((brokers, stop), scope.spawn(build))
+            let build = |&(brokers, has_bucket, stop): &FixtureKind| {
+                let suffix = if has_bucket { "-bucket" } else { "" };
+                let directory = directory.join(format!("fixture-{brokers}-{stop:?}{suffix}").to_lowercase());
+                let build = move || {
+                    Fixture::build(&directory, brokers, has_bucket, stop).context(directory.display().to_string())
+                };
+                ((brokers, has_bucket, stop), scope.spawn(build))
             };
             let threads: Vec<_> = needed.iter().map(build).collect();
             let built = threads.into_iter().map(|(key, thread)| Ok((key, thread.join().expect("no fixture panics")?)));
@@ -67,9 +73,9 @@ impl Sweep {
         Ok(Self { directory, fixtures, timeout: variable("TIMEOUT")?.map_or(TIMEOUT, Duration::from_secs) })
     }
 
-    /// The cases of a whole sweep for one size of cluster.
-    pub(super) fn plan(&self, brokers: usize, seed: u64, filter: &str) -> Result<Vec<Case>> {
-        plan::cases(brokers, &Stop::ALL.map(|stop| (stop, &self.fixtures[&(brokers, stop)])), seed, filter)
+    /// The cases of a whole sweep for one kind of cluster.
+    pub(super) fn plan(&self, brokers: usize, has_bucket: bool, seed: u64, filter: &str) -> Result<Vec<Case>> {
+        plan::cases(brokers, &Stop::ALL.map(|stop| (stop, &self.fixtures[&(brokers, has_bucket, stop)])), seed, filter)
     }
 
     pub(super) fn run(&self, cases: Vec<Case>) -> Result<()> {
@@ -107,7 +113,7 @@ impl Sweep {
         };
         let (begun, directory) = (Instant::now(), self.directory.join(format!("case-{number}")));
         let (mut wounds, mut left_out) = (Vec::<Wound>::new(), Vec::new());
-        let fixture = &self.fixtures[&(case.brokers, case.stop)];
+        let fixture = &self.fixtures[&(case.brokers, case.has_bucket, case.stop)];
         let outcome = Trial::prepare(&case, fixture, &directory, hosts, self.timeout).and_then(|mut trial| {
             let outcome = trial.run();
             (wounds, left_out) = (trial.wounds, trial.left_out);

@@ -2,15 +2,18 @@
 //! Runs one case: copies the fixture, damages a volume, starts the brokers, and decides whether the outcome is allowed.
 
 use super::audit::{audit, audit_strictly};
+use super::bucket::{check_repaired, wait_for_uploads};
 use super::case::{Case, Reboot, Start, Stop};
 use super::cluster::{Cluster, DAMAGED_REPLICAS, SCRUBBER_ROUNDS};
 use super::damage::{Damage, Volume};
-use super::files::{WHOLE_DIRECTORY, list_tree, targets, topic_of};
+use super::damaged_object::DamagedObject;
+use super::files::{WHOLE_DIRECTORY, is_object, list_tree, targets, topic_of};
 use super::fixture::{Fixture, settle};
 use super::ledger::{Ledger, OFFSETS_TOPIC, SHARE_STATE_TOPIC, Usage};
 use super::reading::{Fault, Symptom};
 use super::wire::crc32c;
 use anyhow::{Context, Result, ensure};
+use odradek_client_tests::tiered::{check_no_alerts, check_only_in_bucket, local_segments};
 use odradek_harness::{BrokerHost, Election, Random, elect_leaders, eventually};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -39,7 +42,7 @@ pub(super) enum Loss {
 pub(super) struct Wound {
     target: String,
     damage: Damage,
-    /// The path within the data directory.
+    /// The path, relative to the data directory.
     path: PathBuf,
     pub(super) description: String,
 }
@@ -83,6 +86,9 @@ impl<'a> Trial<'a> {
             self.stop_victim_alone().context("before the damage")?;
         }
         self.damage()?;
+        if self.wounds.iter().any(|wound| is_object(&wound.target)) {
+            return self.check_objects().map(|()| BTreeSet::new());
+        }
         if self.case.brokers == 1 {
             return self.check_single_broker();
         }
@@ -96,7 +102,41 @@ impl<'a> Trial<'a> {
         if self.fixture.has_scrubber {
             self.cluster.wait_for_metric(self.case.victim, DAMAGED_REPLICAS, |replicas| replicas == 0)?;
         }
+        if self.case.has_bucket {
+            wait_for_uploads(&self.cluster, &self.ledger, self.timeout)?;
+            check_no_alerts(&self.cluster.brokers)?;
+        }
         Ok(has_needed_election.then_some(Loss::UncleanElection).into_iter().collect())
+    }
+
+    /// Reads the topics with damaged objects, first with their local segments and then without. Then restores the objects,
+    /// after which everything must work without a restart.
+    fn check_objects(&mut self) -> Result<()> {
+        self.start()?;
+        self.cluster.brokers.wait_until_ready()?;
+        let (mut client, intact) = (self.cluster.client(), self.fixture.volume(self.case.victim).data);
+        let mut objects = Vec::new();
+        for wound in &self.wounds {
+            let topic = self.ledger.topics.iter().find(|topic| topic_of(&wound.target) == Some(topic.name.as_str()));
+            let topic = topic.context("a case cannot damage both objects and other files")?;
+            let object = DamagedObject::new(topic, &intact.join(&wound.path))?;
+            object.check(&self.cluster, self.timeout).context(topic.name.clone())?;
+            // The leader then has to upload the tail, even if the object that it continues is the damaged one.
+            eventually(self.timeout, || client.set_topic_setting(&topic.name, "local.retention.bytes", "0"))?;
+            objects.push(object);
+        }
+        for object in objects {
+            let topic = object.topic;
+            eventually(self.timeout, || check_only_in_bucket(&self.cluster.brokers, &topic.name, 0, topic.end))?;
+            object
+                .check(&self.cluster, self.timeout)
+                .with_context(|| format!("{} without local segments", topic.name))?;
+        }
+        for wound in &self.wounds {
+            std::fs::copy(intact.join(&wound.path), self.volume.data.join(&wound.path))?;
+        }
+        audit_strictly(&mut self.cluster, &mut self.ledger, self.timeout).context("after the objects were restored")?;
+        self.check_writes()
     }
 
     /// Requests an unclean election once only topics with `min.insync.replicas=1` are out of sync. Returns whether one needed it.
@@ -126,7 +166,8 @@ impl<'a> Trial<'a> {
     }
 
     fn damage(&mut self) -> Result<()> {
-        let targets = targets(&self.volume.data)?;
+        let mut targets = targets(&self.volume.data)?;
+        targets.extend(self.fixture.objects.clone());
         for (target, damage) in &self.case.damages {
             // A damage does not depend on the others, so that a failed case can be repeated with only one of them.
             let mut random = Random::new(self.case.seed ^ u64::from(crc32c(target.as_bytes())));
@@ -197,6 +238,8 @@ impl<'a> Trial<'a> {
             ensure!(!log.contains("panicked"), "the broker has panicked");
             let is_named = self.wounds.iter().any(|wound| wound.is_named_in(&log));
             ensure!(is_named, "the broker refuses to start, and names no damaged file: {:?}", log.lines().last());
+            let is_repairable = self.wounds.iter().all(|wound| wound.is_uploaded_segment(self.case));
+            ensure!(!is_repairable, "the broker does not start, although the bucket contains the damaged records");
             losses.insert(Loss::Refused);
         } else {
             self.wait_for_scrubber()?;
@@ -204,6 +247,7 @@ impl<'a> Trial<'a> {
             let is_excused = |cluster: &Cluster, fault: &Fault| excuse(cluster, fault).is_some();
             let faults = audit(&mut self.cluster, &self.ledger, self.timeout, is_excused)?;
             losses.extend(faults.iter().filter_map(|fault| excuse(&self.cluster, fault)));
+            self.wait_for_repairs_from_bucket()?;
             if faults.is_empty() {
                 self.check_writes()?;
             }
@@ -213,15 +257,28 @@ impl<'a> Trial<'a> {
         Ok(losses)
     }
 
+    fn wait_for_repairs_from_bucket(&self) -> Result<()> {
+        for wound in self.wounds.iter().filter(|wound| wound.is_uploaded_segment(self.case)) {
+            let topic = topic_of(&wound.target).context("the segment belongs to no topic")?;
+            let original = std::fs::read(self.fixture.volume(self.case.victim).data.join(&wound.path))?;
+            eventually(self.timeout, || check_repaired(&self.volume.data, topic, &original))?;
+        }
+        Ok(())
+    }
+
     /// The segments of the undamaged topics that neither retention nor compaction changes.
     fn intact_segments(&self) -> Result<Vec<(PathBuf, Vec<u8>)>> {
         let mut segments = Vec::new();
         for topic in self.ledger.topics.iter().filter(|topic| !matches!(topic.usage, Usage::Trimmed | Usage::Compacted))
         {
             if self.wounds.iter().all(|wound| topic_of(&wound.target) != Some(&topic.name)) {
-                let directory = self.volume.data.join(format!("{}-0", topic.name));
-                for path in list_tree(&directory)?.into_iter().filter(|path| path.extension() == Some("log".as_ref())) {
-                    segments.push((directory.join(&path), std::fs::read(directory.join(path))?));
+                // After another round of writes, the local retention may delete the first segment.
+                for path in local_segments(&self.volume.data, &topic.name, 0)?
+                    .into_values()
+                    .skip(usize::from(self.case.has_bucket))
+                {
+                    let bytes = std::fs::read(&path)?;
+                    segments.push((path, bytes));
                 }
             }
         }
@@ -244,7 +301,7 @@ impl<'a> Trial<'a> {
 /// Why a single broker may have this fault, if it may.
 fn excuse(case: &Case, wounds: &[Wound], cluster: &Cluster, fault: &Fault) -> Option<Loss> {
     let log = cluster.brokers.log(0);
-    let mut causes = wounds.iter().filter(|wound| wound.concerns(fault));
+    let mut causes = wounds.iter().filter(|wound| wound.concerns(fault) && !wound.is_uploaded_segment(case));
     if causes.clone().any(|wound| wound.is_named_in(&log)) {
         return Some(Loss::Reported);
     }
@@ -267,6 +324,12 @@ impl Wound {
         let is_source =
             |topic| topic == fault.topic || (is_queue_state && (topic == OFFSETS_TOPIC || fault.text.contains(topic)));
         self.target != WHOLE_DIRECTORY && topic_of(&self.target).is_none_or(is_source)
+    }
+
+    /// Whether the file is a sealed segment of a tiered topic. A fixture has uploaded all of those.
+    fn is_uploaded_segment(&self, case: &Case) -> bool {
+        let is_sealed = self.target.ends_with("/first.log") || self.target.ends_with("/middle.log");
+        case.has_bucket && is_sealed && !self.target.starts_with("__")
     }
 
     fn can_lose_tail(&self) -> bool {

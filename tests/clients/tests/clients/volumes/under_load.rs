@@ -27,7 +27,7 @@ fn the_scrubber_finds_flipped_bits_and_the_replicas_are_repaired_without_a_resta
         cluster.set_scrubber(true)?;
         cluster.start_all()?;
         let mut client = cluster.client();
-        let mut ledger = Ledger::create(&mut client)?;
+        let mut ledger = Ledger::create(&mut client, false)?;
         ledger.write_rounds(&mut client, 14)?;
         settle(&mut cluster, &mut ledger)?;
 
