@@ -14,6 +14,7 @@ mod full_limits;
 mod held_connections;
 mod large_state;
 mod logged_in;
+mod remote_reads;
 mod share_groups;
 mod streams_groups;
 mod wrong_passwords;
@@ -30,6 +31,7 @@ pub(crate) use fetches::FetchAttack;
 pub(crate) use large_state::LargeState;
 use odradek_harness::launched_by;
 use odradek_wire::ApiKey;
+pub(crate) use remote_reads::RemoteReadAttack;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 pub(crate) use share_groups::ShareGroupAttack;
@@ -65,6 +67,8 @@ pub(crate) enum Attack {
     UnreadResponses { account: Account },
     /// Sends Fetch requests that wait, or does not read their responses.
     Fetches(FetchAttack),
+    /// Reads and searches a topic whose records are only in the bucket.
+    RemoteReads(RemoteReadAttack),
     /// Builds large state in a coordinator, and repeats small requests about it.
     LargeState(LargeState),
     /// Joins consumer groups, and repeats valid requests that are expensive for their coordinator.
@@ -225,6 +229,7 @@ fn prepare(order: &Order) -> Result<Start> {
             logged_in::leave_responses_unread(sources, account, requests)
         }
         Attack::Fetches(attack) => fetches::build_and_repeat(sources, attack),
+        Attack::RemoteReads(attack) => remote_reads::repeat(sources, attack),
         Attack::LargeState(state) => large_state::build_and_repeat(sources, state),
         Attack::ConsumerGroups(attack) => consumer_groups::build_and_repeat(sources, attack),
         Attack::StreamsGroups(attack) => streams_groups::build_and_repeat(sources, attack),

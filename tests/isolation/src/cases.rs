@@ -3,8 +3,8 @@
 
 use crate::accounts::Account;
 use crate::attack::{
-    Attack, ClientMetricsAttack, ConsumerGroupAttack, ControllerAttack, FetchAttack, LargeState, ShareGroupAttack,
-    StreamsGroupAttack,
+    Attack, ClientMetricsAttack, ConsumerGroupAttack, ControllerAttack, FetchAttack, LargeState, RemoteReadAttack,
+    ShareGroupAttack, StreamsGroupAttack,
 };
 use crate::requests::request_names;
 use crate::stored_state::StoredState;
@@ -82,6 +82,10 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
     }
     for (name, attack) in FetchAttack::ALL {
         cases.push(Case::new(format!("fetches/{name}"), Some(Attack::Fetches(attack)), Operation::WITH_CONSUMER));
+    }
+    for (name, attack) in RemoteReadAttack::ALL {
+        let attack = Some(Attack::RemoteReads(attack));
+        cases.push(Case::new(format!("remote-reads/{name}"), attack, Operation::WITH_REMOTE_READS));
     }
     for (name, state) in LargeState::ALL {
         cases.push(Case::new(format!("large-state/{name}"), Some(Attack::LargeState(state)), Operation::WITH_GROUP));

@@ -48,6 +48,10 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
     {
         cluster.limit_open_files(open_files)?;
     }
+    if let Some(Attack::RemoteReads(attack)) = case.attack {
+        cluster.add_bucket()?;
+        attack.build(&cluster.endpoints)?;
+    }
     let victims = case.victims.iter().map(|operation| Victim::prepare(*operation, &cluster.endpoints, latencies));
     let victims: Vec<Victim> = victims.collect::<Result<_>>()?;
     let duration = Duration::from_secs(seconds);

@@ -14,7 +14,7 @@ use odradek_wire::messages::{
 };
 use odradek_wire::{ErrorCode, Message as _};
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -121,6 +121,20 @@ impl Cluster {
         let mut launcher = ending_with_this_process()?;
         launcher.insert(launcher.len() - 1, format!("--open-files={limit}").into());
         self.builder = self.builder.take().map(|builder| builder.launcher(launcher));
+        self.restart()
+    }
+
+    /// Restarts the broker with a directory as its object store. Does nothing with `odradek dev`, which has one already.
+    ///
+    /// # Errors
+    /// As for [`Self::restart`].
+    pub(crate) fn add_bucket(&mut self) -> Result<()> {
+        let Some(builder) = &self.builder else { return Ok(()) };
+        let bucket = self.folder.path().join("bucket");
+        std::fs::create_dir(&bucket)?;
+        let mut config: Value = serde_json::from_slice(&std::fs::read(builder.config_file())?)?;
+        config["tieredStorage"] = json!({"url": format!("file://{}", bucket.display())});
+        builder.configure(config)?;
         self.restart()
     }
 

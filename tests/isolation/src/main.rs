@@ -13,6 +13,7 @@ mod dev_cluster;
 mod report;
 mod requests;
 mod stored_state;
+mod tiered_topic;
 mod victim;
 mod worker;
 

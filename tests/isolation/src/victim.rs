@@ -6,11 +6,12 @@
 
 use crate::accounts::{Account, Endpoints, PASSWORD, VICTIM_GROUP, VICTIM_QUEUE, VICTIM_TOPIC};
 use crate::connection::{Connection, connect};
+use crate::tiered_topic::{TieredTopic, expect_offset};
 use crate::worker::{FINAL_EPOCH, Worker};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use odradek_harness::{TIMEOUT, http};
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::{BatchBuilder, BatchOptions, Compression};
 use odradek_wire::messages::{
     AcknowledgeType, ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic,
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, PartitionProduceData, ProduceRequest,
@@ -26,7 +27,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval of requests on an open connection: 250 in 5 s, so the 99th percentile is the third-slowest.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
-/// Interval of logins, and of requests to the controller. Each costs the broker a millisecond or two.
+/// Interval of logins, of remote reads, and of requests to the controller. Each costs the broker a millisecond or two.
 const LOGIN_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of probes in a measurement.
 const PROBES: u32 = 200;
@@ -40,6 +41,8 @@ pub(crate) const PRODUCE_VERSION: i16 = 12;
 pub(crate) const FETCH_VERSION: i16 = 12;
 /// Operations before each measurement, so that it does not contain their first, slower use.
 const WARM_UP: u32 = 3;
+/// The victim visits these partitions in turn. A turn outlasts `remote.log.read.expiry.ms`, so each operation needs the store.
+const TIERED_PARTITIONS: i32 = 128;
 
 /// What a client does again and again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -51,6 +54,10 @@ pub(crate) enum Operation {
     Produce,
     /// Reads the first records of its topic on an open connection, and must not be throttled.
     Fetch,
+    /// Reads a batch that is only in the bucket, on an open connection.
+    RemoteFetch,
+    /// Searches by time for a record that is only in the bucket, on an open connection.
+    RemoteSearch,
     /// Commits an offset on an open connection.
     OffsetCommit,
     /// Writes a job, and accepts it as a member of a share group in a new session: four requests on an open connection.
@@ -89,6 +96,9 @@ impl Operation {
     pub(crate) const WITH_ACCOUNT: &[Self] = &[Self::ApiVersions, Self::Produce];
     /// Those of a client that also consumes, and needs a file descriptor for each login.
     pub(crate) const WITH_CONSUMER: &[Self] = &[Self::ApiVersions, Self::Produce, Self::Fetch, Self::ScramLogin];
+    /// The operations of a client that reads both from the volume and from the bucket.
+    pub(crate) const WITH_REMOTE_READS: &[Self] =
+        &[Self::ApiVersions, Self::Produce, Self::Fetch, Self::RemoteFetch, Self::RemoteSearch];
     /// Those of a client that also uses a group coordinator.
     pub(crate) const WITH_GROUP: &[Self] = &[Self::ApiVersions, Self::Produce, Self::OffsetCommit];
     /// Those of a client that also has a share group.
@@ -107,6 +117,8 @@ impl Operation {
             Self::ApiVersions => "ApiVersions",
             Self::Produce => "Produce",
             Self::Fetch => "Fetch",
+            Self::RemoteFetch => "remote Fetch",
+            Self::RemoteSearch => "remote search",
             Self::OffsetCommit => "OffsetCommit",
             Self::Job => "job",
             Self::CreateTopics => "CreateTopics",
@@ -122,9 +134,13 @@ impl Operation {
             Self::ApiVersions | Self::Produce | Self::Fetch | Self::OffsetCommit => {
                 Limit { percentile: 99, latency: Duration::from_millis(250) }
             }
-            Self::Job | Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
-                Limit { percentile: 99, latency: Duration::from_millis(500) }
-            }
+            Self::Job
+            | Self::CreateTopics
+            | Self::ScramLogin
+            | Self::PlainLogin
+            | Self::CertificateLogin
+            | Self::RemoteFetch
+            | Self::RemoteSearch => Limit { percentile: 99, latency: Duration::from_millis(500) },
             Self::Livez => Limit { percentile: 100, latency: PROBE_TIMEOUT },
         }
     }
@@ -132,9 +148,13 @@ impl Operation {
     fn interval(self, duration: Duration) -> Duration {
         match self {
             Self::ApiVersions | Self::Produce | Self::Fetch | Self::OffsetCommit => REQUEST_INTERVAL,
-            Self::Job | Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
-                LOGIN_INTERVAL
-            }
+            Self::Job
+            | Self::CreateTopics
+            | Self::ScramLogin
+            | Self::PlainLogin
+            | Self::CertificateLogin
+            | Self::RemoteFetch
+            | Self::RemoteSearch => LOGIN_INTERVAL,
             Self::Livez => duration / PROBES,
         }
     }
@@ -154,6 +174,25 @@ impl Operation {
                 on_open_connection(scram, move |connection| produce(connection, VICTIM_TOPIC, 0, &records))
             }
             Self::Fetch => on_open_connection(scram, fetch_first_records),
+            Self::RemoteFetch | Self::RemoteSearch => {
+                let topic = TieredTopic {
+                    name: format!("{VICTIM_TOPIC}-{self:?}").into(),
+                    partitions: TIERED_PARTITIONS,
+                    batches: 1,
+                    batch_bytes: RECORD_BYTES,
+                    compression: Compression::None,
+                };
+                topic.create(&mut scram()?, produce)?;
+                let mut index = 0;
+                on_open_connection(scram, move |connection| {
+                    index = (index + 1) % TIERED_PARTITIONS;
+                    if self == Self::RemoteFetch {
+                        fetch_remote_batch(connection, &topic.fetch(index..index + 1, 0), timeout)
+                    } else {
+                        expect_offset(connection, &topic.list_offsets(index..index + 1, 1), 1)
+                    }
+                })
+            }
             Self::OffsetCommit => {
                 scram()?.with_coordinator(VICTIM_GROUP, false, commit_offset)?;
                 on_open_connection(scram, commit_offset)
@@ -252,6 +291,22 @@ fn fetch_first_records(connection: &mut Connection) -> Result<()> {
     let throttle_ms = response.throttle_time_ms;
     ensure!(bytes > 3 * RECORD_BYTES && throttle_ms == 0, "Fetch: {bytes} bytes, and a throttle of {throttle_ms} ms");
     Ok(())
+}
+
+/// Repeats the request while the broker is loading the batch, as a consumer would.
+fn fetch_remote_batch(connection: &mut Connection, request: &FetchRequest, timeout: Duration) -> Result<()> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        let response = connection.call(request, FETCH_VERSION)?;
+        let partition =
+            response.responses.iter().flat_map(|topic| &topic.partitions).next().context("Fetch: no partition")?;
+        let (error, throttle_ms) = (partition.error_code, response.throttle_time_ms);
+        ensure!(error == 0 && throttle_ms == 0, "Fetch: error {error}, and a throttle of {throttle_ms} ms");
+        if partition.records.as_ref().is_some_and(|records| records.len() > RECORD_BYTES) {
+            return Ok(());
+        }
+        ensure!(Instant::now() < deadline, "Fetch: no records from the bucket within {timeout:?}");
+    }
 }
 
 fn finish_job(connection: &mut Connection, worker: &mut Worker, timeout: Duration) -> Result<()> {
