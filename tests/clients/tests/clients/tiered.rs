@@ -6,3 +6,4 @@
 
 mod faults;
 mod readers;
+mod upgrade;

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native;
-use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor, JavaTools};
+use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor, JavaTools, eventually};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -68,9 +68,38 @@ fn check_features(tools: &mut JavaTools, bootstrap: &str, had_transactions: bool
     tools.expect_success("TransactionalLoad", &transactions, "").map(drop)
 }
 
+/// Runs `work` while Java's clients write and read a topic. Afterwards they read it from its start, and must find each
+/// acknowledged record once.
+#[expect(clippy::print_stdout, reason = "what the clients have done")]
+pub(crate) fn under_load(bootstrap: &str, topic: &str, work: impl FnOnce() -> Result<()>) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let stop = folder.path().join("stop");
+    std::thread::scope(|scope| {
+        let clients = scope.spawn(|| -> Result<String> {
+            let stop = stop.to_str().context("the name of a temporary folder")?;
+            let arguments = [bootstrap, topic, stop];
+            let run = JavaTools::start()?.run_within(CLIENTS_TIMEOUT, "FailoverChecks", &arguments, "")?;
+            Ok(run.succeeded("FailoverChecks")?.stdout)
+        });
+        // Otherwise an upgrade could end before the JVM has started, and the earlier version would have written no record.
+        let started = eventually(CLIENTS_TIMEOUT, || {
+            ensure!(
+                clients.is_finished() || native::offsets(bootstrap, topic, 0)?.1 > 0,
+                "the clients have written nothing"
+            );
+            Ok(())
+        });
+        let outcome = started.and_then(|()| work());
+        std::fs::write(&stop, "")?;
+        let clients = clients.join().map_err(|_| anyhow::anyhow!("the thread of the clients panicked"))?;
+        outcome?;
+        println!("{}", clients?);
+        Ok(())
+    })
+}
+
 #[test]
 #[ignore = "needs an earlier version: make check-upgrade"]
-#[expect(clippy::print_stdout, reason = "what the clients have done")]
 fn a_cluster_has_its_records_and_transactions_after_an_upgrade_under_load() -> Result<()> {
     let mut brokers = start_earlier_version()?;
     let bootstrap = brokers.bootstrap();
@@ -78,21 +107,8 @@ fn a_cluster_has_its_records_and_transactions_after_an_upgrade_under_load() -> R
         native::create_replicated_topic(&bootstrap, topic, PARTITIONS, 3, &[("min.insync.replicas", "2")])?;
     }
     let had_transactions = has_transactions(&mut JavaTools::start()?, &bootstrap)?;
-    let folder = tempfile::tempdir()?;
-    let stop = folder.path().join("stop");
-    std::thread::scope(|scope| {
-        let clients = scope.spawn(|| -> Result<String> {
-            let stop = stop.to_str().context("the name of a temporary folder")?;
-            let arguments = [&bootstrap, TOPIC, stop];
-            let run = JavaTools::start()?.run_within(CLIENTS_TIMEOUT, "FailoverChecks", &arguments, "")?;
-            Ok(run.succeeded("FailoverChecks")?.stdout)
-        });
-        let upgraded =
-            upgrade(&mut brokers).and_then(|()| check_features(&mut JavaTools::start()?, &bootstrap, had_transactions));
-        std::fs::write(&stop, "")?;
-        let clients = clients.join().map_err(|_| anyhow::anyhow!("the thread of the clients panicked"))?;
-        upgraded?;
-        println!("{}", clients?);
-        Ok(())
+    under_load(&bootstrap, TOPIC, || {
+        upgrade(&mut brokers)?;
+        check_features(&mut JavaTools::start()?, &bootstrap, had_transactions)
     })
 }
