@@ -43,6 +43,7 @@ public final class DevCluster implements AutoCloseable {
     private volatile Process process;
     private boolean hasStarted;
     private Admin admin;
+    private Bucket bucket;
     private Path directory;
     private int port;
 
@@ -51,6 +52,7 @@ public final class DevCluster implements AutoCloseable {
         this.racks = racks;
         this.settings = settings;
         Substitutes.adapt(settings);
+        TieredStorage.adapt(settings);
         relayedUsers = Substitutes.replacePrincipalBuilder(settings);
         isRelayed = relayedUsers != null;
         if (size == 0) throw RunningTest.notApplicable(RunningTest.CONTROLLERS);
@@ -141,6 +143,12 @@ public final class DevCluster implements AutoCloseable {
         return directory.resolve(size == 1 ? "data" : "data/broker-" + broker);
     }
 
+    synchronized Bucket bucket() {
+        if (bucket != null) return bucket;
+        Path prefix = directory.resolve("data/bucket").resolve(await(admin().describeCluster().clusterId()));
+        return bucket = new Bucket(prefix, topic -> await(admin().describeTopics(List.of(topic)).allTopicNames()).get(topic).topicId());
+    }
+
     public String bootstrapServers() {
         return IntStream.range(0, size).mapToObj(id -> "localhost:" + port(id, "")).collect(Collectors.joining(","));
     }
@@ -201,17 +209,26 @@ public final class DevCluster implements AutoCloseable {
 
     /** The number of unclean elections in the running test's cluster, from the metrics of its running brokers. */
     public static long uncleanElections() throws IOException {
-        DevCluster cluster = (DevCluster) RunningTest.CLUSTERS.element();
+        DevCluster cluster = running();
         long count = 0;
         for (int broker = 0; broker < cluster.size + cluster.spares; broker++) {
             if (cluster.stopped.contains(broker)) continue;
-            try (var page = URI.create("http://127.0.0.1:" + (cluster.port + METRICS_OFFSET + broker) + "/metrics").toURL().openStream()) {
-                count += new String(page.readAllBytes()).lines()
-                    .filter(line -> line.startsWith("kafka_controller_controllerstats_uncleanleaderelections_total"))
-                    .mapToLong(line -> (long) Double.parseDouble(line.substring(line.lastIndexOf(' ')))).sum();
-            }
+            count += cluster.metric(broker, "kafka_controller_controllerstats_uncleanleaderelections_total").orElse(0);
         }
         return count;
+    }
+
+    /** The cluster of a test that has only one. */
+    static DevCluster running() {
+        return (DevCluster) RunningTest.CLUSTERS.element();
+    }
+
+    /** The sum of a metric's series on one broker. It is empty if the broker reports no such series. */
+    OptionalLong metric(int broker, String name) throws IOException {
+        try (var page = URI.create("http://127.0.0.1:" + (port + METRICS_OFFSET + broker) + "/metrics").toURL().openStream()) {
+            return new String(page.readAllBytes()).lines().filter(line -> line.startsWith(name))
+                .mapToLong(line -> (long) Double.parseDouble(line.substring(line.lastIndexOf(' ')))).reduce(Long::sum);
+        }
     }
 
     @Override

@@ -4,6 +4,7 @@ package suite;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static suite.DevCluster.await;
 
+import java.io.IOException;
 import java.nio.file.Files;
 import java.util.*;
 import java.util.function.Supplier;
@@ -13,12 +14,15 @@ import org.apache.kafka.common.*;
 import org.apache.kafka.common.acl.*;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.internals.Plugin;
+import org.apache.kafka.common.message.DescribeConfigsRequestData;
 import org.apache.kafka.common.message.ListOffsetsRequestData.*;
+import org.apache.kafka.common.message.ListOffsetsResponseData.ListOffsetsPartitionResponse;
 import org.apache.kafka.common.message.MetadataResponseData.*;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.requests.*;
 import org.apache.kafka.metadata.*;
 import org.apache.kafka.server.authorizer.*;
+import org.apache.kafka.storage.internals.log.LogConfig;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
 
 /** Kafka's tests look into their brokers, mostly to wait for metadata. This class gets the answers by requests to one of ours. */
@@ -122,12 +126,49 @@ public final class RemoteBroker {
     /** Clients cannot see the end of a log, so the high watermark stands in for it. */
     private Optional<UnifiedLog> log(Object name) {
         if (!Files.isDirectory(cluster.dataDirectory(id).resolve(name.toString()))) return Optional.empty();
-        return Optional.of(new Stub()
+        Stub log = new Stub()
             .returns("dir", cluster.dataDirectory(id).resolve(name.toString()).toFile())
             .on("logStartOffset", call -> fetchAtEnd((TopicPartition) name).logStartOffset())
             .on("logEndOffset", call -> fetchAtEnd((TopicPartition) name).highWatermark())
-            .on("highWatermark", call -> fetchAtEnd((TopicPartition) name).highWatermark())
-            .as(UnifiedLog.class));
+            .on("highWatermark", call -> fetchAtEnd((TopicPartition) name).highWatermark());
+        if (TieredStorage.isEnabled(cluster.settings)) log
+            .on("logStartOffset", call -> listOffset((TopicPartition) name, ListOffsetsRequest.EARLIEST_TIMESTAMP).offset())
+            .on("localLogStartOffset", call -> listOffset((TopicPartition) name, ListOffsetsRequest.EARLIEST_LOCAL_TIMESTAMP).offset())
+            .on("config", call -> tieringSettings(((TopicPartition) name).topic()));
+        return Optional.of(log.as(UnifiedLog.class));
+    }
+
+    /** Asks this broker's own replica, even if it is a follower. */
+    ListOffsetsPartitionResponse listOffset(TopicPartition name, long timestamp) {
+        var wanted = new ListOffsetsPartition().setPartitionIndex(name.partition()).setTimestamp(timestamp);
+        var request = ListOffsetsRequest.Builder.forReplica((short) 9, ListOffsetsRequest.DEBUGGING_REPLICA_ID)
+            .setTargetTimes(List.of(new ListOffsetsTopic().setName(name.topic()).setPartitions(List.of(wanted)))).build((short) 9);
+        var listed = ((ListOffsetsResponse) cluster.ask(id, request)).topics().get(0).partitions().get(0);
+        Errors.forCode(listed.errorCode()).maybeThrow();
+        return listed;
+    }
+
+    /** The base offsets of the segment files on this broker's disk. */
+    SortedSet<Long> segmentBases(TopicPartition name) throws IOException {
+        try (var files = Files.list(cluster.dataDirectory(id).resolve(name.toString()))) {
+            return files.map(file -> file.getFileName().toString()).filter(file -> file.endsWith(".log"))
+                .map(file -> Long.valueOf(file.replace(".log", ""))).collect(Collectors.toCollection(TreeSet::new));
+        }
+    }
+
+    /** A topic's settings for tiered storage and retention, as this broker describes them. */
+    LogConfig tieringSettings(String topic) {
+        var names = List.of("remote.storage.enable", "remote.log.copy.disable", "remote.log.delete.on.disable",
+            "retention.ms", "retention.bytes", "local.retention.ms", "local.retention.bytes");
+        var resource = new DescribeConfigsRequestData.DescribeConfigsResource()
+            .setResourceType(ConfigResource.Type.TOPIC.id()).setResourceName(topic).setConfigurationKeys(names);
+        var request = new DescribeConfigsRequest.Builder(new DescribeConfigsRequestData().setResources(List.of(resource))).build((short) 4);
+        var result = ((DescribeConfigsResponse) cluster.ask(id, request)).data().results().get(0);
+        Errors.forCode(result.errorCode()).maybeThrow();
+        Map<String, String> values = result.configs().stream().collect(Collectors.toMap(one -> one.name(), one -> one.value()));
+        // LogConfig would fill in Kafka's default for a missing setting.
+        if (!values.keySet().containsAll(names)) throw new AssertionError("DescribeConfigs lists only " + values);
+        return new LogConfig(values);
     }
 
     private org.apache.kafka.common.message.FetchResponseData.PartitionData fetchAtEnd(TopicPartition name) {
@@ -180,7 +221,7 @@ public final class RemoteBroker {
         return metadata(List.of((String) name)).data().topics().stream().filter(topic -> !absent.contains(topic.errorCode())).findAny();
     }
 
-    private Optional<MetadataResponsePartition> partition(TopicPartition name) {
+    Optional<MetadataResponsePartition> partition(TopicPartition name) {
         return partition(name.topic(), name.partition());
     }
 

@@ -15,7 +15,6 @@ public final class Settings {
         + "|controller.(listener|quorum|socket).*|.*inter.broker.*|(ssl|sasl|unstable)\\..*|security.protocol|metadata.log.dir";
     /** Patterns for NAME=VALUE, each with the reason why a test with this setting is not applicable. */
     private static final String[][] OBSTACLES = {
-        {"remote.log.storage.system.enable=true", "Tiered storage"},
         {"delegation.token.secret.key=.+", "Delegation tokens"},
         {"log.dirs=.*,.*", "Several log directories"},
         {".*(policy.class.name|principal.builder.class|metrics?.reporters|callback(.handler)?.class|plugin.class)=.+"
@@ -48,7 +47,8 @@ public final class Settings {
 
     /** Ends the test if it needs a setting that Odradek lacks, or removes the setting if the test can do without it. */
     static void checkApplicable(Map<String, String> settings) {
-        if (RunningTest.className.contains(".remote.")) throw RunningTest.notApplicable("Tiered storage");
+        // These classes test Kafka's plugin that lists remote segments in a topic. They would not use our tiered storage.
+        if (RunningTest.className.contains(".remote.")) throw RunningTest.notApplicable(RunningTest.PLUGIN);
         // These tests need a controller that outlives all brokers. Clients would use a spare broker instead of bootstrapping again.
         if (RunningTest.className.endsWith(".ClientRebootstrapTest")) throw RunningTest.notApplicable(RunningTest.CONTROLLERS);
         // The tools' classes also configure this plugin for tests that do not need it.

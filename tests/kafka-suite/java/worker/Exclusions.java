@@ -31,6 +31,10 @@ final class Exclusions {
         {"EligibleLeaderReplicasIntegrationTest", "test(ElrMember|LastKnownLeader).*", CONTROLLERS + ": most brokers stop"},
         {"AlterUserScramCredentialsRequestTest", "testMetadataVersionTooLow", "A lowered feature level"},
         {"DynamicBrokerReconfigurationTest", ".*", LAYOUT},
+        {"RemoteTopicCrudTest", "testCluster(WideDisablement|WithoutTieredStorage).*", LAYOUT + ": a restart with other settings"},
+        {"RemoteTopicCrudTest", "testTopicDeletion", PLUGIN + ": it invents the segments to delete"},
+        {"MonitorablePluginsIntegrationTest", "testMonitorableServerPlugins", PLUGIN},
+        {"AlterLogDirTest", ".*", "Several log directories"},
         {"ControllerMutationQuotaTest", "testSetUnsetQuota|testQuotaMetric", INTERNALS},
         {"kafka.metrics.MetricsTest|BrokerMetricNamesTest", ".*", INTERNALS + ": JMX metrics"},
     };

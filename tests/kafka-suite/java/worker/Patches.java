@@ -58,6 +58,7 @@ public final class Patches {
             .method(named("exemptRequestMetric")).intercept(throttle.with("request").withField("producer", "consumer"))
             .method(named("waitForQuotaUpdate")).intercept(pause));
         patch("kafka.server.ControllerMutationQuotaTest", type -> type.method(named("waitUserQuota")).intercept(pause));
+        Class.forName("suite.TieredStorage").getMethod("patch").invoke(null);
         Class.forName("suite.Substitutes").getMethod("patch").invoke(null);
         patch("kafka.api.EndToEndAuthorizationTest",
             type -> type.method(named("confirmReauthenticationMetrics")).intercept(StubMethod.INSTANCE));
