@@ -31,6 +31,10 @@ class TestClass(NamedTuple):
     def simple_name(self):
         return self.name.rpartition(".")[2]
 
+    def matches(self, pattern):
+        """Whether the regex matches the whole name, with or without the leading packages."""
+        return bool(re.fullmatch(rf"(.*\.)?({pattern})", self.name))
+
 
 def read_header(code):
     """Returns whether the class is abstract, and the name of its superclass."""
