@@ -345,7 +345,7 @@ setup-frameworks:
 setup-console:
 	@tools/setup/install base clients browser
 setup-bench:
-	@tools/setup/install base clients bench
+	@tools/setup/install base clients minio bench
 setup-images:
 	@tools/setup/install base images
 setup-release:

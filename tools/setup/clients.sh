@@ -6,7 +6,7 @@
 #
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
 #                         --flink-jars | --spring-jars | --postgres | --python | --registry-jars | --registry-python |
-#                         --registry-node | --rest-proxy-python | --older-clients | --suite-jars]
+#                         --registry-node | --rest-proxy-python | --older-clients | --suite-jars | --tiered-plugin]
 #   (nothing)           install what is missing; says nothing when all is there
 #   --jars              print the folder of Apache Kafka's jars, whether they are there or not
 #   --clients-jar       print the path of the kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
@@ -23,6 +23,7 @@
 #   --rest-proxy-python print the path of the Python that has the clients of the REST proxy
 #   --older-clients     print the folder that has a folder of jars for each older version of the Java client
 #   --suite-jars        print the folder that has a folder of jars for each version of Apache Kafka's own tests
+#   --tiered-plugin     print the path of the jar with Apache Kafka's plugin LocalTieredStorage
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   set -euo pipefail
   . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
@@ -56,11 +57,9 @@ registry_python_folder() { echo "$cache/python-$(key "" "$setup/registry-require
 registry_node_folder() { echo "$cache/registry-packages-$(key "" "$root/tests/clients/node/package-lock.json")"; }
 rest_proxy_python_folder() { echo "$cache/python-$(key "" "$setup/rest-proxy-requirements.txt")"; }
 
-clients_jar() {
-  local version
-  version="$(sed -n 's|.*<kafka.version>\(.*\)</kafka.version>.*|\1|p' "$setup/jars/kafka/pom.xml")"
-  echo "$(clients_folder)/kafka/kafka-clients-$version.jar"
-}
+kafka_version() { sed -n 's|.*<kafka.version>\(.*\)</kafka.version>.*|\1|p' "$setup/jars/kafka/pom.xml"; }
+clients_jar() { echo "$(clients_folder)/kafka/kafka-clients-$(kafka_version).jar"; }
+tiered_plugin_folder() { echo "$cache/tiered-plugin-$(key "" "$setup/jars/kafka/pom.xml")"; }
 
 # fetch_jars FOLDER WHAT PART...: the jars of all parts, complete or not at all.
 fetch_jars() {
@@ -112,6 +111,22 @@ install_older_clients() {
   [ -d "$jars" ] || need maven mvn
   packages_present
   [ -d "$jars" ] || locked jars fetch_older_clients "$jars"
+}
+
+fetch_tiered_plugin() {
+  [ -d "$1" ] && return
+  step jars "downloading Apache Kafka's LocalTieredStorage from Maven Central" mvn -B -f "$setup/jars/kafka/pom.xml" \
+    dependency:copy -Dartifact="org.apache.kafka:kafka-storage:$(kafka_version):jar:test-fixtures" -DoutputDirectory="$1.new"
+  mv "$1.new" "$1"
+}
+
+# Apache Kafka ships no plugin for tiered storage. Its test fixtures contain one that copies segments to a directory.
+install_tiered_plugin() {
+  local plugin
+  plugin="$(tiered_plugin_folder)"
+  [ -d "$plugin" ] || need maven mvn
+  packages_present
+  [ -d "$plugin" ] || locked jars fetch_tiered_plugin "$plugin"
 }
 
 # Kafka Streams, for the checks of transactions and streams groups.
@@ -207,6 +222,7 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   --connect-jars) echo "$(connect_folder)/connect" ;;
   --streams-jars) echo "$(streams_folder)/streams" ;;
   --suite-jars) suite_folder ;;
+  --tiered-plugin) echo "$(tiered_plugin_folder)/kafka-storage-$(kafka_version)-test-fixtures.jar" ;;
   --flink-jars) echo "$(flink_folder)/flink" ;;
   --spring-jars) echo "$(spring_folder)/spring" ;;
   --connect-plugins) plugins_folder ;;

@@ -86,6 +86,13 @@ pub fn connect_plugins() -> Result<PathBuf> {
     Ok(plugins)
 }
 
+/// The jar with Apache Kafka's plugin `LocalTieredStorage`, which copies segments to a directory.
+pub fn tiered_storage_plugin() -> Result<PathBuf> {
+    let jar = folder("--tiered-plugin")?;
+    ensure!(jar.is_file(), "{} is missing: run `tools/setup/install bench`", jar.display());
+    Ok(jar)
+}
+
 /// The folder of PostgreSQL's server programs.
 pub fn postgres_programs() -> Result<PathBuf> {
     let programs = folder("--postgres")?;
