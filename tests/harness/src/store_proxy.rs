@@ -19,6 +19,8 @@ use std::time::Duration;
 const BUFFER_BYTES: usize = 256 << 10;
 /// Far more than the head of a request with a session token.
 const MAX_HEAD_BYTES: u64 = 64 << 10;
+/// About 2 MB, for tests that never take the lines.
+const MAX_REQUEST_LINES: usize = 10_000;
 const REJECTION: &str =
     "<Error><Code>SlowDown</Code><Message>The proxy of the test rejects this request.</Message></Error>";
 
@@ -63,6 +65,7 @@ pub struct StoreProxy {
 struct State {
     faults: StoreProxyFaults,
     requests: StoreRequests,
+    request_lines: Vec<String>,
     random: Random,
     is_stopped: bool,
 }
@@ -81,7 +84,8 @@ impl StoreProxy {
         let [port] = ports::free::<1>()?;
         let listener = TcpListener::bind((store.ip(), port))?;
         let (faults, requests) = (StoreProxyFaults::default(), StoreRequests::default());
-        let state = Arc::new(Mutex::new(State { faults, requests, random: Random::new(seed), is_stopped: false }));
+        let state = State { faults, requests, request_lines: Vec::new(), random: Random::new(seed), is_stopped: false };
+        let state = Arc::new(Mutex::new(state));
         let proxy = Self { address: listener.local_addr()?, state: Arc::clone(&state) };
         std::thread::spawn(move || {
             for client in listener.incoming().take_while(|_| !state.lock().is_stopped).flatten() {
@@ -106,6 +110,11 @@ impl StoreProxy {
     pub fn requests(&self) -> StoreRequests {
         self.state.lock().requests
     }
+
+    /// Returns a line such as `GET /bucket/key HTTP/1.1` for each of the first 10,000 requests since the previous call.
+    pub fn take_request_lines(&self) -> Vec<String> {
+        std::mem::take(&mut self.state.lock().request_lines)
+    }
 }
 
 impl Drop for StoreProxy {
@@ -119,6 +128,9 @@ impl Drop for StoreProxy {
 impl State {
     /// Counts a request, and chooses its delay and its fault.
     fn decide(&mut self, request_line: &str) -> (Duration, Action) {
+        if self.request_lines.len() < MAX_REQUEST_LINES {
+            self.request_lines.push(request_line.to_owned());
+        }
         match request_line.split(' ').next() {
             Some("PUT") => self.requests.puts += 1,
             Some("POST" | "DELETE") => self.requests.deletes += 1,

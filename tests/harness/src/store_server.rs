@@ -83,6 +83,11 @@ impl StoreServer {
         format!("{}://{}", if self.api.is_azure() { "az" } else { "s3" }, Self::BUCKET)
     }
 
+    /// The directory in which MinIO stores [`Self::BUCKET`], with a subdirectory for each segment of a key.
+    pub fn minio_directory(&self) -> PathBuf {
+        self.folder.path().join("data").join(Self::BUCKET)
+    }
+
     /// A directory like a mounted Secret. At first it contains the administrator's credentials.
     pub fn credentials_directory(&self) -> PathBuf {
         self.folder.path().join("credentials")
