@@ -92,12 +92,12 @@ struct PartitionState {
 }
 
 /// Fetches metadata repeatedly with the same client.
-struct MetadataWatch {
+pub(crate) struct MetadataWatch {
     client: BaseConsumer,
 }
 
 impl MetadataWatch {
-    fn new(bootstrap: &str) -> Result<Self> {
+    pub(crate) fn new(bootstrap: &str) -> Result<Self> {
         Ok(Self { client: load::configuration(bootstrap).create()? })
     }
 
@@ -113,6 +113,11 @@ impl MetadataWatch {
             in_sync: partition.isr().to_vec(),
         };
         Ok(partitions.iter().map(state).collect())
+    }
+
+    /// The ISR of partition 0 of a topic.
+    pub(crate) fn in_sync(&self, topic: &str) -> Result<Vec<i32>> {
+        Ok(self.partitions(topic)?.into_iter().next().context("the topic has no partition")?.in_sync)
     }
 
     /// Waits until all `count` partitions of `topic` have another leader than `broker`, and an ISR without it.

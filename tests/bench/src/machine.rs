@@ -35,8 +35,8 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// `java` is the version of Apache Kafka's JDK. Takes a second.
-    pub(crate) fn describe(java: &str) -> Result<Self> {
+    /// `java` is the version of Apache Kafka's JDK, and `variable` names the measured program. Takes a second.
+    pub(crate) fn describe(java: &str, variable: &str) -> Result<Self> {
         // All processors, also if this process is pinned to some.
         let cpuinfo = read("/proc/cpuinfo");
         let field = |text: &str, name: &str| {
@@ -53,7 +53,7 @@ impl Machine {
             file_system: file_system(&read("/proc/self/mountinfo"), &std::env::temp_dir()),
             java: java.to_owned(),
             kafka: kafka_version()?,
-            profile: profile(),
+            profile: profile(variable),
             commit: commit().unwrap_or_else(|| "unknown".to_owned()),
             date: output_of("date", &["-u", "+%F"]).context("running date")?,
             busy_share: busy_share(),
@@ -155,9 +155,9 @@ fn kafka_version() -> Result<String> {
     Ok(version.context("no jar of Apache Kafka's broker")?.to_owned())
 }
 
-/// The name of the folder of `ODRADEK_BIN`, or of this program. Cargo names it after the profile.
-fn profile() -> String {
-    let program = std::env::var_os("ODRADEK_BIN").map(Into::into).or_else(|| std::env::current_exe().ok());
+/// The name of the folder of the program in an environment variable, or of this program. Cargo names it after the profile.
+pub(crate) fn profile(variable: &str) -> String {
+    let program = std::env::var_os(variable).map(Into::into).or_else(|| std::env::current_exe().ok());
     let folder = program.as_deref().and_then(|path| Some(path.parent()?.file_name()?.to_string_lossy().into_owned()));
     folder.unwrap_or_else(|| "unknown".to_owned())
 }

@@ -23,6 +23,7 @@ mod secured;
 mod simulation;
 mod single;
 mod steady;
+mod tiered;
 mod warm_up;
 
 use anyhow::{Context, Result};
@@ -91,12 +92,13 @@ enum Part {
     Registry,
     /// The REST proxy: writes, latency and memory; only Odradek; about 3 minutes.
     RestProxy,
+    /// Tiered storage with MinIO: the --rows, each of which is saved like a part; sized for 7 to 8 minutes.
+    Tiered,
 }
 
-impl Part {
-    fn name(self) -> String {
-        self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
-    }
+/// The name of a part or a row on the command line.
+fn name_of(value: &impl ValueEnum) -> String {
+    value.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
 }
 
 /// `--quick` runs these parts only with `--only`. Most of its time goes into starting Apache Kafka for each part.
@@ -114,6 +116,7 @@ const NOT_QUICK: &[Part] = &[
     Part::Queues,
     Part::Registry,
     Part::RestProxy,
+    Part::Tiered,
 ];
 
 /// The parts of `--goals`. Only the first has goals that are relative to Apache Kafka.
@@ -125,6 +128,7 @@ Examples:
   make bench ARGS='--only failover,catch-up'    some parts
   make bench ARGS=--goals                       the goals for speed and size, in about 40 minutes
   make bench ARGS='--workloads lz4 --alone'     one row of the part `requests`, in half a minute
+  make bench ARGS='--rows replay,new-replica'   two rows of the part `tiered`
   make bench ARGS=--quick                       the main parts in 10 minutes, without warm-up
   make bench ARGS=--redraw                      only draws the charts and pages from the saved results
   make bench ARGS='--only single --runs 9'      more runs, for a busy machine
@@ -158,6 +162,9 @@ struct Arguments {
     /// Measure only these workloads of the part `requests`, separated by commas.
     #[arg(long, value_delimiter = ',', value_parser = requests::workload_keys(), conflicts_with_all = ["only", "goals"])]
     workloads: Vec<String>,
+    /// Measure only these rows of the part `tiered`, separated by commas.
+    #[arg(long, value_enum, value_delimiter = ',', conflicts_with_all = ["goals", "workloads"])]
+    rows: Vec<tiered::Row>,
     /// Runs of each part that repeats its measurement [default: 3; 1 for `secured`, `groups` and `queues`, and with --quick].
     #[arg(long)]
     runs: Option<u32>,
@@ -186,8 +193,21 @@ impl Arguments {
             return vec![Part::Requests];
         }
         let all = Part::value_variants().iter().copied();
-        let is_default = |part: &Part| self.only.is_empty() && !(self.quick && NOT_QUICK.contains(part));
-        all.filter(|part| is_default(part) || self.only.contains(part)).collect()
+        let only = [self.only.as_slice(), (!self.rows.is_empty()).then_some(Part::Tiered).as_slice()].concat();
+        let is_default = |part: &Part| only.is_empty() && !(self.quick && NOT_QUICK.contains(part));
+        all.filter(|part| is_default(part) || only.contains(part)).collect()
+    }
+
+    /// The measurements of a part that fail and are saved independently, each with its name and arguments.
+    fn steps(&self, part: Part) -> Vec<(String, Part, Self)> {
+        if part != Part::Tiered {
+            return vec![(name_of(&part), part, self.for_part(part))];
+        }
+        // Apache Kafka would take most of the time of a quick run, so it runs only if its row is named.
+        let alone = self.alone || (self.quick && self.rows.is_empty());
+        let rows = tiered::Row::value_variants().iter().filter(|row| self.rows.is_empty() || self.rows.contains(row));
+        rows.map(|row| (format!("tiered-{}", name_of(row)), part, Self { rows: vec![*row], alone, ..self.clone() }))
+            .collect()
     }
 
     /// The arguments for one part. With `--goals`, Apache Kafka runs only if a goal needs its figure.
@@ -217,7 +237,8 @@ impl Arguments {
 
     /// Measures one part, and notes its conditions.
     fn run(&self, part: Part, jdk: &Jdk) -> Result<PartReport> {
-        let (begun, machine) = (Instant::now(), machine::Machine::describe(&jdk.version)?);
+        let variable = if part == Part::Tiered { "ODRADEK_BROKER_BIN" } else { "ODRADEK_BIN" };
+        let (begun, machine) = (Instant::now(), machine::Machine::describe(&jdk.version, variable)?);
         let compares_memory = matches!(part, Part::Start | Part::Cleaner);
         let jvm = if compares_memory { jdk.with_default_heap() } else { jdk.recommended(machine.memory_gigabytes) };
         jvm.clone().select();
@@ -330,6 +351,7 @@ impl Arguments {
                 plan.runs = self.runs.unwrap_or(plan.runs).max(1);
                 (rest_proxy::settings(&plan), rest_proxy::measure(&plan)?)
             }
+            Part::Tiered => tiered::measure(self.rows[0], tiered::TieredPlan { runs, quick, alone: self.alone })?,
         })
     }
 }
@@ -341,8 +363,7 @@ fn main() -> Result<()> {
     }
     let (begun, jdk) = (Instant::now(), Jdk::find_newest()?);
     let (mut report, mut failed) = (Report::default(), Vec::new());
-    for part in arguments.parts() {
-        let (name, arguments) = (part.name(), arguments.for_part(part));
+    for (name, part, arguments) in arguments.parts().into_iter().flat_map(|part| arguments.steps(part)) {
         if arguments.quick && arguments.only.is_empty() && begun.elapsed() > QUICK_TIMEOUT {
             say(&format!("--- {name} is skipped: --quick has used its time"));
             anyhow::ensure!(!arguments.check, "the goals of {name} cannot be checked");
@@ -353,8 +374,9 @@ fn main() -> Result<()> {
         match arguments.run(part, &jdk) {
             Ok(results) => {
                 say(&format!("--- {name} took {:.0} s", results.seconds));
-                // In a development build of this program, the clients and floors are slow.
-                if arguments.publishes(&results.machine.profile) && !cfg!(debug_assertions) {
+                // In a development build of this program, the clients and floors are slow. The loads of `tiered` spend
+                // their time in the kernel and in librdkafka, which is optimised in every build.
+                if arguments.publishes(&results.machine.profile) && (part == Part::Tiered || !cfg!(debug_assertions)) {
                     pages::publish(checkout(), &name, results.clone())?;
                     say("--- saved in docs/performance-results.md");
                 }
@@ -438,6 +460,16 @@ mod tests {
         for option in ["--quick", "--alone", "--seconds=1", "--megabytes=1", "--workloads=lz4"] {
             assert!(!publishes(option, "dist"), "{option}");
         }
+    }
+
+    #[test]
+    fn each_row_of_tiered_storage_is_saved_under_its_own_name() {
+        let names = |option: &str| -> Vec<String> {
+            let arguments = Arguments::parse_from(["odradek-bench", option]);
+            arguments.parts().into_iter().flat_map(|part| arguments.steps(part)).map(|(name, ..)| name).collect()
+        };
+        assert_eq!(names("--only=tiered").len(), tiered::Row::value_variants().len());
+        assert_eq!(names("--rows=cpu,new-replica"), ["tiered-new-replica", "tiered-cpu"]);
     }
 
     #[test]

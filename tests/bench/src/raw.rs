@@ -3,6 +3,7 @@
 //! of a batch does not depend on the speed of the broker, so all brokers get the same bytes.
 
 pub(crate) mod batch;
+pub(crate) mod consumer;
 pub(crate) mod messages;
 pub(crate) mod producers;
 pub(crate) mod sockets;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Frames of Kafka's protocol in versions without tagged fields, and Produce of version 7 for one topic
+//! Frames of Kafka's protocol whose tagged fields are absent or empty, and Produce of version 7 for one topic
 //! (ProduceRequest.json, ProduceResponse.json). Each frame includes its size.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -27,6 +27,10 @@ impl FrameWriter {
 
     pub(super) fn boolean(self, value: bool) -> Self {
         self.put(&[value.into()])
+    }
+
+    pub(super) fn int8(self, value: i8) -> Self {
+        self.put(&value.to_be_bytes())
     }
 
     pub(super) fn int16(self, value: i16) -> Self {
@@ -57,6 +61,26 @@ impl FrameWriter {
     pub(super) fn array<T>(self, items: impl ExactSizeIterator<Item = T>, put: impl FnMut(Self, T) -> Self) -> Self {
         let frame = self.int32(items.len() as i32);
         items.fold(frame, put)
+    }
+
+    /// Ends the header or a structure in a flexible version (KIP-482).
+    pub(super) fn no_tags(self) -> Self {
+        self.int8(0)
+    }
+
+    /// The length of an array or a string in a flexible version.
+    pub(super) fn compact_length(mut self, length: usize) -> Self {
+        let mut rest = length + 1;
+        while rest >= 0x80 {
+            self.0.push(rest as u8 | 0x80);
+            rest >>= 7;
+        }
+        self.put(&[rest as u8])
+    }
+
+    /// Starts an array of one topic in a flexible version.
+    pub(super) fn compact_topic(self, name: &str) -> Self {
+        self.compact_length(1).compact_length(name.len()).put(name.as_bytes())
     }
 
     pub(super) fn finish(mut self) -> Vec<u8> {
@@ -96,6 +120,36 @@ impl<'a> FrameReader<'a> {
     pub(super) fn topic(&mut self) -> Result<&'a str> {
         ensure!(self.int32()? == 1, "the frame does not have one topic");
         self.string()
+    }
+
+    /// Ends the header or a structure in a flexible version.
+    pub(super) fn no_tags(&mut self) -> Result<()> {
+        ensure!(self.take(1)? == [0], "the frame has tagged fields");
+        Ok(())
+    }
+
+    /// The length of an array or a string in a flexible version. Null counts as empty.
+    pub(super) fn compact_length(&mut self) -> Result<usize> {
+        let mut value = 0_usize;
+        for shift in (0..32).step_by(7) {
+            let byte = self.take(1)?[0];
+            value |= usize::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok(value.saturating_sub(1));
+            }
+        }
+        bail!("a length has more than 5 bytes")
+    }
+
+    pub(super) fn compact_string(&mut self) -> Result<&'a str> {
+        let length = self.compact_length()?;
+        Ok(std::str::from_utf8(self.take(length)?)?)
+    }
+
+    /// Starts an array of one topic in a flexible version, and returns its name.
+    pub(super) fn compact_topic(&mut self) -> Result<&'a str> {
+        ensure!(self.compact_length()? == 1, "the frame does not have one topic");
+        self.compact_string()
     }
 }
 

@@ -11,29 +11,51 @@ use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 
-/// A topic with a replica of each partition on each broker.
+/// The special timestamps of ListOffsets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OffsetSpec {
+    Latest = -1,
+    Earliest = -2,
+    EarliestLocal = -4,
+    /// The offset of the last uploaded record, or -1.
+    LatestTiered = -5,
+}
+
+/// A topic whose partitions all have the same replicas.
 #[derive(Debug)]
 pub(crate) struct Topic {
     pub(crate) name: String,
-    partitions: i32,
+    pub(super) partitions: i32,
     leader: SocketAddr,
 }
 
 impl Topic {
-    /// Creates the topic (CreateTopicsRequest.json, version 2), and waits until the leader serves all partitions.
+    /// Creates the topic with a replica of each partition on each broker.
     pub(crate) fn create(
         brokers: &BrokerProcesses,
         name: String,
         partitions: i32,
         settings: &[(&str, &str)],
     ) -> Result<Self> {
-        let (topic, ids) = (Self { name, partitions, leader: brokers.host(0)?.client }, brokers.ids());
+        Self::create_on(brokers, &brokers.ids(), name, partitions, settings)
+    }
+
+    /// Creates the topic (CreateTopicsRequest.json, version 2), and waits until the leader serves all partitions.
+    /// `ids` are the brokers with a replica, and must begin with 0.
+    pub(crate) fn create_on(
+        brokers: &BrokerProcesses,
+        ids: &[i32],
+        name: String,
+        partitions: i32,
+        settings: &[(&str, &str)],
+    ) -> Result<Self> {
+        let topic = Self { name, partitions, leader: brokers.host(0)?.client };
         // The assignments replace the numbers of partitions and replicas.
         let request = FrameWriter::request(19, 2).topic(&topic.name).int32(-1).int16(-1);
         let request = request
             .array(0..partitions, |frame, index| frame.int32(index).array(ids.iter().copied(), FrameWriter::int32))
             .array(settings.iter(), |frame, (name, value)| frame.string(name).string(value));
-        let response = topic.call(request.timeout().boolean(false))?;
+        let response = topic.call(topic.leader, request.timeout().boolean(false))?;
         let mut response = FrameReader(&response);
         let (_throttle_time, name, error) = (response.int32()?, response.topic()?, response.int16()?);
         ensure!(error == 0, "creating {name} failed with error {error}: {}", response.string()?);
@@ -50,33 +72,68 @@ impl Topic {
 
     /// Waits until the leader serves all partitions. Fails unless they have `expected` committed records together.
     pub(crate) fn verify_records(&self, expected: usize) -> Result<()> {
-        let records = eventually(TIMEOUT, || self.sum_end_offsets())?;
+        let records: i64 = eventually(TIMEOUT, || self.offsets(OffsetSpec::Latest))?.iter().sum();
         ensure!(records == expected as i64, "{} has {records} records, but {expected} were acknowledged", self.name);
         Ok(())
     }
 
-    /// ListOffsetsRequest.json, version 1: as a consumer, for the latest offsets.
-    fn sum_end_offsets(&self) -> Result<i64> {
-        let request = FrameWriter::request(2, 1).int32(-1).topic(&self.name);
-        let response = self.call(request.array(0..self.partitions, |frame, index| frame.int32(index).int64(-1)))?;
+    /// An offset of each partition, as the leader reports it to consumers.
+    pub(crate) fn offsets(&self, spec: OffsetSpec) -> Result<Vec<i64>> {
+        self.list_offsets(self.leader, -1, spec)
+    }
+
+    /// The log end offset of each partition on one broker, which may be a follower.
+    pub(crate) fn log_ends_on(&self, broker: SocketAddr) -> Result<Vec<i64>> {
+        const DEBUGGING_REPLICA_ID: i32 = -2;
+        self.list_offsets(broker, DEBUGGING_REPLICA_ID, OffsetSpec::Latest)
+    }
+
+    /// ListOffsetsRequest.json, version 9, with `read_uncommitted` and without leader epochs.
+    fn list_offsets(&self, broker: SocketAddr, replica_id: i32, spec: OffsetSpec) -> Result<Vec<i64>> {
+        let request = FrameWriter::request(2, 9).no_tags().int32(replica_id).int8(0);
+        let request = request.compact_topic(&self.name).compact_length(self.partitions as usize);
+        let request = (0..self.partitions)
+            .fold(request, |frame, index| frame.int32(index).int32(-1).int64(spec as i64).no_tags());
+        let response = self.call(broker, request.no_tags().no_tags())?;
         let mut response = FrameReader(&response);
-        let (name, _count, mut sum) = (response.topic()?, response.int32()?, 0);
+        response.no_tags()?;
+        let (_throttle_time, name, _count) = (response.int32()?, response.compact_topic()?, response.compact_length()?);
+        let mut offsets = Vec::new();
         for _ in 0..self.partitions {
             let (partition, error, _timestamp) = (response.int32()?, response.int16()?, response.int64()?);
             ensure!(error == 0, "ListOffsets of {name}-{partition} failed with error {error}");
-            sum += response.int64()?;
+            let (offset, _leader_epoch) = (response.int64()?, response.int32()?);
+            response.no_tags()?;
+            offsets.push(offset);
         }
-        Ok(sum)
+        Ok(offsets)
     }
 
-    fn connect(&self) -> Result<TcpStream> {
+    /// Starts to move partition 0 to these brokers (AlterPartitionReassignmentsRequest.json, version 0).
+    pub(crate) fn reassign(&self, ids: &[i32]) -> Result<()> {
+        let request = FrameWriter::request(45, 0).no_tags().timeout().compact_topic(&self.name);
+        let request = request.compact_length(1).int32(0).compact_length(ids.len());
+        let request = ids.iter().copied().fold(request, FrameWriter::int32);
+        let response = self.call(self.leader, request.no_tags().no_tags().no_tags())?;
+        let mut response = FrameReader(&response);
+        response.no_tags()?;
+        let (_throttle_time, error, message) = (response.int32()?, response.int16()?, response.compact_string()?);
+        ensure!(error == 0, "reassigning {} failed with error {error}: {message}", self.name);
+        let (name, _count, _partition) = (response.compact_topic()?, response.compact_length()?, response.int32()?);
+        let (error, message) = (response.int16()?, response.compact_string()?);
+        ensure!(error == 0, "reassigning {name}-0 failed with error {error}: {message}");
+        Ok(())
+    }
+
+    pub(super) fn connect(&self) -> Result<TcpStream> {
         TcpStream::connect_timeout(&self.leader, TIMEOUT).context("connecting to the leader")
     }
 
     /// Returns the response without its size and correlation id.
-    fn call(&self, request: FrameWriter) -> Result<Vec<u8>> {
+    fn call(&self, broker: SocketAddr, request: FrameWriter) -> Result<Vec<u8>> {
+        let stream = TcpStream::connect_timeout(&broker, TIMEOUT).with_context(|| format!("connecting to {broker}"))?;
         // Enough for an error message, or for the offsets of all partitions.
-        let mut socket = Socket::new(self.connect()?, 4_096 + 22 * self.partitions as usize)?;
+        let mut socket = Socket::new(stream, 4_096 + 27 * self.partitions as usize)?;
         socket.stream.write_all(&request.finish())?;
         loop {
             if let Some(response) = socket.receive_responses()?.next() {

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Measures tiered storage with MinIO. Each row starts its own brokers and its own store, so a failed row affects no other
+//! row, and the disk holds the records of only one row at a time.
+
+mod cpu;
+mod idle_memory;
+mod idle_partitions;
+mod new_replica;
+mod replay;
+mod servers;
+mod wide_fetch;
+mod writer;
+
+use crate::figures::{self, Measure};
+use crate::say;
+use anyhow::Result;
+use clap::ValueEnum;
+
+/// The rows of the part, in the order in which they run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Row {
+    /// A consumer reads from a store with 50 ms for each request; the latency of a producer meanwhile.
+    Replay,
+    /// Memory with 1,000 remote partitions in one Fetch.
+    WideFetch,
+    /// A partition of 10 GB gets a new replica.
+    NewReplica,
+    /// Requests to the store for 10,000 idle partitions.
+    IdlePartitions,
+    /// Memory of an idle broker without a store, beside that of ODRADEK_EARLIER_BROKER_BIN if it is set.
+    IdleMemory,
+    /// CPU per GB with three replicas and uploads, beside Apache Kafka, whose warm-up takes 2 to 6 minutes.
+    Cpu,
+}
+
+/// The options of the command line that affect the rows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TieredPlan {
+    pub(crate) runs: u32,
+    pub(crate) quick: bool,
+    pub(crate) alone: bool,
+}
+
+/// Measures one row. Returns its settings and the measures.
+pub(crate) fn measure(row: Row, plan: TieredPlan) -> Result<(Vec<String>, Vec<Measure>)> {
+    let (mut settings, measures) = match row {
+        Row::Replay => replay::measure(plan),
+        Row::WideFetch => wide_fetch::measure(plan),
+        Row::NewReplica => new_replica::measure(plan),
+        Row::IdlePartitions => idle_partitions::measure(plan),
+        Row::IdleMemory => idle_memory::measure(plan),
+        Row::Cpu => cpu::measure(plan),
+    }?;
+    if cfg!(debug_assertions) {
+        settings.push("the benchmark program itself was a development build".to_owned());
+    }
+    say(&figures::table(&measures));
+    Ok((settings, measures))
+}
