@@ -2,6 +2,7 @@
 //! Runs the histories of many seeds on all processors, for the tests of all simulations. Variables of the
 //! environment: `ODRADEK_LINES` is how much of a failing history is printed, `ODRADEK_BUG` selects planted
 //! bugs by a part of their names, and `ODRADEK_THREADS` is how many histories run at once.
+//! If there is only one seed, `ODRADEK_LINES` prints its history even if it passes.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -23,6 +24,14 @@ type Run<P> = fn(u64, &P, bool) -> Outcome;
 
 fn variable(name: &str) -> Option<usize> {
     std::env::var(name).ok()?.parse().ok()
+}
+
+/// The seeds that a variable chooses as `from..to`, or else the first `default` ones.
+pub(crate) fn seeds_of(name: &str, default: u64) -> Range<u64> {
+    std::env::var(name).map_or(0..default, |text| {
+        let (from, to) = text.split_once("..").expect("from..to");
+        from.parse().expect("a number")..to.parse().expect("a number")
+    })
 }
 
 fn summary(violation: &Violation) -> String {
@@ -67,10 +76,7 @@ pub(crate) fn check_all<P: Debug>(
     run: Run<P>,
     expected: &[&[Happening]],
 ) -> BTreeMap<u64, Tally> {
-    let seeds = std::env::var(seeds).map_or(0..default, |text| {
-        let (from, to) = text.split_once("..").expect("from..to");
-        from.parse().expect("a number")..to.parse().expect("a number")
-    });
+    let seeds = seeds_of(seeds, default);
     let (mut tally, mut events, mut time_ms) = (Tally::default(), 0, 0);
     let (mut slowest, mut failed, mut tallies) = ((0, 0), BTreeMap::new(), BTreeMap::new());
     run_all(seeds.clone(), &profile_of, run, |seed, outcome| {
@@ -104,6 +110,11 @@ pub(crate) fn check_all<P: Debug>(
         let count = failed.len();
         panic!("{count} histories failed; seed {seed}: {violation:?}\n{profile:?}\n{}", last.join("\n"));
     }
+    if let Some(lines) = variable("ODRADEK_LINES").filter(|_| tallies.len() == 1) {
+        let profile = profile_of(seeds.start);
+        let trace = run(seeds.start, &profile, true).trace;
+        println!("{profile:?}\n{}", trace[trace.len().saturating_sub(lines)..].join("\n"));
+    }
     if seeds.count() as u64 >= default {
         assert_eq!(tally.missing(expected), [], "a fault that never occurs tests nothing");
     }
@@ -118,12 +129,22 @@ pub(crate) fn find_planted_bugs<B: Copy + Debug + Sync, P>(
     profile_of: impl Fn(u64, B, bool) -> P + Sync,
     run: Run<P>,
 ) {
+    find_planted_bugs_in(&SEEDS_FOR_A_BUG, bugs, profile_of, run);
+}
+
+/// As [`find_planted_bugs`], but only with these seeds.
+pub(crate) fn find_planted_bugs_in<B: Copy + Debug + Sync, P>(
+    seeds: &Range<u64>,
+    bugs: impl IntoIterator<Item = (B, Expected)>,
+    profile_of: impl Fn(u64, B, bool) -> P + Sync,
+    run: Run<P>,
+) {
     let selected = std::env::var("ODRADEK_BUG").unwrap_or_default();
     let (mut missed, mut failing) = (Vec::new(), Vec::new());
     for (bug, expected) in bugs.into_iter().filter(|(bug, _)| format!("{bug:?}").contains(&selected)) {
         let mut is_found = false;
         run_all(
-            SEEDS_FOR_A_BUG,
+            seeds.clone(),
             |seed| profile_of(seed, bug, true),
             run,
             |seed, outcome| {
@@ -154,7 +175,7 @@ pub(crate) fn find_planted_bugs<B: Copy + Debug + Sync, P>(
         }
     }
     assert!(failing.is_empty(), "these histories fail without their bug too: {failing:?}");
-    assert!(missed.is_empty(), "not found in {SEEDS_FOR_A_BUG:?}: {missed:?}");
+    assert!(missed.is_empty(), "not found in {seeds:?}: {missed:?}");
 }
 
 /// Searches an imaginary simulation in which every history with the bug ends as `run` says.
