@@ -22,6 +22,7 @@
 //! topics, including the group coordinators' logs.
 //!
 //! In runs with a [`QueueProfile`], the workers, the producer and the administrator of a queue replace most of these clients.
+//! In runs with a [`TieredProfile`], a few of the clients use tiered topics, and the object store has faults too.
 //!
 //! A broker whose metadata stops advancing must be fenced. Runs with [`Emphasis::Links`] begin with link faults only,
 //! and must recover while all links are slow (see `links`).
@@ -73,8 +74,9 @@ mod profile;
 mod record;
 mod run;
 mod scheduler;
+mod store;
 mod workload;
 mod world;
 
-pub use profile::{Emphasis, Planted, Profile, QueueProfile, Refusals};
+pub use profile::{Emphasis, LocalRetention, Planted, Profile, QueueProfile, Refusals, TieredProfile, TieredWorkload};
 pub use run::run;

@@ -252,6 +252,61 @@ happenings! {
         /// A partition was not checked at the end, because a log that it needs has no leader or may have lost records.
         QueueExcused,
     }
+    /// In the histories of whole clusters with tiered topics.
+    TIERED {
+        StoreRequestSucceeded,
+        StoreRequestFailed,
+        /// All requests failed for a while, or all reads, or the requests of one broker.
+        StoreOutage,
+        /// A leader's proposals reached the controller a second time.
+        ProposalRepeated,
+        /// A record became part of a committed chain.
+        RecordUploaded,
+        /// A leader answered a fetch below its local start with records.
+        RemoteRead,
+        /// A follower asked its leader where to restart, after OFFSET_MOVED_TO_TIERED_STORAGE.
+        FollowerMovedToTieredEnd,
+        TieringSwitchedOn,
+        /// The collector deleted an object below the log start, or of an earlier generation.
+        ExpiredObjectCollected,
+        SnapshotCollected,
+        LiveObjectAtEnd,
+        /// A replica had the state of a producer whose batches are in the bucket.
+        TieredProducerChecked,
+    }
+    /// Required only in long runs of those histories.
+    TIERED_RARE {
+        /// A live object was missing, truncated or corrupt for a while.
+        ObjectDamaged,
+        ProposalLost,
+        /// A fetch below the local start got neither records nor an error.
+        RemoteReadPending,
+        RemoteReadFromFollower,
+        RemoteJobDelivered,
+        /// The elected replica had to restart its log from the head.
+        ElectedBelowTieredEnd,
+        /// It also had to write the marker of a transaction that was open there.
+        ElectedWithoutMarkers,
+        TieredRetentionApplied,
+        TieringSwitchedOff,
+        /// The collector deleted an uncommitted object whose batches are in the chain.
+        OrphanCollected,
+        /// An uncommitted object remained at the end, because it has other batches or ends above the tiered end.
+        OrphanKept,
+        /// The collector deleted an object of a deleted topic.
+        DeletedTopicCollected,
+        /// The bucket was checked for a partition whose compaction had removed tombstones.
+        CompactedChainChecked,
+    }
+    /// Counted in those histories, but never required.
+    TIERED_OPTIONAL {
+        /// A leader replaced a chain that ended below its removal offset.
+        ChainReplaced,
+        /// The keys of a formerly compacted partition were not checked, because it may have lost records or tombstones.
+        CompactedChainExcused,
+        /// An object may have arrived after the cluster had forgotten its deleted topic.
+        LateObjectKept,
+    }
     /// In the simulation of the schema registry.
     REGISTRY {
         SchemaRegistered,

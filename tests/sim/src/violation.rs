@@ -36,6 +36,8 @@ pub enum ViolationKind {
     UnexpectedFailure,
     /// A request got no response, or more than one.
     NotAnsweredOnce,
+    /// An assertion of a broker or of the simulation failed.
+    Panicked,
 
     // === the quorum and the metadata ===
     /// Two brokers hold different committed metadata at one offset, or committed metadata has a gap.
@@ -206,6 +208,50 @@ pub enum ViolationKind {
     DeadLetterRepeated,
     /// DescribeShareGroupOffsets lacks a partition, or reports counts that cannot be true.
     WrongQueueCounts,
+
+    // === tiered storage ===
+    /// A broker sent an object or a snapshot that cannot be decoded, or used a key again for other content.
+    InvalidObject,
+    /// The bucket lacks an object between the committed log start and the tiered end.
+    LiveObjectMissing,
+    /// The version, the generation, the log start or the tiered end of a partition fell.
+    TieredStateWentBack,
+    /// The controller committed an object of an earlier leader epoch.
+    FormerLeaderCommitted,
+    /// A committed chain ends below the offset up to which its leader had removed tombstones.
+    HeadBelowRemovalOffset,
+    /// A log start rose without retention, DeleteRecords or a switch.
+    LogStartRoseWithoutReason,
+    /// A replica deleted local records above the committed tiered end.
+    DeletedBeforeUpload,
+    /// A replica leads with a high watermark below the tiered end.
+    LeaderBelowTieredEnd,
+    /// A replica, a response or a later chain has other records than the ones that were committed to the bucket.
+    TieredRecordsDiffer,
+    /// A transaction has another outcome in a footer than in its marker or in a response.
+    TieredOutcomeDiffers,
+    /// A replica has no marker for a transaction whose records are in the bucket.
+    TieredTransactionOpen,
+    /// A consumer got OFFSET_OUT_OF_RANGE for a record that was never deleted.
+    FalseOutOfRange,
+    /// The collector deleted an object of the committed chain.
+    LiveObjectDeleted,
+    /// The collector deleted an object that was live less than `remote.log.delete.delay.ms` ago.
+    ObjectDeletedEarly,
+    /// The collector deleted an uncommitted object that may have been the only copy of its records.
+    UnprovenOrphanDeleted,
+    /// There is no snapshot, or the newest one needs an object that is deleted.
+    SnapshotIncomplete,
+    /// Tiered storage stalled, although the metadata never went back.
+    TieringStalled,
+    /// After the faults, stable records are not in the bucket, or a switch is not complete.
+    UploadsStuck,
+    /// After the faults, a replica keeps segments that it should have deleted.
+    LocalSegmentsKept,
+    /// After the faults, a replica does not know a producer whose batches are in the bucket.
+    ProducerStateLost,
+    /// After the faults, the bucket contains an object that nothing needs.
+    ObjectLeaked,
 
     // === the schema registry ===
     /// One id was given to two schemas.

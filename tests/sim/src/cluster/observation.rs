@@ -7,6 +7,8 @@ use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp, To
 use odradek_partition::{FollowerFetch, IsrChange};
 use odradek_server::queues::events::StateEvent;
 
+use super::store::StoreEvent;
+
 /// A fetch whose offset the leader has taken for the follower's log end.
 #[derive(Debug)]
 pub(super) struct AcceptedFetch {
@@ -51,7 +53,7 @@ pub(super) enum ProcessObservation {
         key: TopicIdPartition,
         /// No record at or above this offset was deleted.
         start: Offset,
-        /// Remaining bytes; `None` if the deletion failed.
+        /// Remaining bytes; `None` if the deletion failed, or if the leader of a tiered partition only proposes it.
         left: Option<u64>,
     },
     /// A pass over the log has begun, at this time of the broker's clock.
@@ -80,6 +82,7 @@ pub(super) enum ProcessObservation {
     /// The damaged log is intact again.
     Repaired(TopicIdPartition),
     ShareState(StateEvent),
+    Store(StoreEvent),
 }
 
 impl ProcessObservation {
@@ -104,6 +107,7 @@ impl ProcessObservation {
             }
             Self::CompactionCompleted { key, .. } => format!("has compacted {} of {}", key.partition, key.topic),
             Self::CompactionAbandoned(key) => format!("abandons compaction of {} of {}", key.partition, key.topic),
+            Self::Store(event) => format!("store: {event}"),
             Self::BecameController => "is active controller".to_owned(),
             Self::Recovered { opened, damaged } => format!("opened {} replicas, damaged {damaged:?}", opened.len()),
             Self::DamageReported(keys) => format!("reported the damaged {keys:?}"),

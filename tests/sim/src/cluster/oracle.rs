@@ -13,6 +13,7 @@
 //!   unfenced. All brokers publish the same metadata, and it never moves backwards.
 //! - `groups`: committed offsets never decrease.
 //! - `queue`: each job has one owner at a time, and ends up accepted or dead.
+//! - `tiered`: the records in the bucket are complete and final, and the collector deletes exactly the unneeded objects.
 //! - `security`: acknowledged changes to ACLs, credentials and quotas are never lost.
 //! - `transactions`: clients with `read_committed` see committed transactions in full, and see no other transactions.
 //! - `progress`: transactions neither fail nor stall without a cause.
@@ -31,6 +32,7 @@ mod records;
 mod removals;
 mod security;
 mod successors;
+pub(super) mod tiered;
 mod transactions;
 
 use std::collections::BTreeSet;
@@ -62,6 +64,7 @@ pub(super) struct Oracle {
     pub(super) transactions: Transactions,
     pub(super) progress: Progress,
     pub(super) successors: Successors,
+    pub(super) tiered: tiered::Tiered,
     /// The topics that transactions need.
     transaction_topics: BTreeSet<TopicId>,
     metadata: Metadata,
@@ -105,6 +108,7 @@ impl Oracle {
             | ProcessObservation::Unreadable(..)
             | ProcessObservation::Repaired(_)
             | ProcessObservation::ShareState(_)
+            | ProcessObservation::Store(_)
             | ProcessObservation::DamageReported(_) => Ok(()),
         }
     }

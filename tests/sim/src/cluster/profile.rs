@@ -2,6 +2,7 @@
 //! The settings of a run: the number of brokers, the faults to inject, and the bug to plant, if any.
 
 mod queue;
+mod tiered;
 
 use odradek_coordinator::PlantedBug as CoordinatorBug;
 use odradek_groups::PlantedBug as GroupBug;
@@ -14,9 +15,11 @@ use odradek_replication::PlantedBug as ReplicationBug;
 use odradek_server::planted::PlantedBug as ServerBug;
 use odradek_share::PlantedBug as ShareBug;
 use odradek_share_state::PlantedBug as ShareStateBug;
+use odradek_tiering::PlantedBug as TieringBug;
 use odradek_transactions::PlantedBug as TransactionBug;
 
 pub use self::queue::QueueProfile;
+pub use self::tiered::{LocalRetention, TieredProfile, TieredWorkload};
 use crate::Random;
 use crate::groups::{Application, Profile as GroupProfile};
 
@@ -53,6 +56,8 @@ pub enum Planted {
     ShareState(ShareStateBug),
     /// In the handling of requests.
     Server(ServerBug),
+    /// In the uploads and the collector of tiered storage.
+    Tiering(TieringBug),
 }
 
 /// The faults that are most frequent. Each profile but [`Self::Faultless`] has all the others too.
@@ -221,6 +226,8 @@ pub struct Profile {
     pub migrates: bool,
     /// The queue, if the run has one.
     pub queue: Option<QueueProfile>,
+    /// Tiered storage, if the brokers have a store.
+    pub tiered: Option<TieredProfile>,
     /// The planted bug.
     pub planted: Option<Planted>,
 }
@@ -294,6 +301,7 @@ impl Profile {
             members: 0,
             migrates: false,
             queue: None,
+            tiered: None,
             planted: None,
         };
         // To move all replicas away takes a dozen commands.

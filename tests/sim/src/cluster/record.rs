@@ -45,6 +45,10 @@ pub(super) fn is_marker(number: u64) -> bool {
     number & MARKER != 0
 }
 
+pub(super) fn is_commit_marker(number: u64) -> bool {
+    is_marker(number) && number & 1 != 0
+}
+
 /// Appends a record to a batch. Its value is the number and `padding` zero bytes.
 pub(super) fn append(batch: &mut BatchBuilder, timestamp_ms: Timestamp, number: u64, padding: usize) {
     let bytes = number.to_be_bytes();

@@ -48,6 +48,7 @@ pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
         Some(Planted::Share(bug)) => Switch::everywhere(bug, history),
         Some(Planted::ShareState(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Server(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Tiering(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Log(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Replication(bug)) => Switch::everywhere(bug, history),
     }

@@ -148,6 +148,18 @@ impl Records {
         Ok(())
     }
 
+    /// A record has become part of a committed chain in the bucket. It now counts as committed, whichever replica leads.
+    pub(in crate::cluster) fn uploaded(&mut self, key: TopicIdPartition, entry: Entry) -> Result<(), Violation> {
+        self.commit(key, entry, "uploaded")
+    }
+
+    /// The records below this offset may be gone from the bucket and from all replicas, so that others can get their offsets.
+    pub(in crate::cluster) fn forget_below(&mut self, key: TopicIdPartition, offset: Offset) {
+        let history = self.partitions.entry(key).or_default();
+        history.committed = history.committed.split_off(&offset);
+        history.epochs = history.epochs.split_off(&offset);
+    }
+
     /// Any leader of this partition may lack committed records.
     pub(in crate::cluster) fn allow_unclean_elections(&mut self, key: TopicIdPartition) {
         self.recovered.insert(key, LeaderEpoch::MAX);

@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Checks that the collector deletes nothing that is needed, and everything else in the end.
+//!
+//! A deletion is judged when it is sent, since the store may apply it whatever the response. An *orphan* is an object that was
+//! never committed.
+
+use odradek_metadata::Image;
+use odradek_model::{ObjectName, TieredState, TopicIdPartition};
+use odradek_objects::MemoryStore;
+use odradek_tiering::collector::decode_snapshot;
+use odradek_tiering::keys::ParsedKey;
+
+use super::{Object, Tiered, TieredPartition};
+use crate::cluster::profile::TieredProfile;
+use crate::cluster::store::{describe_key, parse_full_key};
+use crate::{Happening, Tally, Violation, ViolationKind};
+
+/// The snapshots that remain after a round of the collector: the one that it has judged by, the ones that were uploaded during
+/// the delay of deletions, and a margin.
+const MAX_SNAPSHOTS: usize = 5;
+
+fn violation(kind: ViolationKind, full_key: &str, problem: &str) -> Violation {
+    Violation::new(kind, format!("{} {problem}", describe_key(full_key)))
+}
+
+fn is_expired(state: &TieredState, name: &ObjectName) -> bool {
+    name.generation < state.generation || name.end <= state.log_start.0
+}
+
+/// Whether each batch of the orphan above the log start is also in one of the other objects.
+fn is_duplicate<'a>(orphan: &Object, state: &TieredState, others: impl Iterator<Item = &'a Object>) -> bool {
+    let ObjectName { base, end, .. } = orphan.entry.name;
+    let overlapping = others.filter(|other| other.entry.name.base < end && base < other.entry.name.end);
+    let copies: Vec<&[u8]> = overlapping.flat_map(|other| other.batches_from(base)).map(|batch| batch.bytes).collect();
+    orphan.batches_from(state.log_start.0).all(|batch| copies.contains(&batch.bytes))
+}
+
+impl Tiered {
+    /// The full keys of the newest snapshot in the bucket, and of all objects that a restore from that snapshot needs.
+    fn needed_for_restore(&self, bucket: &MemoryStore) -> Result<Vec<&str>, Violation> {
+        let newest = self.snapshots.values().rev().find_map(|key| Some((key, bucket.object(key)?)));
+        let Some((snapshot, content)) = newest else { return Ok(Vec::new()) };
+        let image =
+            decode_snapshot(&content).map_err(|error| violation(ViolationKind::InvalidObject, snapshot, &error))?;
+        let mut needed = vec![snapshot.as_str()];
+        for (key, partition) in &self.partitions {
+            if let Some(state) = image.tiered(*key) {
+                needed.extend(partition.chain_of(state)?.into_iter().map(|id| partition.objects[&id].key.as_str()));
+            }
+        }
+        Ok(needed)
+    }
+
+    pub(in crate::cluster) fn delete_sent(
+        &mut self,
+        full_keys: &[String],
+        bucket: &MemoryStore,
+        now: u64,
+        tally: &mut Tally,
+    ) -> Result<(), Violation> {
+        for full_key in full_keys {
+            match parse_full_key(full_key) {
+                ParsedKey::Object(key, name) => {
+                    let checked = self.partitions.entry(key).or_default().delete_sent(&name, now);
+                    tally.note(checked.map_err(|(kind, problem)| violation(kind, full_key, problem))?);
+                }
+                ParsedKey::Snapshot(_) => tally.note(Happening::SnapshotCollected),
+                ParsedKey::Probe | ParsedKey::Unknown => {
+                    return Err(violation(
+                        ViolationKind::LiveObjectDeleted,
+                        full_key,
+                        "is not for the collector to delete",
+                    ));
+                }
+            }
+        }
+        let needed = self.needed_for_restore(bucket)?;
+        match full_keys.iter().find(|full_key| needed.contains(&full_key.as_str())) {
+            Some(full_key) => {
+                Err(violation(ViolationKind::SnapshotIncomplete, full_key, "is deleted, but a restore needs it"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the bucket contains exactly the chains, the latest snapshots and the probes. The partitions for which
+    /// `may_differ` holds may also keep orphans with other records than their chains.
+    pub(in crate::cluster) fn check_bucket(
+        &self,
+        bucket: &MemoryStore,
+        (image, profile): (&Image, &TieredProfile),
+        may_differ: impl Fn(TopicIdPartition) -> bool,
+        tally: &mut Tally,
+    ) -> Result<(), Violation> {
+        let (stored, mut snapshots) = (bucket.objects(), 0);
+        for full_key in stored.keys() {
+            let leaked = || violation(ViolationKind::ObjectLeaked, full_key, "is not needed, but stays in the bucket");
+            match parse_full_key(full_key) {
+                ParsedKey::Object(key, name) if self.partitions[&key].chain.contains(&name.id) => {}
+                ParsedKey::Object(key, name) => {
+                    let reason = self.partitions[&key].reason_to_keep((key, &name), (image, profile), may_differ(key));
+                    tally.note(reason.ok_or_else(leaked)?);
+                }
+                ParsedKey::Snapshot(_) if snapshots < MAX_SNAPSHOTS => snapshots += 1,
+                ParsedKey::Snapshot(_) | ParsedKey::Unknown => return Err(leaked()),
+                ParsedKey::Probe => {}
+            }
+        }
+        for (full_key, content) in self.partitions.values().flat_map(TieredPartition::live_objects) {
+            if stored.get(full_key) != Some(content) {
+                return Err(violation(ViolationKind::LiveObjectMissing, full_key, "is missing or has changed"));
+            }
+            tally.note(Happening::LiveObjectAtEnd);
+        }
+        if snapshots == 0 && image.uses_tiering() {
+            return Err(Violation::new(ViolationKind::SnapshotIncomplete, "the bucket has no snapshot".to_owned()));
+        }
+        match self.needed_for_restore(bucket)?.into_iter().find(|full_key| !stored.contains_key(*full_key)) {
+            Some(full_key) => {
+                Err(violation(ViolationKind::SnapshotIncomplete, full_key, "is missing, but a restore needs it"))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+impl TieredPartition {
+    /// Returns why the object may be deleted.
+    fn delete_sent(&mut self, name: &ObjectName, now: u64) -> Result<Happening, (ViolationKind, &'static str)> {
+        let Some(object) = self.objects.get_mut(&name.id) else {
+            return Err((ViolationKind::InvalidObject, "is deleted, but no broker has sent it"));
+        };
+        object.is_deletion_sent = true;
+        if self.chain.contains(&name.id) {
+            return Err((ViolationKind::LiveObjectDeleted, "is deleted, but belongs to the committed chain"));
+        }
+        if object.dropped_at.is_some_and(|dropped_at| now < dropped_at + TieredProfile::DELETE_DELAY_MS) {
+            return Err((ViolationKind::ObjectDeletedEarly, "is deleted before its readers have had time to finish"));
+        }
+        let committed = self.objects.values().filter(|other| other.was_committed);
+        match &self.state {
+            None => Ok(Happening::DeletedTopicCollected),
+            Some(state) if is_expired(state, name) => Ok(Happening::ExpiredObjectCollected),
+            Some(state) if is_duplicate(&self.objects[&name.id], state, committed) => Ok(Happening::OrphanCollected),
+            Some(_) => {
+                Err((ViolationKind::UnprovenOrphanDeleted, "is deleted, but contains batches that the chain lacks"))
+            }
+        }
+    }
+
+    /// Why an object outside the chain may remain in the bucket, if there is a reason.
+    fn reason_to_keep(
+        &self,
+        (key, name): (TopicIdPartition, &ObjectName),
+        (image, profile): (&Image, &TieredProfile),
+        may_differ: bool,
+    ) -> Option<Happening> {
+        let object = &self.objects[&name.id];
+        let Some(state) = &self.state else {
+            // A real cluster remembers a deleted topic for a day. Here it does so for less time than a write can take.
+            let may_be_late = object.last_sent_at + profile.longest_write_ms() >= self.topic_deleted_at;
+            return (may_be_late && !image.is_deleted_tiered_topic(key.topic)).then_some(Happening::LateObjectKept);
+        };
+        let may_be_committed = name.end > state.tiered_end()
+            || (name.generation > state.generation && name.leader_epoch == image.partition(key)?.leader_epoch);
+        let is_dead = is_expired(state, name)
+            || (!may_be_committed && is_duplicate(object, state, self.chain.iter().map(|id| &self.objects[id])));
+        (may_differ && !is_dead).then_some(Happening::OrphanKept)
+    }
+}

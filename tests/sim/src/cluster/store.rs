@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Connects a simulated broker to the bucket, and shows each of its requests to the checkers and to the trace.
+
+use std::fmt;
+use std::ops::Range;
+
+use bytes::Bytes;
+use odradek_model::{ObjectName, TopicIdPartition};
+use odradek_objects::{MemoryStore, ObjectInfo, ObjectStore, Operation, Page, StoreErrorKind, StoreFuture};
+use odradek_platform::simulation;
+use odradek_tiering::keys::{ParsedKey, parse_key};
+
+/// A step of a request. A write or a deletion may take effect at any time after it was sent.
+#[derive(Debug)]
+pub(super) enum StoreEvent {
+    PutSent(String, Bytes),
+    DeleteSent(Vec<String>),
+    /// A request that its broker has given up gets no response.
+    Responded {
+        operation: Operation,
+        key: String,
+        error: Option<StoreErrorKind>,
+    },
+}
+
+impl fmt::Display for StoreEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::PutSent(key, content) => write!(f, "sends put of {}, {} bytes", describe_key(key), content.len()),
+            Self::DeleteSent(keys) => {
+                let keys: Vec<_> = keys.iter().map(|key| describe_key(key)).collect();
+                write!(f, "sends delete of {}", keys.join("; "))
+            }
+            Self::Responded { operation, key, error } => {
+                write!(f, "{} of {} ", operation.name(), describe_key(key))?;
+                match error {
+                    Some(error) => write!(f, "fails: {error:?}"),
+                    None => f.write_str("succeeds"),
+                }
+            }
+        }
+    }
+}
+
+/// Parses a key that begins with the cluster id.
+pub(super) fn parse_full_key(key: &str) -> ParsedKey {
+    key.split_once('/').map_or(ParsedKey::Unknown, |(_, rest)| parse_key(rest))
+}
+
+/// The beginning of the topic id, and the index. Whole ids would make the trace hard to read.
+pub(super) fn describe_partition(key: TopicIdPartition) -> String {
+    format!("{:08x}/{}", key.topic.0.as_u128() >> 96, key.partition)
+}
+
+pub(super) fn describe_object(name: &ObjectName) -> String {
+    let ObjectName { generation, base, end, leader_epoch, id, previous } = *name;
+    let (id, previous) = (id >> 48, previous >> 48);
+    format!("{base}..{end} (generation {generation}, epoch {leader_epoch}, id {id:04x} after {previous:04x})")
+}
+
+pub(super) fn describe_key(key: &str) -> String {
+    match parse_full_key(key) {
+        ParsedKey::Object(key, name) => format!("{} {}", describe_partition(key), describe_object(&name)),
+        ParsedKey::Snapshot(name) => format!("snapshot {}", name.number),
+        ParsedKey::Probe | ParsedKey::Unknown => key.to_owned(),
+    }
+}
+
+/// One machine's access to the bucket. Reads have a handle of their own, so that they can fail while listings and deletions
+/// work, as they do if the credentials lack a permission.
+#[derive(Clone, Debug)]
+pub(super) struct StoreClient {
+    pub(super) reads: MemoryStore,
+    pub(super) others: MemoryStore,
+}
+
+impl StoreClient {
+    pub(super) fn new(bucket: &MemoryStore) -> Self {
+        Self { reads: bucket.client(), others: bucket.client() }
+    }
+
+    pub(super) fn set_outage(&self, outage: Option<StoreErrorKind>) {
+        self.reads.set_client_outage(outage);
+        self.others.set_client_outage(outage);
+    }
+}
+
+fn report(event: StoreEvent) {
+    simulation::current().expect("only tasks of the simulation call the store").observe(Box::new(event));
+}
+
+fn observed<'a, T: Send + 'a>(
+    sent: Option<StoreEvent>,
+    operation: Operation,
+    key: &'a str,
+    request: StoreFuture<'a, T>,
+) -> StoreFuture<'a, T> {
+    Box::pin(async move {
+        if let Some(sent) = sent {
+            report(sent);
+        }
+        let result = request.await;
+        let error = result.as_ref().err().map(|error| error.kind);
+        report(StoreEvent::Responded { operation, key: key.to_owned(), error });
+        result
+    })
+}
+
+impl ObjectStore for StoreClient {
+    fn put<'a>(&'a self, key: &'a str, chunks: Vec<Bytes>) -> StoreFuture<'a, ()> {
+        let content: Vec<u8> = chunks.concat();
+        let sent = StoreEvent::PutSent(key.to_owned(), content.into());
+        observed(Some(sent), Operation::Put, key, self.others.put(key, chunks))
+    }
+
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
+        observed(None, Operation::Get, key, self.reads.get_range(key, range))
+    }
+
+    fn get<'a>(&'a self, key: &'a str, max_bytes: usize) -> StoreFuture<'a, Bytes> {
+        observed(None, Operation::Get, key, self.reads.get(key, max_bytes))
+    }
+
+    fn list<'a>(
+        &'a self,
+        prefix: &'a str,
+        start_after: Option<&'a str>,
+        max_items: usize,
+    ) -> StoreFuture<'a, Page<ObjectInfo>> {
+        observed(None, Operation::List, prefix, self.others.list(prefix, start_after, max_items))
+    }
+
+    fn list_prefixes<'a>(
+        &'a self,
+        prefix: &'a str,
+        start_after: Option<&'a str>,
+        max_items: usize,
+    ) -> StoreFuture<'a, Page<String>> {
+        observed(None, Operation::List, prefix, self.others.list_prefixes(prefix, start_after, max_items))
+    }
+
+    fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
+        let (sent, first) = (StoreEvent::DeleteSent(keys.to_vec()), keys.first().map_or("", String::as_str));
+        observed(Some(sent), Operation::Delete, first, self.others.delete(keys))
+    }
+
+    fn copy<'a>(&'a self, from: &'a str, _to: &'a str) -> StoreFuture<'a, ()> {
+        unreachable!("a broker copies {from}, and the checkers would not see the copy")
+    }
+}
