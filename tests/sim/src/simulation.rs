@@ -87,6 +87,8 @@ pub(crate) struct Simulation<I, E> {
     pub(crate) now: u64,
     /// Nothing breaks from then on, and everything that was broken for a while works again.
     pub(crate) faults_end: u64,
+    /// Pauses, cuts and the delays of late messages are divided by this number, so that more of them fit into a short run.
+    pub(crate) fault_divisor: u64,
     pub(crate) random: Random,
     pub(crate) network: Network,
     pub(crate) lease: ControllerLease,
@@ -109,6 +111,7 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
         Self {
             now: 0,
             faults_end: 0,
+            fault_divisor: 1,
             random: Random::new(seed),
             network,
             lease: ControllerLease::new(),
@@ -193,7 +196,7 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
 
     /// The end of a fault that lasts for a random time.
     pub(crate) fn end_of_fault(&mut self, (shortest_ms, longest_ms): (u64, u64)) -> u64 {
-        (self.now + self.random.between(shortest_ms, longest_ms)).min(self.faults_end)
+        (self.now + self.random.between(shortest_ms, longest_ms) / self.fault_divisor).min(self.faults_end)
     }
 
     // === processes ===

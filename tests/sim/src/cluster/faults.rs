@@ -3,6 +3,7 @@
 
 mod damage;
 mod restore;
+mod tiered;
 
 use odradek_disk::Outage;
 use odradek_metadata::PartitionImage;
@@ -13,7 +14,6 @@ use super::links::BYTES_PER_SECOND;
 use super::process::{Input, Process};
 use super::profile::Emphasis;
 use super::workload::Drain;
-use super::workload::queue::JOBS;
 use super::world::{Event, Machine, World};
 use crate::Happening;
 
@@ -39,6 +39,8 @@ const CLOCK_OFFSET_MS: u64 = 1_800_000;
 const CLOCK_STEPS: u64 = 50;
 /// Chance per mille that a loss of power hits all machines.
 const TOTAL_POWER_LOSSES: u64 = 80;
+/// A loss of power costs some or all of the writes that are not fsynced.
+const POWER_LOSSES: &[Outage] = &[Outage::PowerLoss, Outage::PowerLossOfAllUnsynced];
 
 /// The numbers are the attempts that are left to find a moment without other faults.
 #[derive(Clone, Copy, Debug)]
@@ -69,8 +71,15 @@ pub(super) enum Fault {
     Absence(usize, u32),
     /// All links become slow, and stay so after the faults.
     SlowDownForGood,
-    /// Lets the logs of a queue diverge. The number counts the turns.
+    /// Lets the logs of a partition diverge. The number counts the turns.
     AlternateReplicas(usize),
+    /// An outage of the object store, and later the next one.
+    BreakStore,
+    RepairStore,
+    /// Switches tiered storage on or off.
+    SwitchTiering,
+    /// All machines lose power, and with it all writes that are not fsynced.
+    LoseUnsyncedWrites,
 }
 
 impl World {
@@ -82,7 +91,8 @@ impl World {
         if self.profile.absences {
             self.schedule_absence(0);
         }
-        if self.profile.queue.is_some_and(|queue| queue.diverges) {
+        self.begin_tiered_faults();
+        if self.diverging_topic().is_some() {
             self.schedule_fault((500, duration_ms / 2), Fault::AlternateReplicas(0));
         }
         if self.profile.restores {
@@ -102,6 +112,7 @@ impl World {
     /// Ends what does not end by itself: everything works again, and every broker is started.
     pub(super) fn end_faults(&mut self) {
         self.sim.trace(|| "no more faults".to_owned());
+        self.end_tiered_faults();
         for id in 0..self.machines.len() {
             self.machines[id].disk.crash_at(None);
             self.free_disk(id);
@@ -122,7 +133,8 @@ impl World {
             return;
         }
         let is_part_of_data_loss = matches!(fault, Fault::Restore(_) | Fault::KillBeforeReport(..));
-        if self.sim.now < self.quiet_until && !is_repair && !is_part_of_data_loss {
+        let spares_replicas = matches!(fault, Fault::BreakStore | Fault::RepairStore | Fault::SwitchTiering);
+        if self.sim.now < self.quiet_until && !is_repair && !is_part_of_data_loss && !spares_replicas {
             self.sim.schedule(self.quiet_until - self.sim.now, Event::Fault(fault));
             return;
         }
@@ -158,6 +170,10 @@ impl World {
             Fault::LoseFolder(id, attempts) => self.lose_folder(id, attempts),
             Fault::DamageLog(id, attempts) => self.damage_log(id, attempts),
             Fault::AlternateReplicas(turn) => self.alternate_replicas(turn),
+            Fault::BreakStore => self.break_store(),
+            Fault::RepairStore => self.repair_store(),
+            Fault::SwitchTiering => self.switch_tiering(),
+            Fault::LoseUnsyncedWrites => self.lose_unsynced_writes(),
             Fault::Snapshot => self.take_snapshot(),
             Fault::Restore(attempts) => self.continue_restore(attempts),
             Fault::Leave(id) => self.leave(id),
@@ -182,7 +198,7 @@ impl World {
             id = controller;
         }
         if self.profile.slow_flushes && self.sim.random.per_mille(300) {
-            return self.lose_all_power();
+            return self.lose_all_power(POWER_LOSSES);
         }
         let emphasis = self.profile.emphasis;
         if self.sim.random.per_mille(if emphasis == Emphasis::Links { 400 } else { 15 }) {
@@ -240,9 +256,9 @@ impl World {
                 let machine = &mut self.machines[id];
                 (machine.is_full, machine.was_full) = (true, true);
                 machine.disk.set_capacity(Some(0));
-                self.schedule_fault((50, 6_000), Fault::FreeDisk(id));
+                self.schedule_fault((50, 6_000 / self.sim.fault_divisor), Fault::FreeDisk(id));
             }
-            90..100 if self.sim.random.per_mille(TOTAL_POWER_LOSSES) => self.lose_all_power(),
+            90..100 if self.sim.random.per_mille(TOTAL_POWER_LOSSES) => self.lose_all_power(POWER_LOSSES),
             90..100 => {
                 let waits = emphasis != Emphasis::Beyond && self.sim.random.per_mille(600);
                 self.lose_power(id, if waits { DATA_LOSS_ATTEMPTS } else { 0 });
@@ -260,10 +276,10 @@ impl World {
 
     // === processes ===
 
-    /// Kills one replica of the first job partition until the next turn, in which it kills another one. Two replicas thus
+    /// Kills one replica of the topic's first partition until the next turn, in which it kills another one. Two replicas thus
     /// never run together, and each unclean election returns to a log with other records.
     fn alternate_replicas(&mut self, turn: usize) {
-        let Some(topic) = self.newest_image.topic(JOBS) else { return };
+        let Some(topic) = self.diverging_topic().and_then(|name| self.newest_image.topic(name)) else { return };
         let replicas = &topic.partitions[0].replicas;
         let (id, away_ms) = (replicas[turn % replicas.len()].0 as usize, self.sim.random.between(1_500, 5_000));
         self.note_fault_after_damage();
@@ -309,7 +325,8 @@ impl World {
         let stays_stopped = self.machines[id].is_leaving && self.administrator().drain() >= Some(Drain::Drained);
         if (is_healed || !stays_stopped) && self.restarting.insert(id) {
             let is_long = !is_healed && self.sim.random.per_mille(200);
-            self.schedule_fault((20, if is_long { 15_000 } else { 1_500 }), Fault::Start(id));
+            let latest_ms = if is_long { 15_000 } else { 1_500 };
+            self.schedule_fault((20, latest_ms / self.sim.fault_divisor), Fault::Start(id));
         }
     }
 
@@ -366,7 +383,7 @@ impl World {
             return;
         }
         self.may_lose_records.extend(self.partitions_on(id, is_sole_replica));
-        let outage = self.sim.random.pick(&[Outage::PowerLoss, Outage::PowerLossOfAllUnsynced]);
+        let outage = self.sim.random.pick(POWER_LOSSES);
         self.kill_for_a_while(id, outage);
     }
 
@@ -378,11 +395,11 @@ impl World {
     }
 
     /// All machines lose power at once, and boot one after another.
-    fn lose_all_power(&mut self) {
+    fn lose_all_power(&mut self, outages: &[Outage]) {
         self.sim.tally.note(Happening::TotalPowerLoss);
         for id in self.members().map(|(id, _)| id).collect::<Vec<_>>() {
             self.may_lose_records.extend(self.partitions_on(id, |_| true));
-            let outage = self.sim.random.pick(&[Outage::PowerLoss, Outage::PowerLossOfAllUnsynced]);
+            let outage = self.sim.random.pick(outages);
             self.kill_for_a_while(id, outage);
         }
     }

@@ -49,6 +49,10 @@ pub(super) enum PeerContent {
     Markers {
         has_old_protocol: bool,
     },
+    /// From the leader of tiered partitions to the controller.
+    TieredProposals,
+    /// From a follower that has got OFFSET_MOVED_TO_TIERED_STORAGE to its leader.
+    TieredRestart,
     Other,
 }
 

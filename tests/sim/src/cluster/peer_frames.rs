@@ -31,7 +31,11 @@ impl SentFetches {
             M::decode(&mut decoder, M::MAX_VERSION).expect("a valid request")
         }
         if PrivateHeader::is_private(frame) {
-            return PeerContent::Other;
+            return match lane.1 {
+                PeerLane::TieredCommits => PeerContent::TieredProposals,
+                PeerLane::TieredState => PeerContent::TieredRestart,
+                _ => PeerContent::Other,
+            };
         }
         let mut decoder = Decoder::new(frame.clone());
         match RequestHeader::decode(&mut decoder).expect("a valid header").key {
@@ -108,7 +112,10 @@ pub(super) fn read_response(request: &PeerContent, frame: Bytes) -> Response {
                 .map(|(request, result)| (Arc::clone(request.transactional_id()), read_answer(request, result)));
             Response::Answers(frame, answers.collect())
         }
-        PeerContent::Markers { .. } | PeerContent::Other => Response::Peer(frame),
+        PeerContent::Markers { .. }
+        | PeerContent::TieredProposals
+        | PeerContent::TieredRestart
+        | PeerContent::Other => Response::Peer(frame),
     }
 }
 

@@ -107,6 +107,10 @@ impl Process {
     /// Handles an input. [`Self::step`] has to follow.
     pub(super) fn handle(&mut self, now: u64, input: Input) -> Vec<Output> {
         self.host.lock().now = now;
+        if self.host.profile.tiered.is_some() {
+            // After a restart, the local retention counts from the modification times of the segments.
+            self.host.disk.set_now_ms(self.wall_ms(now));
+        }
         simulation::enter(Arc::clone(&self.host) as _, || {
             let (host, node) = (&self.host, &self.broker.cluster.controller);
             match input {

@@ -2,6 +2,7 @@
 //! One run: a cluster and its topics are created, faults happen, and then the cluster has to recover completely.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use odradek_metadata::TopicImage;
@@ -11,7 +12,9 @@ use odradek_partition::Isolation;
 use super::folder::log_folder;
 use super::oracle::{Entry, entries, entries_on_disk};
 use super::process::Process;
-use super::profile::{DELETE_RETENTION, Emphasis, Planted, Profile, QueueProfile, RETENTION, RETENTION_BYTES};
+use super::profile::{
+    DELETE_RETENTION, Emphasis, Planted, Profile, QueueProfile, RETENTION, RETENTION_BYTES, TieredProfile,
+};
 use super::scheduler::Timers;
 use super::workload::{
     Administrator, Client, Committer, Consumer, Deleter, GroupMember, Habits, OffsetReader, Plan, Producer,
@@ -59,17 +62,14 @@ fn run_history(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
     let runtime = timers.handle();
     let _context = runtime.enter();
     let mut world = World::new(seed, profile, has_trace, timers);
-    world.create_cluster();
-    world.begin_faults();
-    world.administrator().is_active = !profile.stalls;
-    world.run_until(world.sim.faults_end);
-    world.administrator().stop();
-    world.end_faults();
-    world.recover();
-    if profile.queue.is_some() {
-        world.drain_queue(world.may_have_open_transactions());
+    if profile.tiered.is_none() {
+        world.run_phases();
+    } else if let Err(panic) = catch_unwind(AssertUnwindSafe(|| world.run_phases())) {
+        // As a violation, the panic comes with the trace that has led to it.
+        let message =
+            panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+        world.sim.violate(ViolationKind::Panicked, message.unwrap_or_default().to_owned());
     }
-    world.count_exemptions();
     let records = &world.oracle.records;
     world.sim.tally.add(Happening::RecordAcknowledged, records.acknowledged);
     world.sim.tally.add(Happening::RecordRead, records.read);
@@ -78,12 +78,28 @@ fn run_history(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
 }
 
 impl World {
+    fn run_phases(&mut self) {
+        self.create_cluster();
+        self.begin_faults();
+        self.watch_tiered_replicas();
+        self.administrator().is_active = !self.profile.stalls;
+        self.run_until(self.sim.faults_end);
+        self.administrator().stop();
+        self.end_faults();
+        self.recover();
+        if self.profile.queue.is_some() {
+            self.drain_queue(self.may_have_open_transactions());
+        }
+        self.finish_tiering();
+        self.count_exemptions();
+    }
+
     /// Starts the brokers, lets the administrator create the topics, and adds the other clients.
     fn create_cluster(&mut self) {
         for id in 0..self.profile.brokers {
             self.start(id);
         }
-        let plan = self.plan();
+        let plan = self.with_tiered_topics(self.plan());
         let only_compacted = ("cleanup.policy".to_owned(), Some("compact".to_owned()));
         let deletable = plan.topics.iter().filter(|(.., settings)| !settings.contains(&only_compacted));
         let deletable = deletable.map(|(name, ..)| name.clone()).collect();
@@ -103,6 +119,9 @@ impl World {
         }
         if let Some(queue) = self.profile.queue {
             return self.add_queue_clients(queue);
+        }
+        if self.profile.tiered.is_some() {
+            return self.add_tiered_clients(deletable);
         }
         let kinds = [
             ProducerKind::Idempotent,
@@ -183,6 +202,42 @@ impl World {
         }
     }
 
+    /// Adds two producers, one consumer, and perhaps the client that deletes records.
+    fn add_tiered_clients(&mut self, deletable: Vec<String>) {
+        let Profile { transactions, producer_restarts, racks, deletes_records, .. } = self.profile;
+        for (name, kind) in [("single", ProducerKind::Idempotent), ("other", ProducerKind::Leader)] {
+            self.add_client(|id, seed| {
+                if transactions {
+                    Client::Transactional(Box::new(TransactionalProducer::new(id, name, producer_restarts, seed)))
+                } else {
+                    Client::Producer(Box::new(Producer::new(id, kind, seed)))
+                }
+            });
+        }
+        let isolation = if transactions { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+        self.add_client(|id, seed| {
+            Client::Consumer(Box::new(Consumer::replaying(id, racks.then_some(0), isolation, seed)))
+        });
+        if deletes_records {
+            self.add_client(|id, seed| Client::Deleter(Box::new(Deleter::new(id, deletable, seed))));
+        }
+    }
+
+    /// In a run with a store, makes the topics of the clients tiered, and leaves out the partitions that the run can do without.
+    fn with_tiered_topics(&self, mut plan: Plan) -> Plan {
+        let Some(tiered) = self.profile.tiered else { return plan };
+        let has_groups = self.profile.transactions || self.profile.queue.is_some();
+        plan.topics.retain(|(name, ..)| has_groups || name != OFFSETS_TOPIC);
+        for (name, _, settings) in &mut plan.topics {
+            match name.as_str() {
+                TieredProfile::TOPIC => settings.extend(tiered.initial_settings(self.profile.retention)),
+                TRANSACTIONAL | queue::JOBS => settings.extend(tiered.topic_settings(true)),
+                _ => {}
+            }
+        }
+        Plan { partitions: 1, temporary_settings: tiered.topic_settings(true), ..plan }
+    }
+
     fn plan(&self) -> Plan {
         let profile = &self.profile;
         let setting = |name: &str, value: String| (name.to_owned(), Some(value));
@@ -226,6 +281,7 @@ impl World {
         let of_queue = profile.queue.into_iter().flat_map(|queue| queue::topics(profile, queue));
         Plan {
             topics: topics.chain(sole).chain([journal(OFFSETS_TOPIC)]).chain(transactions).chain(of_queue).collect(),
+            temporary_settings: Vec::new(),
             // A stalled partition needs a healthy one with the same leader.
             partitions: if profile.stalls { 4 } else { 2 },
             replicas: profile.replicas as i16,
@@ -246,7 +302,7 @@ impl World {
             self.run_until(self.sim.now + 100);
             self.settle_refused_truncations();
             let waited = self.sim.now - self.sim.faults_end;
-            if waited <= WRITES_MS {
+            if waited <= WRITES_MS / self.sim.fault_divisor {
                 continue;
             }
             for client in &mut self.clients {
@@ -462,7 +518,7 @@ impl World {
         }
     }
 
-    /// Checks that the logs on the disks hold all committed records, and are the same everywhere.
+    /// Checks that the logs on the disks, together with the bucket, hold all committed records, and are the same everywhere.
     fn check_disks(&mut self) {
         let image = Arc::clone(&self.newest_image);
         // If a marker or the coordinator's record is lost, a late batch of an earlier instance is not fenced.
@@ -491,7 +547,7 @@ impl World {
             for broker in &partition.replicas {
                 let id = broker.0 as usize;
                 let mut log = entries_on_disk(&self.machines[id].disk, &log_folder(&topic.name, key.partition));
-                let read = self.machines[id].process.as_ref().and_then(|process| process.read_log(key));
+                let read = self.read_whole_log(id, key);
                 if self.has_corrupt_batch(id, key) {
                     // Damage below the log start is not repaired. Above it, the checks find the records missing.
                     log = entries(read.as_deref().unwrap_or_default());
@@ -499,7 +555,10 @@ impl World {
                 // Records below the log start are deleted with their segment. They may differ, as a follower only
                 // has to match its leader from the leader's log start on.
                 let start = self.machines[id].process.as_ref().and_then(|process| process.log_start(key));
+                let start = start.map(|start| start.max(self.complete_from(key)));
+                log = self.oracle.tiered.whole_log(key, log, self.complete_from(key));
                 log.retain(|entry| Some(entry.offset) >= start);
+                self.sim.check(self.check_local_copies(id, key));
                 self.sim.check(self.oracle.records.check_log(key, id, &log, is_idempotent));
                 let readable =
                     entries(&read.unwrap_or_default()).into_iter().filter(|entry| Some(entry.offset) >= start);

@@ -14,6 +14,7 @@ mod last_known_isr;
 mod queue;
 mod removals;
 mod stalls;
+mod tiered;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -31,6 +32,7 @@ use self::damage::Damage;
 use self::deleted_records::DeletedRecords;
 use self::eligible::changed_partitions;
 use self::last_known_isr::EndedProcesses;
+use self::tiered::TieredRun;
 use super::faults::{Fault, Restore};
 use super::folder::{DATA, METADATA};
 use super::links::MetadataWatch;
@@ -38,8 +40,9 @@ use super::message::{CallId, Message, Request, Response};
 use super::observation::ProcessObservation;
 use super::oracle::Oracle;
 use super::process::{Identity, Input, Output, Process};
-use super::profile::{Profile, RETENTION};
+use super::profile::{Profile, RETENTION, TieredProfile};
 use super::scheduler::Timers;
+use super::store::StoreClient;
 use super::workload::{AdminCommand, Administrator, Client, ClientOutput, Observation};
 use crate::groups::Topics;
 use crate::network::{Endpoint, Network};
@@ -52,6 +55,7 @@ use crate::{Happening, ViolationKind};
 pub(super) struct Machine {
     pub(super) voter: Voter,
     pub(super) disk: SimulatedDisk,
+    pub(super) store: StoreClient,
     pub(super) process: Option<Process>,
     /// That of the kernel: another after each loss of power.
     pub(super) boot_id: String,
@@ -76,6 +80,7 @@ pub(super) enum Event {
     WakeClient(usize),
     WatchMetadata,
     WatchQueue,
+    WatchTieredReplicas,
     Fault(Fault),
 }
 
@@ -107,6 +112,7 @@ pub(super) struct World {
     last_requests: coordinators::LastRequests,
     damage: Damage,
     queue: queue::QueueRun,
+    pub(super) tiered: TieredRun,
     ended_processes: EndedProcesses,
     deleted_records: DeletedRecords,
     calls: BTreeMap<CallId, Calling>,
@@ -119,6 +125,9 @@ impl World {
         let network = Network::new(profile.loss, profile.delay, profile.latency_ms);
         let mut sim = Simulation::new(seed, profile.brokers + profile.joining, network, has_trace);
         sim.api_server.loss = profile.lease_loss;
+        if profile.tiered.is_some() {
+            sim.fault_divisor = TieredProfile::FAULT_DIVISOR;
+        }
         let mut world = Self {
             sim,
             profile: profile.clone(),
@@ -138,6 +147,7 @@ impl World {
             last_requests: BTreeMap::new(),
             damage: Damage::default(),
             queue: queue::QueueRun::default(),
+            tiered: TieredRun::new(seed),
             ended_processes: EndedProcesses::default(),
             deleted_records: DeletedRecords::default(),
             calls: BTreeMap::new(),
@@ -149,6 +159,7 @@ impl World {
             world.machines.push(Machine {
                 voter,
                 disk,
+                store: StoreClient::new(&world.tiered.bucket),
                 process: None,
                 boot_id: "first".to_owned(),
                 clock_offset_ms: 0,
@@ -190,6 +201,7 @@ impl World {
             brokers,
             seed,
             clock_offset_ms: machine.clock_offset_ms,
+            store: machine.store.clone(),
         };
         match Process::start(&identity, &self.profile, &machine.disk, self.sim.now) {
             Ok(started) => {
@@ -262,11 +274,15 @@ impl World {
                     self.sim.schedule(100, Event::WakeClient(0));
                 }
                 SimulationEvent::Own(Event::WakeClient(client)) => {
+                    if self.tiered.first_final_reader.is_some_and(|first| client < first) {
+                        continue;
+                    }
                     let outputs = self.clients[client].wake(self.sim.now, self.machines.len());
                     self.apply_client_outputs(client, outputs);
                 }
                 SimulationEvent::Own(Event::WatchMetadata) => self.watch_metadata(),
                 SimulationEvent::Own(Event::WatchQueue) => self.watch_queue(),
+                SimulationEvent::Own(Event::WatchTieredReplicas) => self.watch_tiered_replicas(),
                 SimulationEvent::Own(Event::Fault(fault)) => self.apply_fault(fault),
             }
         }
@@ -302,6 +318,7 @@ impl World {
         self.trace_batch(id, &input);
         self.note_coordinator_request(id, &input);
         self.note_queue_request(id, &input);
+        self.note_tiered_fetch(id, &input);
         self.sim.add_to_hash(id as u64);
         let Some(process) = &mut self.machines[id].process else { return };
         let outputs = process.handle(self.sim.now, input);
@@ -341,6 +358,7 @@ impl World {
             Output::SendToMember(to, message) => self.sim.send(id, to, message),
             Output::Respond(to, call, response) => {
                 self.check_coordinator_response(call, &response);
+                self.check_tiered_response(id, call, &response);
                 if let Response::Queue(response) = &response {
                     self.check_queue_response(id, call, response);
                 }
@@ -380,7 +398,9 @@ impl World {
             ProcessObservation::Image(image) if image.end_offset() > self.newest_image.end_offset() => {
                 let before = std::mem::replace(&mut self.newest_image, Arc::clone(image));
                 self.note_doubtful(&before);
+                self.note_diverging(&before);
                 self.note_queue_changes(&before);
+                self.check_tiered_changes(&before);
                 self.check_last_known_isr(&before);
                 self.check_recoveries(&before);
                 self.check_changed_partitions(&before);
@@ -400,9 +420,13 @@ impl World {
         self.sim.check(self.oracle.observe_process(id, incarnation, observation));
     }
 
-    /// Notes what is on the disk, whether or not the process lives on.
+    /// Notes what is on the disk or on its way to the bucket, whether or not the process lives on.
     fn note_on_disk(&mut self, id: usize, observation: &ProcessObservation) {
         match observation {
+            ProcessObservation::Store(event) => self.observe_store(id, event),
+            ProcessObservation::LogStartRaised { key, start, left: None } if self.is_tiered_on(id, *key) => {
+                self.check_tiered_retention(id, *key, *start);
+            }
             ProcessObservation::LogStartRaised { key, start, left } => self.log_start_raised(*key, *start, *left),
             ProcessObservation::DamageVerified(key) => self.check_verified_damage(id, *key),
             ProcessObservation::Unreadable(key, reason) => self.check_unreadable_log(id, *key, reason),
@@ -510,6 +534,7 @@ impl World {
             self.sim.trace(|| format!("client {client}: {observation:x?}"));
         }
         self.sim.check(self.oracle.observe_client(client, observation));
+        self.observe_tiered_client(client, observation);
         self.observe_deletion(observation);
         self.check_progress(client, observation);
         let happening = match observation {

@@ -30,7 +30,7 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
         }
         if !self.is_healed() && self.random.per_mille(self.network.delay) {
             self.tally.note(Happening::MessageLate);
-            return Some(self.random.between(30, 8_000));
+            return Some(self.random.between(30, 8_000) / self.fault_divisor);
         }
         Some(self.random.between(shortest, longest))
     }

@@ -31,6 +31,7 @@ use crate::cluster::observation::ProcessObservation;
 use crate::cluster::peer_frames::SentFetches;
 use crate::cluster::profile::{Profile, WALL_MS};
 use crate::cluster::scheduler::Scheduler;
+use crate::cluster::store::{StoreClient, StoreEvent};
 
 /// Segments are closed after a few batches, so that there are several.
 const SEGMENT_BYTES: u32 = 4_096;
@@ -56,6 +57,7 @@ pub(in crate::cluster) struct Identity {
     pub(in crate::cluster) seed: u64,
     /// How far the machine's clock is ahead.
     pub(in crate::cluster) clock_offset_ms: i64,
+    pub(in crate::cluster) store: StoreClient,
 }
 
 impl Identity {
@@ -230,6 +232,10 @@ impl Simulator for Host {
     }
 
     fn observe(&self, event: Box<dyn Any + Send>) {
+        let event = match event.downcast::<StoreEvent>() {
+            Ok(event) => return self.push(Output::Observed(ProcessObservation::Store(*event))),
+            Err(event) => event,
+        };
         match event.downcast() {
             Ok(event) => self.push(Output::Observed(ProcessObservation::ShareState(*event))),
             Err(event) => self.lock().events.push(*event.downcast().expect("an event of a replica")),

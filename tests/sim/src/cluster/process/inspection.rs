@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Shows the state and the steps of a simulated broker to the checkers and to the faults.
+use std::collections::BTreeSet;
+
 use odradek_coordinator::journal_partition;
-use odradek_model::{LeaderEpoch, Offset, TRANSACTIONS_TOPIC, Timestamp, TopicIdPartition, TopicSettings};
+use odradek_model::{LeaderEpoch, Offset, ProducerId, TRANSACTIONS_TOPIC, Timestamp, TopicIdPartition, TopicSettings};
 use odradek_partition::{FollowerFetchOutcome, Isolation, Partition, PartitionEffect};
 use odradek_platform::clock::Clock as _;
 use odradek_platform::health::Phase;
@@ -9,6 +11,7 @@ use odradek_platform::simulation::Simulator as _;
 use odradek_quorum::quorum::{MemberStatus, VoterSets};
 use odradek_records::Batches;
 use odradek_replication::jobs::CompactionProgress;
+use odradek_replication_tasks::TieredFacts;
 use odradek_replication_tasks::events::ReplicaEvent;
 use odradek_share_state::{ShareKey, Writer};
 
@@ -157,6 +160,21 @@ impl Process {
         self.inspect(key, Partition::log_start_offset)
     }
 
+    pub(in crate::cluster) fn local_start(&self, key: TopicIdPartition) -> Option<Offset> {
+        self.inspect(key, |partition| partition.local_start().0)
+    }
+
+    pub(in crate::cluster) fn tiered_facts(&self, key: TopicIdPartition) -> Option<TieredFacts> {
+        self.broker.replicas.replica(key)?.tiered_facts()
+    }
+
+    /// The producers for which a replica has state. `None` while a job has its log.
+    pub(in crate::cluster) fn producer_ids(&self, key: TopicIdPartition) -> Option<BTreeSet<ProducerId>> {
+        let replica = self.broker.replicas.replica(key).filter(|replica| !replica.inspect(Partition::is_log_taken))?;
+        let producers = replica.update(Partition::producers).ok()?;
+        Some(producers.iter().map(|description| description.producer.id).collect())
+    }
+
     pub(in crate::cluster) fn leader_epoch(&self, key: TopicIdPartition) -> Option<LeaderEpoch> {
         self.inspect(key, Partition::leader_epoch)
     }
@@ -217,8 +235,13 @@ impl Process {
 
     /// All batches of a replica below its high watermark, as a client can read them.
     pub(in crate::cluster) fn read_log(&self, key: TopicIdPartition) -> Option<Vec<u8>> {
+        self.read_log_from(key, 0)
+    }
+
+    /// The local ones among those batches, from the batch that contains `from` on.
+    pub(in crate::cluster) fn read_log_from(&self, key: TopicIdPartition, from: Offset) -> Option<Vec<u8>> {
         let view = self.inspect(key, |partition| partition.replica_view(None))?.ok()?;
-        let (mut offset, mut records) = (view.log_start_offset(), Vec::new());
+        let (mut offset, mut records) = (from.max(view.log_start_offset()).max(view.local_start().0), Vec::new());
         while offset < view.high_watermark() {
             let fetched = view.read_local(offset, READ_BYTES, Isolation::ReadUncommitted, true).ok()?;
             let last = Batches::new(&fetched.records).map_while(Result::ok).last()?;
@@ -228,10 +251,14 @@ impl Process {
         Some(records)
     }
 
-    /// The records that a consumer with `read_committed` gets from a replica.
-    pub(in crate::cluster) fn read_committed(&self, key: TopicIdPartition) -> Option<Vec<(Offset, u64)>> {
+    /// The local records from `from` on that a consumer with `read_committed` gets from a replica.
+    pub(in crate::cluster) fn read_committed_from(
+        &self,
+        key: TopicIdPartition,
+        from: Offset,
+    ) -> Option<Vec<(Offset, u64)>> {
         let view = self.inspect(key, |partition| partition.replica_view(None))?.ok()?;
-        let (mut offset, mut records) = (view.log_start_offset(), Vec::new());
+        let (mut offset, mut records) = (from.max(view.log_start_offset()).max(view.local_start().0), Vec::new());
         loop {
             let fetched = view.read_local(offset, READ_BYTES, Isolation::ReadCommitted, true).ok()?;
             if fetched.records.is_empty() {

@@ -25,6 +25,7 @@ use odradek_replication_tasks::folder::ReplicaFolder;
 use odradek_server::broker::{Broker, BrokerParts};
 use odradek_server::fetch_limits::FetchLimits;
 use odradek_server::metrics::Metrics;
+use odradek_tiering_tasks::TieringOptions;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +36,7 @@ use super::requests::CLIENT_LISTENER;
 use super::{Node, Output, Process};
 use crate::cluster::folder::{CLEAN_SHUTDOWN, DATA, METADATA};
 use crate::cluster::message::rack_name;
-use crate::cluster::profile::{Emphasis, Profile};
+use crate::cluster::profile::{Emphasis, Profile, TieredProfile};
 
 /// `unclean.recovery.timeout.ms`, far shorter than the default. Above the longest time that a broker needs to start
 /// and to report its logs, if nothing else breaks.
@@ -66,13 +67,21 @@ fn broker_settings(host: &Host) -> BrokerSettings {
         ("replica.lag.time.max.ms", profile.lag_ms as usize),
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", 1_000),
     ];
-    BrokerSettings::parse(settings.map(|(name, value)| (name.to_owned(), value.to_string())).into())
-        .expect("valid settings")
+    let mut configured = tiered_settings(profile);
+    configured.extend(settings.map(|(name, value)| (name.to_owned(), value.to_string())));
+    BrokerSettings::parse(configured).expect("valid settings")
+}
+
+fn tiered_settings(profile: &Profile) -> BTreeMap<String, String> {
+    profile.tiered.iter().flat_map(TieredProfile::broker_settings).collect()
 }
 
 fn node_settings(profile: &Profile) -> NodeSettings {
-    let controller =
-        ControllerSettings { unclean_recovery_timeout_ms: RECOVERY_TIMEOUT_MS as i64, ..ControllerSettings::default() };
+    let controller = ControllerSettings {
+        unclean_recovery_timeout_ms: RECOVERY_TIMEOUT_MS as i64,
+        configured: Arc::new(tiered_settings(profile)),
+        ..ControllerSettings::default()
+    };
     let QuorumSettings { min_response_bytes, .. } = QuorumSettings::default();
     NodeSettings {
         quorum: QuorumSettings {
@@ -87,7 +96,13 @@ fn node_settings(profile: &Profile) -> NodeSettings {
     }
 }
 
-fn new_broker(host: &Arc<Host>, id: BrokerId, controller: ControllerHandle, folder: ReplicaFolder) -> Arc<Broker> {
+fn new_broker(
+    host: &Arc<Host>,
+    identity: &Identity,
+    controller: ControllerHandle,
+    folder: ReplicaFolder,
+) -> Arc<Broker> {
+    let id = identity.id;
     let peers = Peers::without_others(cluster_id(), id, Arc::clone(host) as _, Handle::current());
     peers.set_transport(Arc::clone(host) as _);
     Broker::new(BrokerParts {
@@ -108,7 +123,12 @@ fn new_broker(host: &Arc<Host>, id: BrokerId, controller: ControllerHandle, fold
         health: Arc::default(),
         failure: Arc::default(),
         loggers: Arc::default(),
-        tiering: None,
+        tiering: host.profile.tiered.map(|_| TieringOptions {
+            store: Arc::new(identity.store.clone()),
+            memory_bytes: MEMORY_BYTES,
+            probes_when_unused: false,
+            runtime: Handle::current(),
+        }),
     })
 }
 
@@ -162,7 +182,7 @@ impl Process {
             metadata_seen: None,
         };
         let (handle, inbox) = controller::channel();
-        let broker = new_broker(&host, id, handle.clone(), folder);
+        let broker = new_broker(&host, identity, handle.clone(), folder);
         let ((publisher, images), (snapshot_jobs, snapshots)) = (watch::channel(Arc::default()), mpsc::channel());
         let parts = NodeParts {
             node,

@@ -27,6 +27,8 @@ pub(super) type Settings = Vec<(String, Option<String>)>;
 pub(in crate::cluster) struct Plan {
     /// Topics to create: name, replicas, settings.
     pub(in crate::cluster) topics: Vec<(String, i16, Settings)>,
+    /// The settings of the topics that it creates and deletes during the run.
+    pub(in crate::cluster) temporary_settings: Settings,
     pub(in crate::cluster) partitions: i32,
     pub(in crate::cluster) replicas: i16,
     /// Shortest and longest pause between two commands.
@@ -239,8 +241,8 @@ impl Administrator {
             0 | 1 if temporary.len() < MAX_TEMPORARY => {
                 // Names are used again.
                 self.temporary += 1;
-                let replicas = self.plan.replicas;
-                let command = self.new_topic(format!("{TEMPORARY}-{}", self.temporary % 5), 1, replicas, Vec::new());
+                let (replicas, settings) = (self.plan.replicas, self.plan.temporary_settings.clone());
+                let command = self.new_topic(format!("{TEMPORARY}-{}", self.temporary % 5), 1, replicas, settings);
                 self.send(brokers, command, Pending::Command(AdminCommand::Other), outputs);
             }
             0..=2 if !temporary.is_empty() => {

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use odradek_model::{MANAGED_TOPICS, Offset, TopicIdPartition};
+use odradek_model::{LeaderEpoch, MANAGED_TOPICS, Offset, TopicIdPartition};
 use odradek_partition::Isolation;
 use odradek_records::Batches;
 
+use super::queue::DEAD_LETTERS;
 use super::read_committed::visible_records;
 use super::{ClientMetadata, ClientOutput, Observation, TRANSACTIONAL};
 use crate::cluster::message::{CallId, ClientError, ConsumerFetch, Request, Response};
@@ -17,6 +18,9 @@ const PREFERRED_REPLICA_MS: u64 = 2_000;
 
 /// Chance per mille that it reads a partition again from the start.
 const RESETS: u64 = 2;
+/// Chance per mille that a replaying consumer seeks back, and by how many offsets at most.
+const SEEKS: u64 = 70;
+const MAX_SEEK_OFFSETS: u64 = 150;
 
 #[derive(Clone, Copy, Debug)]
 enum Pending {
@@ -33,6 +37,8 @@ pub(in crate::cluster) struct Consumer {
     isolation: Isolation,
     /// The preferred read replicas, and until when they are used.
     preferred: BTreeMap<TopicIdPartition, (usize, u64)>,
+    /// See [`Self::replaying`].
+    replays: bool,
     /// Whether it reads partitions again.
     pub(in crate::cluster) is_active: bool,
 }
@@ -46,13 +52,21 @@ impl Consumer {
             rack,
             isolation,
             preferred: BTreeMap::new(),
+            replays: false,
             is_active: true,
         }
     }
 
+    /// A consumer for tiered topics. It often seeks back to records that have left the volumes, and catches up without pauses.
+    pub(in crate::cluster) fn replaying(client: usize, rack: Option<u8>, isolation: Isolation, seed: u64) -> Self {
+        Self { replays: true, ..Self::new(client, rack, isolation, seed) }
+    }
+
     /// Whether it reads this topic.
     pub(in crate::cluster) fn reads(&self, topic: &str) -> bool {
-        !MANAGED_TOPICS.contains(&topic) && (self.isolation == Isolation::ReadUncommitted || topic == TRANSACTIONAL)
+        !MANAGED_TOPICS.contains(&topic)
+            && topic != DEAD_LETTERS
+            && (self.isolation == Isolation::ReadUncommitted || topic == TRANSACTIONAL)
     }
 
     pub(in crate::cluster) fn isolation(&self) -> Isolation {
@@ -80,14 +94,14 @@ impl Consumer {
             if self.is_active && self.metadata.random.per_mille(RESETS) {
                 self.positions.remove(&key);
             }
-            let (isolation, rack) = (self.isolation, self.rack);
-            let fetch = ConsumerFetch { key, leader_epoch, offset: self.position(key), isolation, rack };
-            let preferred = self.preferred.get(&key).filter(|(_, until)| now < *until).map(|(broker, _)| *broker);
-            let call = self.metadata.call(preferred.unwrap_or(leader), Request::ConsumerFetch(fetch), &mut outputs);
-            self.pending.insert(call, Pending::Records(key));
+            if self.replays && self.is_active && self.metadata.random.per_mille(SEEKS) {
+                let earlier = self.position(key) - self.metadata.random.between(1, MAX_SEEK_OFFSETS) as Offset;
+                self.positions.insert(key, earlier.max(0));
+            }
+            self.fetch(now, key, (leader, leader_epoch), &mut outputs);
             let lists_end = self.pending.values().any(|pending| matches!(pending, Pending::End(_)));
             if !lists_end && self.metadata.random.per_mille(100) {
-                let request = Request::LatestOffset { key, leader_epoch, isolation };
+                let request = Request::LatestOffset { key, leader_epoch, isolation: self.isolation };
                 let call = self.metadata.call(leader, request, &mut outputs);
                 self.pending.insert(call, Pending::End(key));
             }
@@ -95,6 +109,20 @@ impl Consumer {
         let pause = self.metadata.random.between(20, 200);
         outputs.push(ClientOutput::Wake(pause));
         outputs
+    }
+
+    fn fetch(
+        &mut self,
+        now: u64,
+        key: TopicIdPartition,
+        (leader, leader_epoch): (usize, LeaderEpoch),
+        outputs: &mut Vec<ClientOutput>,
+    ) {
+        let (isolation, rack) = (self.isolation, self.rack);
+        let fetch = ConsumerFetch { key, leader_epoch, offset: self.position(key), isolation, rack };
+        let preferred = self.preferred.get(&key).filter(|(_, until)| now < *until).map(|(broker, _)| *broker);
+        let call = self.metadata.call(preferred.unwrap_or(leader), Request::ConsumerFetch(fetch), outputs);
+        self.pending.insert(call, Pending::Records(key));
     }
 
     pub(super) fn handle_response(
@@ -135,6 +163,12 @@ impl Consumer {
                     high_watermark: fetched.high_watermark,
                     records: fetched.records,
                 }));
+                if self.replays
+                    && (start + 1..fetched.high_watermark).contains(&self.position(key))
+                    && let Some(leader) = self.metadata.leader(key)
+                {
+                    self.fetch(now, key, leader, &mut outputs);
+                }
             }
             (Response::ConsumerFetch(Err(error)), Some(Pending::Records(key))) => {
                 self.metadata.is_stale = true;

@@ -35,6 +35,9 @@ impl World {
             _ => 0,
         };
         let is_slow_copy = self.is_slow_copy(&request);
+        if self.disturb_tiered_request(caller, to, call, &request) {
+            return self.sim.schedule(deadline_ms, Event::CallFails(call));
+        }
         if is_fetch {
             self.disturb_session(caller, to, call, &request);
         }
@@ -80,6 +83,31 @@ impl World {
             let after = self.sim.random.between(0, 20);
             self.sim.schedule_input(after, self.sim.process(to), Input::EvictFetchSessions);
         }
+    }
+
+    /// Counts the requests of tiered storage, and sometimes delivers proposals a second time. Returns whether the request is lost
+    /// without a broken connection, after which the caller would retry at once.
+    fn disturb_tiered_request(&mut self, from: Endpoint, to: usize, call: CallId, request: &Request) -> bool {
+        let (Some(tiered), Request::Peer(frame, content)) = (self.profile.tiered, request) else { return false };
+        if matches!(content, PeerContent::TieredRestart) {
+            self.sim.trace(|| format!("tiered: {from:?} asks {to} where to restart a log"));
+            self.sim.tally.note(Happening::FollowerMovedToTieredEnd);
+        }
+        if !matches!(content, PeerContent::TieredProposals) || self.sim.is_healed() {
+            return false;
+        }
+        if self.sim.random.per_mille(tiered.lost_proposals) {
+            self.sim.trace(|| format!("tiered: the proposals of {from:?} are lost"));
+            self.sim.tally.note(Happening::ProposalLost);
+            return true;
+        }
+        if self.sim.random.per_mille(tiered.repeated_proposals) {
+            self.sim.tally.note(Happening::ProposalRepeated);
+            let message = Message::Request(call, Request::Peer(frame.clone(), content.clone()));
+            let arrives = self.sim.random.between(20, 1_500);
+            self.sim.schedule(arrives, Event::MessageArrives { from, to: to.into(), message });
+        }
+        false
     }
 
     /// Whether to delay the fetch of a follower that catches up, so that it copies for longer than `delete.retention.ms`.

@@ -4,12 +4,15 @@
 //! No replica that may be elected holds the deleted records, and no restart lowers the log start offset of a replica
 //! that was in sync. If faults beyond the budget allow a partition to lose records, it may also lose its log start
 //! offset.
+//!
+//! The log start of a tiered partition is in the metadata, so no fault may lower it.
 
 use std::collections::BTreeMap;
 
-use odradek_model::{BrokerId, Offset, TopicIdPartition, Voter};
+use odradek_model::{BrokerId, Offset, TieredPhase, TopicIdPartition, Voter};
 
 use super::World;
+use crate::cluster::profile::TieredWorkload;
 use crate::cluster::workload::{Client, Observation};
 use crate::{Happening, ViolationKind};
 
@@ -41,6 +44,7 @@ impl World {
                     self.deleted_records.in_sync.insert((key, id), (self.machines[id].voter, offset));
                 }
                 self.check_partition(key);
+                self.check_committed_start(key, offset);
                 if self.profile.loses_power_after_deletions && !in_sync.is_empty() {
                     // A log start that is written but not fsynced survives a kill, so only a loss of power exposes it.
                     let id = self.sim.random.pick(&in_sync).0 as usize;
@@ -51,10 +55,23 @@ impl World {
         }
     }
 
+    fn check_committed_start(&mut self, key: TopicIdPartition, deleted: Offset) {
+        // The records may have been deleted before a switch, and the next leader may have lost its log start.
+        let may_be_lost = self.has_workload(TieredWorkload::Switches) && self.is_beyond_budget(key);
+        let state = self.newest_image.tiered(key).filter(|state| state.phase == TieredPhase::Active && !may_be_lost);
+        if let Some(start) = state.map(|state| state.log_start.0).filter(|start| *start < deleted) {
+            self.sim.violate(
+                ViolationKind::DeletedRecordsReturned,
+                format!("{key:?}: deleted below {deleted}, but the committed log start is {start}"),
+            );
+        }
+    }
+
     /// Checks a replica that may be elected.
     pub(super) fn check_log_start(&mut self, key: TopicIdPartition, broker: BrokerId) {
-        if let Some(deleted) = self.deleted_records.acknowledged.get(&key) {
-            self.check_deleted(key, broker.0 as usize, *deleted, "may be elected");
+        if let Some(deleted) = self.deleted_records.acknowledged.get(&key).copied() {
+            self.check_committed_start(key, deleted);
+            self.check_deleted(key, broker.0 as usize, deleted, "may be elected");
         }
     }
 
@@ -83,8 +100,10 @@ impl World {
     }
 
     fn check_deleted(&mut self, key: TopicIdPartition, id: usize, deleted: Offset, role: &str) {
-        let is_beyond_budget = self.may_lose_records.contains(&key) || self.may_stay_leaderless.contains(&key);
-        let start = self.machines[id].process.as_ref().and_then(|process| process.log_start(key));
+        let is_beyond_budget = self.is_beyond_budget(key);
+        // The two starts differ only in a tiered partition. A replica with late metadata gets the committed log start before it leads.
+        let process = self.machines[id].process.as_ref();
+        let start = process.and_then(|process| process.log_start(key).max(process.local_start(key)));
         if let Some(start) = start.filter(|start| *start < deleted && !is_beyond_budget) {
             self.sim.violate(
                 ViolationKind::DeletedRecordsReturned,

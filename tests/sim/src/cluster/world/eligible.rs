@@ -13,6 +13,8 @@ use super::{Machine, World};
 use crate::cluster::folder::log_folder;
 use crate::cluster::oracle::entries_on_disk;
 use crate::cluster::process::RECOVERY_TIMEOUT_MS;
+use crate::cluster::profile::TieredProfile;
+use crate::cluster::workload::queue::JOBS;
 use crate::{Happening, ViolationKind};
 
 /// The partitions that the later image changes: as they were, if they existed, and as they are.
@@ -32,6 +34,34 @@ pub(super) fn changed_partitions<'a>(
 }
 
 impl World {
+    /// The topic that allows unclean elections, if there is one.
+    pub(in crate::cluster) fn diverging_topic(&self) -> Option<&'static str> {
+        if self.profile.queue.is_some_and(|queue| queue.diverges) {
+            return Some(JOBS);
+        }
+        self.profile.tiered.is_some_and(|tiered| tiered.diverges).then_some(TieredProfile::TOPIC)
+    }
+
+    /// Whether the partition allows unclean elections, so that a leader may lack any record that is not in the bucket.
+    fn may_diverge(&self, key: TopicIdPartition) -> bool {
+        self.diverging_topic().is_some_and(|topic| topic == self.topic_name(key))
+    }
+
+    pub(super) fn note_diverging(&mut self, before: &Image) {
+        let image = Arc::clone(&self.newest_image);
+        for (key, ..) in changed_partitions(before, &image) {
+            if self.may_diverge(key) {
+                self.may_lose_records.insert(key);
+                self.oracle.records.allow_unclean_elections(key);
+            }
+        }
+    }
+
+    /// Whether the partition has suffered more faults than it has to survive without a loss.
+    pub(super) fn is_beyond_budget(&self, key: TopicIdPartition) -> bool {
+        self.may_lose_records.contains(&key) || self.may_stay_leaderless.contains(&key)
+    }
+
     pub(super) fn check_partition(&mut self, key: TopicIdPartition) {
         let image = Arc::clone(&self.newest_image);
         if let Some(partition) = image.partition(key) {
@@ -63,6 +93,8 @@ impl World {
             // The controller compares the logs before it elects this one.
             let awaits_comparison = self.is_restored(*broker) && partition.is_unconfirmed(*broker);
             if let Some(end) = self.known_end(key, *broker).filter(|_| !awaits_comparison) {
+                // Uploaded records stay committed even if all replicas lose them. The elected one restarts after them.
+                let end = if self.oracle.records.may_have_lost(key) { end.max(self.tiered_end(key)) } else { end };
                 self.sim.check(self.oracle.records.check_eligible(key, *broker, end, partition));
                 self.check_log_start(key, *broker);
             }
@@ -123,7 +155,10 @@ impl World {
             let candidates = last_known.chain(earlier.elr.iter().copied());
             let candidates = candidates.filter(|broker| !has_timed_out && image.broker(*broker).is_some());
             let (machines, folder) = (&self.machines, log_folder(&topic.name, key.partition));
-            let on_disk = |broker: BrokerId| entries_on_disk(&machines[broker.0 as usize].disk, &folder);
+            let (tiered, complete_from) = (&self.oracle.tiered, self.complete_from(key));
+            let on_disk = |broker: BrokerId| {
+                tiered.whole_log(key, entries_on_disk(&machines[broker.0 as usize].disk, &folder), complete_from)
+            };
             // A leader with a corrupt batch in the middle of its log gets that back from the other replicas.
             let needs_repair = self.has_corrupt_batch(leader.0 as usize, key);
             // Called only for the topics of producers, since the records of coordinators have another format.

@@ -130,11 +130,6 @@ impl World {
         }
     }
 
-    /// Whether the partition allows unclean elections, so that the checkers of records cannot demand anything from a leader.
-    pub(super) fn may_diverge(&self, key: TopicIdPartition) -> bool {
-        self.profile.queue.is_some_and(|queue| queue.diverges) && self.topic_name(key) == JOBS
-    }
-
     pub(super) fn note_queue_changes(&mut self, before: &Image) {
         let (Some(queue), image) = (self.profile.queue, Arc::clone(&self.newest_image)) else { return };
         for (key, earlier, partition) in changed_partitions(before, &image) {
@@ -142,10 +137,6 @@ impl World {
             if SUBSCRIPTION.contains(&self.topic_name(key)) {
                 let checker = self.queue.checkers.entry(key).or_insert_with(|| QueueChecker::new(queue));
                 checker.partition_changed(earlier.unwrap_or(partition), partition);
-            }
-            if self.may_diverge(key) {
-                self.may_lose_records.insert(key);
-                self.oracle.records.allow_unclean_elections(key);
             }
         }
         let accepts = image.topic(DEAD_LETTERS).and_then(|topic| topic.overrides.get(ACCEPTS_DEAD_LETTERS));
@@ -170,7 +161,7 @@ impl World {
         }
     }
 
-    fn with_partition(&self, key: TopicIdPartition, Violation { kind, reason }: Violation) -> Violation {
+    pub(super) fn with_partition(&self, key: TopicIdPartition, Violation { kind, reason }: Violation) -> Violation {
         Violation::new(kind, format!("{}-{}: {reason}", self.topic_name(key), key.partition))
     }
 
@@ -236,6 +227,16 @@ impl World {
             let own: Vec<_> =
                 letters.iter().filter(|letter| letter.topic == topic && letter.partition == key.partition).collect();
             checker.check_letters(&log, &own, may_repeat, tally)?;
+            // A record that has only moved to the bucket must not be taken for a deleted one.
+            let is_intact =
+                !checker.has_diverged() && !(0..self.machines.len()).any(|id| self.was_ever_damaged(id, key));
+            let empty = own.iter().find(|letter| letter.number.is_none() && letter.offset >= log.highest_start);
+            if let Some(letter) = empty.filter(|_| self.profile.tiered.is_some() && is_intact) {
+                return Err(Violation::new(
+                    ViolationKind::DeadLetterMissing,
+                    format!("{letter:?} lacks its job's content"),
+                ));
+            }
         }
         checker.check_counts(&log, self.queue.described.get(&key), is_drained, tally)
     }
@@ -261,11 +262,11 @@ impl World {
         Ok(())
     }
 
-    fn topic_name(&self, key: TopicIdPartition) -> &str {
+    pub(super) fn topic_name(&self, key: TopicIdPartition) -> &str {
         self.newest_image.topic_by_id(key.topic).map_or("", |topic| topic.name.as_str())
     }
 
-    fn partitions_of(&self, topics: &[&str]) -> Vec<TopicIdPartition> {
+    pub(in crate::cluster) fn partitions_of(&self, topics: &[&str]) -> Vec<TopicIdPartition> {
         let topics = topics.iter().filter_map(|name| self.newest_image.topic(name));
         topics
             .flat_map(|topic| {
@@ -274,8 +275,12 @@ impl World {
             .collect()
     }
 
+    pub(super) fn leader_id(&self, key: TopicIdPartition) -> Option<usize> {
+        Some(self.newest_image.partition(key)?.leader?.0 as usize)
+    }
+
     fn leader_of(&self, key: TopicIdPartition) -> Option<&Process> {
-        self.machines[self.newest_image.partition(key)?.leader?.0 as usize].process.as_ref()
+        self.machines[self.leader_id(key)?].process.as_ref()
     }
 
     /// Notes the jobs that a starting compaction may remove.
@@ -286,14 +291,14 @@ impl World {
     }
 
     fn job_log(&self, key: TopicIdPartition) -> Option<JobLog> {
-        let leader = self.leader_of(key)?;
+        let (id, leader) = (self.leader_id(key)?, self.leader_of(key)?);
         let offsets = leader.log_start(key)?..leader.ends(key)?.1;
-        let mut jobs = record::jobs(&leader.read_log(key)?);
+        let mut jobs = record::jobs(&self.read_whole_log(id, key)?);
         jobs.retain(|job| job.content.is_some() && offsets.contains(&job.offset));
         let (is_compacted, has_transactions) =
             (self.oracle.records.is_compacted(key), self.topic_name(key) == TRANSACTIONAL);
         if has_transactions {
-            let committed: BTreeMap<_, _> = leader.read_committed(key)?.into_iter().collect();
+            let committed: BTreeMap<_, _> = self.read_committed(id, key)?.into_iter().collect();
             jobs.retain(|job| committed.contains_key(&job.offset));
         }
         let numbers = if is_compacted { replaced_numbers(&jobs) } else { BTreeSet::new() };

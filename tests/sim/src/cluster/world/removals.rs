@@ -93,7 +93,7 @@ impl World {
                 continue;
             }
             for id in brokers {
-                let consumed = self.machines[id].process.as_ref().and_then(|process| process.read_committed(key));
+                let consumed = self.read_committed(id, key);
                 self.sim.check(self.oracle.removals.check_consumed(key, id, &consumed.unwrap_or_default()));
             }
             if topic == TRANSACTIONAL {

@@ -145,6 +145,7 @@ impl World {
                 let codes = partitions.clone().map(|(key, data)| (key, data.acknowledge_error_code)).collect();
                 self.check_acknowledgements(broker, acknowledgements, &codes);
                 for (key, data) in partitions.filter(|(_, data)| !data.acquired_records.is_empty()) {
+                    self.note_remote_job(broker, key, data.acquired_records[0].first_offset);
                     self.check_delivery(key, self.exchange(broker, worker), data);
                 }
             }

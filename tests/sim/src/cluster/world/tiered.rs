@@ -1,0 +1,287 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Shows the requests to the store and the committed tiered states to the checkers, and watches the tiered replicas.
+//! docs/design/testing.md lists the properties under "Simulation of tiered storage".
+//!
+//! `fetches` checks the responses to consumers, `logs` joins the bucket and a local log for the checkers of ordinary partitions,
+//! and `ending` checks the state that the cluster reaches after the faults.
+
+mod ending;
+mod fetches;
+mod logs;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odradek_metadata::Image;
+use odradek_model::{Offset, TieredPhase, TieredState, TopicIdPartition};
+use odradek_objects::MemoryStore;
+use odradek_replication_tasks::TieredFacts;
+use odradek_tiering::keys::ParsedKey;
+
+use self::fetches::OpenFetch;
+use super::eligible::changed_partitions;
+use super::{Event, World};
+use crate::cluster::message::CallId;
+use crate::cluster::oracle::entries;
+use crate::cluster::oracle::tiered::{CommitFacts, describe_state};
+use crate::cluster::profile::TieredWorkload;
+use crate::cluster::store::{StoreEvent, describe_partition, parse_full_key};
+use crate::cluster::workload::Observation;
+use crate::{Happening, Violation, ViolationKind};
+
+const WATCH_INTERVAL_MS: u64 = 100;
+
+#[derive(Debug)]
+pub(in crate::cluster) struct TieredRun {
+    pub(in crate::cluster) bucket: MemoryStore,
+    /// The full key and the true content of the object that a fault has damaged.
+    pub(in crate::cluster) damaged_object: Option<(String, Bytes)>,
+    /// Once this is set, only the clients from this index on act. They read all partitions a last time.
+    pub(super) first_final_reader: Option<usize>,
+    /// The offsets and numbers of the records that the first of them has got from formerly compacted partitions.
+    final_records: BTreeMap<TopicIdPartition, Vec<(Offset, u64)>>,
+    fetches: BTreeMap<CallId, OpenFetch>,
+    /// The last line about each replica in the trace.
+    traced: BTreeMap<(usize, TopicIdPartition), String>,
+}
+
+impl TieredRun {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            bucket: MemoryStore::new(!seed),
+            damaged_object: None,
+            first_final_reader: None,
+            final_records: BTreeMap::new(),
+            fetches: BTreeMap::new(),
+            traced: BTreeMap::new(),
+        }
+    }
+}
+
+impl World {
+    pub(in crate::cluster) fn has_workload(&self, workload: TieredWorkload) -> bool {
+        self.profile.tiered.is_some_and(|tiered| tiered.workload == workload)
+    }
+
+    fn tiered_facts(&self, id: usize, key: TopicIdPartition) -> Option<TieredFacts> {
+        self.machines[id].process.as_ref()?.tiered_facts(key)
+    }
+
+    /// The partitions that have a tiered state in the newest image.
+    fn tiered_states(&self) -> Vec<(TopicIdPartition, TieredState)> {
+        let states = self.newest_image.topics().flat_map(|topic| topic.tiered_partitions());
+        states.map(|(key, state)| (key, **state)).collect()
+    }
+
+    /// Whether the replica with these facts leads in the newest leader epoch.
+    fn is_current_leader(&self, key: TopicIdPartition, facts: &TieredFacts) -> bool {
+        self.newest_image.partition(key).is_some_and(|partition| facts.leader_epoch == Some(partition.leader_epoch))
+    }
+
+    /// Puts the replica before a reason that begins with a verb.
+    fn with_replica(&self, id: usize, key: TopicIdPartition, Violation { kind, reason }: Violation) -> Violation {
+        self.with_partition(key, Violation::new(kind, format!("broker {id} {reason}")))
+    }
+
+    pub(super) fn observe_store(&mut self, id: usize, event: &StoreEvent) {
+        let now = self.sim.now;
+        match event {
+            StoreEvent::PutSent(full_key, content) => match parse_full_key(full_key) {
+                ParsedKey::Object(key, name) => {
+                    let facts = self.tiered_facts(id, key);
+                    let removal_offset = facts.as_ref().map_or(0, |facts| facts.removal_offset);
+                    let partition = self.oracle.tiered.partitions.entry(key).or_default();
+                    partition.may_lack_tombstones |= name.base < removal_offset
+                        && facts.is_some_and(|facts| facts.local_start.0 > facts.state.log_start.0);
+                    self.sim.check(partition.put_sent((key, name), (full_key.as_str(), content), removal_offset, now));
+                }
+                ParsedKey::Snapshot(name) => {
+                    self.oracle.tiered.snapshots.insert(name, full_key.clone());
+                }
+                ParsedKey::Probe | ParsedKey::Unknown => {}
+            },
+            StoreEvent::DeleteSent(keys) => {
+                let outcome = self.oracle.tiered.delete_sent(keys, &self.tiered.bucket, now, &mut self.sim.tally);
+                self.sim.check(outcome);
+            }
+            StoreEvent::Responded { error, .. } => {
+                self.sim.tally.note(if error.is_some() {
+                    Happening::StoreRequestFailed
+                } else {
+                    Happening::StoreRequestSucceeded
+                });
+            }
+        }
+    }
+
+    pub(super) fn observe_tiered_client(&mut self, client: usize, observation: &Observation) {
+        match observation {
+            Observation::DeleteRecordsSent { key, offset } if self.profile.tiered.is_some() => {
+                self.request_log_start(*key, *offset);
+            }
+            Observation::Read { key, records, .. }
+                if self.tiered.first_final_reader == Some(client) && self.oracle.records.is_compacted(*key) =>
+            {
+                let read = entries(records).into_iter().map(|entry| (entry.offset, entry.value));
+                self.tiered.final_records.entry(*key).or_default().extend(read);
+            }
+            _ => {}
+        }
+    }
+
+    fn request_log_start(&mut self, key: TopicIdPartition, start: Offset) {
+        let partition = self.oracle.tiered.partitions.entry(key).or_default();
+        partition.requested_start = partition.requested_start.max(start);
+    }
+
+    /// Checks the tiered states of a new image. This comes before the checks of its elections, which depend on the bucket.
+    pub(super) fn check_tiered_changes(&mut self, before: &Image) {
+        if self.profile.tiered.is_none() {
+            return;
+        }
+        let image = Arc::clone(&self.newest_image);
+        if let Some(stall) = image.tiering_stall() {
+            self.sim.violate(ViolationKind::TieringStalled, format!("no metadata was lost, but there is a {stall:?}"));
+        }
+        for (key, partition) in &mut self.oracle.tiered.partitions {
+            if partition.state.is_some() && image.partition(*key).is_none() {
+                self.sim.trace(|| format!("  tiered: {} is deleted", describe_partition(*key)));
+                partition.topic_deleted(self.sim.now);
+            }
+        }
+        for (key, state) in self.tiered_states() {
+            if before.tiered(key).is_none_or(|earlier| **earlier != state)
+                && let Err(violation) = self.check_tiered_change(key, before, &state)
+            {
+                self.sim.check(Err(self.with_partition(key, violation)));
+            }
+        }
+        for (key, earlier, partition) in changed_partitions(before, &image) {
+            if let Some(leader) =
+                partition.leader.filter(|_| earlier.is_some_and(|earlier| earlier.leader != partition.leader))
+                && let Some(objects) = image.tiered(key).and_then(|state| state.objects)
+                && self.tiered_facts(leader.0 as usize, key).is_some_and(|facts| facts.log_end < objects.head.name.end)
+            {
+                self.sim.tally.note(Happening::ElectedBelowTieredEnd);
+                let needs_markers = self.oracle.tiered.partitions[&key].ends_inside_transaction();
+                self.sim.tally.add(Happening::ElectedWithoutMarkers, needs_markers.into());
+            }
+        }
+    }
+
+    fn check_tiered_change(
+        &mut self,
+        key: TopicIdPartition,
+        before: &Image,
+        state: &TieredState,
+    ) -> Result<(), Violation> {
+        if self.sim.has_trace() {
+            let line =
+                format!("  tiered: {} of {}: {}", describe_partition(key), self.topic_name(key), describe_state(state));
+            self.sim.trace(|| line);
+        }
+        let earlier = before.tiered(key).map(|earlier| **earlier);
+        let is_new_generation = earlier.is_some_and(|earlier| earlier.generation < state.generation);
+        if is_new_generation && self.has_workload(TieredWorkload::Switches) {
+            // Switching off deletes the records in the bucket, and each replica may have deleted its copies of them.
+            let end = self.oracle.tiered.partitions[&key].end_before_switch(state);
+            self.oracle.records.log_start_raised(key, end, (None, None))?;
+            if self.is_beyond_budget(key) {
+                // An elected replica may lack them, and now uses their offsets again.
+                self.oracle.records.forget_below(key, end);
+            }
+        }
+        let complete_from = self.complete_from(key);
+        let facts = CommitFacts {
+            bucket: &self.tiered.bucket,
+            now: self.sim.now,
+            leader_epoch: before.partition(key).map_or(0, |partition| partition.leader_epoch),
+            highest_start: self.oracle.records.highest_log_start(key),
+            gapless_from: self.gapless_from(key),
+        };
+        let added = self.oracle.tiered.partitions.entry(key).or_default().commit(state, &facts)?;
+        self.sim.tally.add(Happening::RecordUploaded, added.len() as u64);
+        for entry in added.into_iter().filter(|entry| entry.offset >= complete_from) {
+            self.oracle.records.uploaded(key, entry)?;
+        }
+        let enters = |phase: TieredPhase| state.phase == phase && earlier.is_some_and(|earlier| earlier.phase != phase);
+        self.sim.tally.add(Happening::TieringSwitchedOn, enters(TieredPhase::Active).into());
+        self.sim.tally.add(Happening::TieringSwitchedOff, enters(TieredPhase::Disabled).into());
+        self.sim.tally.add(Happening::ChainReplaced, (is_new_generation && state.objects.is_some()).into());
+        Ok(())
+    }
+
+    /// Checks all tiered replicas now, and again after each interval.
+    pub(in crate::cluster) fn watch_tiered_replicas(&mut self) {
+        let Some(tiered) = self.profile.tiered else { return };
+        self.sim.schedule(WATCH_INTERVAL_MS, Event::WatchTieredReplicas);
+        if self.sim.is_healed() && self.awaits_last_switch() {
+            self.alter_tiered_topic(tiered.topic_settings(true));
+        }
+        for (key, state) in self.tiered_states() {
+            for id in 0..self.machines.len() {
+                let Some(facts) = self.tiered_facts(id, key) else { continue };
+                if self.sim.has_trace() {
+                    let line = describe_replica(&facts);
+                    if self.tiered.traced.insert((id, key), line.clone()).as_ref() != Some(&line) {
+                        self.sim.trace(|| format!("{id} tiered: {}: {line}", describe_partition(key)));
+                    }
+                }
+                if let Some((kind, problem)) = self.find_replica_problem(id, key, &state, &facts) {
+                    let reason =
+                        format!("{problem}: {}; committed: {}", describe_replica(&facts), describe_state(&state));
+                    self.sim.check(Err(self.with_replica(id, key, Violation::new(kind, reason))));
+                }
+            }
+        }
+    }
+
+    /// These properties hold even after an unclean election or a loss of power.
+    fn find_replica_problem(
+        &self,
+        id: usize,
+        key: TopicIdPartition,
+        newest: &TieredState,
+        facts: &TieredFacts,
+    ) -> Option<(ViolationKind, &'static str)> {
+        let (process, highest_start) =
+            (self.machines[id].process.as_ref()?, self.oracle.records.highest_log_start(key));
+        // The metadata of a starting broker may still name it as the leader, but no client reaches it.
+        let leads = process.is_serving() && self.is_current_leader(key, facts);
+        let tiered_end = facts.state.tiered_end();
+        Some(if facts.local_start.0 > highest_start.max(newest.tiered_end()) {
+            (ViolationKind::DeletedBeforeUpload, "has deleted records that are not in the bucket")
+        } else if process.log_start(key)? > highest_start {
+            (ViolationKind::LogStartRoseWithoutReason, "has a log start above records that were never deleted")
+        } else if leads && facts.high_watermark < tiered_end {
+            (ViolationKind::LeaderBelowTieredEnd, "leads below the tiered end")
+        } else if leads && facts.high_watermark == facts.log_end && facts.last_stable_offset < tiered_end {
+            (ViolationKind::TieredTransactionOpen, "has no marker for a transaction in the bucket")
+        } else {
+            return None;
+        })
+    }
+}
+
+fn describe_replica(facts: &TieredFacts) -> String {
+    let TieredFacts {
+        state,
+        leader_epoch,
+        needs_head,
+        local_start,
+        high_watermark,
+        last_stable_offset,
+        log_end,
+        removal_offset,
+        ..
+    } = facts;
+    let role = leader_epoch.map_or_else(String::new, |epoch| format!(", leads in epoch {epoch}"));
+    format!(
+        "version {}, local {}..{log_end}, high watermark {high_watermark}, stable {last_stable_offset}, removal offset \
+         {removal_offset}{role}{}",
+        state.version,
+        local_start.0,
+        if *needs_head { ", needs the head" } else { "" }
+    )
+}
