@@ -12,3 +12,4 @@ mod model;
 mod queues;
 mod quorum;
 mod registry;
+mod tiered;

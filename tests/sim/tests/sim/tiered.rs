@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Random histories of whole clusters with tiered topics. `ODRADEK_TIERED_SEEDS=from..to` runs others, and also bounds the search
+//! for planted bugs. `histories` has more variables.
+
+use odradek_metadata::PlantedBug as ControllerBug;
+use odradek_partition::PlantedBug as PartitionBug;
+use odradek_server::planted::PlantedBug as ServerBug;
+use odradek_sim::Happening;
+use odradek_sim::ViolationKind::{
+    DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted, HeadBelowRemovalOffset, JobLost, LeaderBelowTieredEnd,
+    LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason, ObjectDeletedEarly, ProducerStateLost,
+    SnapshotIncomplete, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack, TieredTransactionOpen,
+    UnprovenOrphanDeleted, UploadsStuck, WrongQueueCounts,
+};
+use odradek_sim::cluster::Emphasis::{Calm, Churn, Elections};
+use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
+use odradek_sim::cluster::TieredWorkload::{Compacted, Queue, Records, Transactions};
+use odradek_sim::cluster::{
+    Emphasis, LocalRetention, Planted, Profile, QueueProfile, TieredProfile, TieredWorkload, run,
+};
+use odradek_tiering::PlantedBug as TieringBug;
+
+use crate::histories::{Expected, check_all, find_planted_bugs_in, seeds_of};
+
+const SEEDS_VARIABLE: &str = "ODRADEK_TIERED_SEEDS";
+/// Each workload runs at least twice.
+const SEEDS: u64 = 14;
+/// A run with this number of seeds must also reach the rare cases.
+const MANY_SEEDS: usize = 1_000;
+
+/// Each exemption, the check that it replaces, and its highest share of both in per cent.
+const EXEMPTIONS: [(Happening, Happening, u64); 5] = [
+    (Happening::OrphanKept, Happening::LiveObjectAtEnd, 10),
+    (Happening::LateObjectKept, Happening::DeletedTopicCollected, 20),
+    (Happening::CompactedChainExcused, Happening::CompactedChainChecked, 75),
+    (Happening::QueueExcused, Happening::QueueDrained, 10),
+    (Happening::LeaderlessAtEnd, Happening::PartitionAtEnd, 3),
+];
+
+#[test]
+fn random_histories_keep_tiered_records_readable_and_leave_only_live_objects() {
+    let tallies = check_all((SEEDS_VARIABLE, SEEDS), Profile::of_tiered_seed, run, &[Happening::TIERED]);
+    if tallies.len() < MANY_SEEDS {
+        return;
+    }
+    let count = |happening: Happening| tallies.values().map(|tally| tally.count(happening)).sum::<u64>();
+    let others = [Happening::RecordsDeleted, Happening::Reassignment, Happening::LogDamaged, Happening::FolderLost];
+    let expected = Happening::TIERED_RARE.iter().copied().chain(others);
+    let missing: Vec<_> = expected.filter(|happening| count(*happening) == 0).collect();
+    assert!(missing.is_empty(), "a case that never occurs tests nothing: {missing:?}");
+    for (exemption, check, limit) in EXEMPTIONS {
+        let (excused, all) = (count(exemption), count(exemption) + count(check));
+        println!("{exemption:?}: {excused} of {all}, at most {limit} %");
+        assert!(100 * excused <= limit * all, "{exemption:?} is too frequent");
+    }
+}
+
+#[test]
+fn the_same_seed_gives_the_same_history() {
+    for seed in 0..5 {
+        let profile = Profile::of_tiered_seed(seed);
+        let (first, second) = (run(seed, &profile, true), run(seed, &profile, true));
+        let difference = first.trace.iter().zip(&second.trace).find(|(one, other)| one != other);
+        assert_eq!(difference, None, "seed {seed}");
+        assert_eq!(first, second, "seed {seed}");
+    }
+}
+
+/// A history in which only the network and the store fail, and nothing deletes records. `adjust` adds what a bug needs.
+fn quiet(
+    seed: u64,
+    workload: TieredWorkload,
+    emphasis: Emphasis,
+    adjust: fn(TieredProfile) -> TieredProfile,
+) -> Profile {
+    let usual = Profile::with_tiering(seed, workload, emphasis);
+    let simplify = |tiered: TieredProfile| TieredProfile {
+        upload_interval_ms: 150,
+        request_faults: 10,
+        has_short_pages: false,
+        damages_objects: false,
+        lost_proposals: 0,
+        loses_all_power: false,
+        diverges: false,
+        ..tiered
+    };
+    let tiered = usual.tiered.map(simplify).map(adjust);
+    Profile { tiered, pause_ms: (60_000, 60_000), retention: false, deletes_records: false, ..usual }
+}
+
+fn with_slow_store(seed: u64) -> Profile {
+    quiet(seed, Records, Calm, |tiered| TieredProfile {
+        store_latency_ms: 100,
+        local_retention: LocalRetention::Bytes(0),
+        ..tiered
+    })
+}
+
+fn with_retention(seed: u64) -> Profile {
+    Profile { retention: true, ..quiet(seed, Records, Calm, |tiered| tiered) }
+}
+
+fn with_new_replicas(seed: u64) -> Profile {
+    quiet(seed, Records, Churn, |tiered| tiered)
+}
+
+fn with_lost_proposals(seed: u64) -> Profile {
+    quiet(seed, Records, Calm, |tiered| TieredProfile { lost_proposals: 100, ..tiered })
+}
+
+/// Deposed leaders keep uploading, which leads to late proposals and to orphans.
+fn with_deposed_leaders(seed: u64) -> Profile {
+    let adjust = |tiered| TieredProfile { store_latency_ms: 40, repeated_proposals: 300, ..tiered };
+    Profile { faults_ms: 20_000, ..quiet(seed, Records, Elections, adjust) }
+}
+
+fn with_small_objects(seed: u64) -> Profile {
+    quiet(seed, Transactions, Calm, |tiered| TieredProfile { object_bytes: 300, ..tiered })
+}
+
+fn with_compaction(seed: u64) -> Profile {
+    let profile = quiet(seed, Compacted, Calm, |tiered| TieredProfile { object_bytes: 1_000, ..tiered });
+    Profile { faults_ms: 12_000, admin_ms: (60_000, 60_000), ..profile }
+}
+
+/// The active segment is uploaded but never fsynced, and some objects are on their way whenever the power fails.
+fn with_power_losses(seed: u64, workload: TieredWorkload) -> Profile {
+    let adjust = |tiered| TieredProfile {
+        loses_all_power: true,
+        object_bytes: 300,
+        store_latency_ms: 40,
+        local_retention: LocalRetention::Bytes(6_000),
+        ..tiered
+    };
+    Profile { flushes: false, faults_ms: 20_000, admin_ms: (60_000, 60_000), ..quiet(seed, workload, Calm, adjust) }
+}
+
+fn with_lost_records(seed: u64) -> Profile {
+    with_power_losses(seed, Records)
+}
+
+fn with_lost_markers(seed: u64) -> Profile {
+    with_power_losses(seed, Transactions)
+}
+
+fn with_delayed_jobs(seed: u64) -> Profile {
+    let profile = quiet(seed, Queue, Calm, |tiered| tiered);
+    let adjust = |queue| QueueProfile { has_delays: true, resets: false, diverges: false, ..queue };
+    Profile { queue: profile.queue.map(adjust), ..profile }
+}
+
+/// A planted bug, the histories that suit it, and the violations that count as finding it.
+type Search = (Planted, fn(u64) -> Profile, Expected);
+
+const SEARCHES: &[Search] = &[
+    (Partition(PartitionBug::LogStartFromLocalLog), with_slow_store, &[LogStartRoseWithoutReason, FalseOutOfRange]),
+    (Partition(PartitionBug::LeadsBelowTieredEnd), with_lost_records, &[LeaderBelowTieredEnd, TieredRecordsDiffer]),
+    (Partition(PartitionBug::RestartWithoutMarkers), with_lost_markers, &[TieredTransactionOpen, TieredOutcomeDiffers]),
+    (Partition(PartitionBug::RestartWithoutProducers), with_new_replicas, &[ProducerStateLost]),
+    (Partition(PartitionBug::SegmentDeletedBeforeCommit), with_slow_store, &[DeletedBeforeUpload]),
+    (Controller(ControllerBug::TieredEpochUnchecked), with_deposed_leaders, &[FormerLeaderCommitted]),
+    (Controller(ControllerBug::TieredVersionUnchecked), with_deposed_leaders, &[TieredStateWentBack]),
+    (Tiering(TieringBug::CommitBeforePut), with_slow_store, &[LiveObjectMissing]),
+    // The leader rejects its own objects, since they do not continue the chain.
+    (Tiering(TieringBug::BaseFromFirstBatch), with_compaction, &[UploadsStuck]),
+    (Tiering(TieringBug::UploadAboveStableOffset), with_small_objects, &[TieredTransactionOpen, TieredOutcomeDiffers]),
+    (Tiering(TieringBug::AbortedMissingFromFooter), with_small_objects, &[TieredOutcomeDiffers]),
+    (Tiering(TieringBug::ProposalNotRepeated), with_lost_proposals, &[UploadsStuck]),
+    (Tiering(TieringBug::ChainContinuedBelowRemovalOffset), with_compaction, &[HeadBelowRemovalOffset]),
+    (Tiering(TieringBug::CollectsByLiveMetadata), with_retention, &[ObjectDeletedEarly, SnapshotIncomplete]),
+    (Tiering(TieringBug::CollectsByUnreadableList), with_deposed_leaders, &[LiveObjectDeleted]),
+    (Tiering(TieringBug::CollectsUnprovenOrphan), with_lost_records, &[UnprovenOrphanDeleted]),
+    // A lost job is first missing from the counts, unless the checker knows only a range for them.
+    (Server(ServerBug::PendingTakenForEmpty), with_delayed_jobs, &[JobLost, WrongQueueCounts]),
+];
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_of_tiered_storage_is_found() {
+    let profile_of = |seed: u64, bug: Planted, is_planted: bool| {
+        let (_, suitable, _) = SEARCHES.iter().find(|(listed, ..)| *listed == bug).expect("the bug is listed");
+        Profile { planted: is_planted.then_some(bug), ..suitable(seed) }
+    };
+    let bugs = SEARCHES.iter().map(|&(bug, _, expected)| (bug, expected));
+    find_planted_bugs_in(&seeds_of(SEEDS_VARIABLE, 300), bugs, profile_of, run);
+}
