@@ -222,7 +222,8 @@ impl Scheduler {
             Some(format!("the replica needs the footer of the newest object: {cause}"))
         } else if let Some(missing) = steps.missing {
             Some(format!(
-                "uploads are blocked, because {missing}; start the brokers of all its replicas, or delete these records"
+                "uploads are blocked, because {missing}; start the brokers of all its replicas, or restore or \
+                 delete these records"
             ))
         } else {
             build_error

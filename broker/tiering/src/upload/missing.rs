@@ -2,7 +2,8 @@
 //! Decides what a leader does if it lacks the records that it has to upload next.
 //!
 //! The tiered range is final, so a gap in it loses these records on every replica. A leader therefore hands the partition
-//! over to a replica that has any of them, and uploads a gap only as the last resort.
+//! over to a replica that has any of them, and uploads a gap only as the last resort. Consumers pass a gap without an
+//! error, so damage never becomes one: as in any log, it stays until it is repaired or a person gives the records up.
 
 use std::fmt;
 use std::ops::Range;
@@ -59,8 +60,8 @@ impl MissingRecords {
     /// The end of the gap that would replace the records.
     pub(super) fn gap_end(&self) -> Option<Offset> {
         match self.reason {
-            MissingReason::BelowLocalStart(end) | MissingReason::Damaged(end) => Some(end),
-            MissingReason::Unreadable | MissingReason::NeededForNewChain => None,
+            MissingReason::BelowLocalStart(end) => Some(end),
+            MissingReason::Damaged(_) | MissingReason::Unreadable | MissingReason::NeededForNewChain => None,
         }
     }
 }
@@ -140,11 +141,8 @@ impl Inquiry {
         }
         let lacks =
             |answer: &ReplicaAnswer| answer.offsets.as_ref().is_some_and(|offsets| first_present(offsets).is_none());
-        if missing.reason != MissingReason::Unreadable && (self.has_waited || answers.iter().all(lacks)) {
-            Verdict::GiveUp
-        } else {
-            Verdict::Wait
-        }
+        let is_damaged = matches!(missing.reason, MissingReason::Damaged(_) | MissingReason::Unreadable);
+        if !is_damaged && (self.has_waited || answers.iter().all(lacks)) { Verdict::GiveUp } else { Verdict::Wait }
     }
 }
 
@@ -170,13 +168,22 @@ mod tests {
 
     #[test]
     fn records_are_given_up_only_with_proof_or_after_the_delay() {
-        let reason = MissingReason::Damaged(50);
+        let reason = MissingReason::BelowLocalStart(50);
         assert_eq!(judge(reason, false, &[(true, Some(50..90)), (false, Some(0..10))]), Verdict::GiveUp);
         for doubt in [(true, None), (false, Some(0..11))] {
             let answers = [(true, Some(50..90)), doubt];
             assert_eq!(judge(reason, false, &answers), Verdict::Wait);
             assert_eq!(judge(reason, true, &answers), Verdict::GiveUp);
         }
-        assert_eq!(judge(MissingReason::Unreadable, true, &[]), Verdict::Wait);
+    }
+
+    #[test]
+    fn damaged_records_are_never_given_up() {
+        for reason in [MissingReason::Damaged(50), MissingReason::Unreadable] {
+            assert_eq!(judge(reason, true, &[]), Verdict::Wait);
+            // As the leader, this replica would upload a gap before its first record.
+            assert_eq!(judge(reason, true, &[(true, Some(20..90))]), Verdict::Wait);
+            assert_eq!(judge(reason, false, &[(true, Some(10..90))]), Verdict::HandOver(BrokerId(1)));
+        }
     }
 }

@@ -309,15 +309,19 @@ fn a_leader_without_the_records_follows_the_verdict() {
 }
 
 #[test]
-fn uploads_end_before_damage_and_a_repair_cancels_the_gap() {
+fn uploads_end_before_damage_and_continue_after_a_repair_or_a_deletion() {
     let mut fixture = Fixture::new(&[0, 300]);
     fixture.damage = Some(30..40);
     assert_eq!(fixture.upload().end, 30);
     assert_eq!((fixture.visit().inquiry, fixture.planned()), (None, None));
     fixture.commit();
-    let missing = fixture.visit().missing.unwrap();
-    fixture.leader.conclude(missing, Verdict::GiveUp);
-    assert_eq!(fixture.planned(), Some((30..40, UploadKind::Gap)));
+    let inquiry = fixture.visit().inquiry.unwrap();
+    assert!(!fixture.leader.conclude(inquiry.missing, inquiry.judge(&[])));
+    assert_eq!(fixture.planned(), None);
     fixture.damage = None;
     assert_eq!(fixture.planned(), Some((30..300, UploadKind::Full)));
+    fixture.damage = Some(30..40);
+    fixture.leader.retention.raise_start(40);
+    fixture.commit();
+    assert_eq!(fixture.planned(), Some((40..300, UploadKind::Full)));
 }
