@@ -137,7 +137,12 @@ impl DamagedRanges {
             _ => return false,
         };
         let parsed = path.file_name().and_then(|name| FileKind::parse(name.to_str()?));
-        parsed.is_some_and(|(_, base)| self.suspected.swap(base, Ordering::AcqRel) != base)
+        parsed.is_some_and(|(_, base)| self.suspect_segment(base))
+    }
+
+    /// Marks the segment with this base offset as suspected. Returns whether that is new.
+    pub(crate) fn suspect_segment(&self, base: Offset) -> bool {
+        self.suspected.swap(base, Ordering::AcqRel) != base
     }
 
     pub(crate) fn take_suspected(&self) -> Option<Offset> {

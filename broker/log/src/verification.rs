@@ -87,6 +87,15 @@ impl LogReader {
         self.shared.is_damaged()
     }
 
+    /// Asks for a verification of the segment that contains `offset`, because the caller has found a wrong batch there.
+    pub fn suspect_offset(&self, offset: Offset) {
+        let segments = self.shared.segments();
+        let segment = segments.iter().rfind(|segment| segment.base_offset <= offset);
+        if segment.is_some_and(|segment| self.shared.damage.suspect_segment(segment.base_offset)) {
+            self.shared.cache.count_damage_event();
+        }
+    }
+
     /// An offset of a segment in which a read or compaction has failed since the last call. That segment should be verified.
     pub fn take_suspected_offset(&self) -> Option<Offset> {
         self.shared.damage.take_suspected()

@@ -188,7 +188,7 @@ impl Build {
             }
             if let Err(error) = draft.push(&slice.bytes) {
                 // This makes the log verify the segment, which leads to its repair.
-                let _ = reader.read_verified(next, slice.bytes.len());
+                reader.suspect_offset(slice.base_offset);
                 return Err(error.into());
             }
             next = slice.next_offset;

@@ -5,10 +5,10 @@ use std::os::unix::fs::FileExt as _;
 
 use odradek_records::BatchOptions;
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::ElectionType;
+use odradek_wire::messages::{ConfigResourceType, ElectionType};
 
 use super::TOPIC_SETTINGS;
-use super::cluster::{TIERED, TieredCluster, bytes_of, pair, pair_bytes};
+use super::cluster::{COPY_QUOTA, TIERED, TieredCluster, bytes_of, pair, pair_bytes};
 use crate::losses::producer_id;
 use crate::support::produce;
 
@@ -123,4 +123,23 @@ async fn a_hanging_store_holds_up_no_producer_failover_or_start_of_a_tiered_part
     tiered.until_local_start(first, 16).await;
     tiered.assert_readable(first, 0..16).await;
     tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_batch_that_a_tiered_upload_finds_is_repaired_without_the_scrubber() {
+    // A byte of the leader epoch, which no checksum covers, and a byte of a value.
+    for position in [15, 500] {
+        let settings = [("log.scrubber.bytes.per.second", "0"), (COPY_QUOTA, "1")];
+        let mut tiered = TieredCluster::three_brokers(&settings).await;
+        tiered.create(&[0, 1], &[TIERED, ("internal.segment.bytes", "5000")]).await;
+        tiered.write(0..12).await;
+        let segment = tiered.cluster.configs[0].data_folder.join("t-0/00000000000000000004.log");
+        let wrong = fs::read(&segment).unwrap()[position] ^ 4;
+        fs::OpenOptions::new().write(true).open(&segment).unwrap().write_all_at(&[wrong], position as u64).unwrap();
+
+        tiered.set(ConfigResourceType::Broker, "", &[(COPY_QUOTA, "1000000000")]).await;
+        tiered.until_metric(0, "odradek_replica_repairs_total", |count| count >= 1).await;
+        tiered.until_tiered_end(1, 12).await;
+        tiered.cluster.kill_all().await;
+    }
 }
