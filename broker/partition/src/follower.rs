@@ -153,11 +153,15 @@ pub(crate) struct Follower {
     /// Where the log will be truncated. The checkpoints have no higher offsets: if the process ended between the
     /// truncation and the checkpoints after it, the next start would take the log for damaged.
     pub(crate) planned_end: Option<Offset>,
+    /// The log start of a tiered partition according to the leader, whose metadata may be newer than this broker's. A leader
+    /// that awaits a deletion answers each fetch at once until the follower reports this offset. The metadata shows the offset
+    /// before it shows the next leader epoch.
+    pub(crate) tiered_log_start: Offset,
 }
 
 impl Follower {
     pub(crate) fn new(following: Followership) -> Self {
-        Self { following, phase: Phase::Fetching, pending: None, planned_end: None }
+        Self { following, phase: Phase::Fetching, pending: None, planned_end: None, tiered_log_start: 0 }
     }
 }
 

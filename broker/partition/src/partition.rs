@@ -307,6 +307,8 @@ impl Partition {
     pub fn log_start_offset(&self) -> Offset {
         let local = self.local_start();
         let start = self.tiered_state.as_ref().map_or(local.0, |state| state.effective_start(local).0);
+        let start =
+            if let Role::Follower(follower) = &self.role { start.max(follower.tiered_log_start) } else { start };
         if self.planted.has(PlantedBug::LogStartFromLocalLog) { start.max(local.0) } else { start }
     }
 

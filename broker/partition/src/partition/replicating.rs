@@ -146,6 +146,7 @@ impl Partition {
         let work = match response {
             LeaderFetchResponse::Records { records, high_watermark, log_start_offset } => {
                 self.check_leader_start(log_start_offset)?;
+                self.adopt_tiered_log_start(log_start_offset.min(self.high_watermark));
                 let leader_epoch = plan.leader_epoch;
                 (self.confirmed_epoch, self.refused) = (leader_epoch, None);
                 FollowerWork::Append { leader_epoch, records, high_watermark, log_start_offset }

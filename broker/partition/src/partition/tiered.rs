@@ -49,6 +49,15 @@ impl Partition {
         self.tiered().filter(|state| state.phase != TieredPhase::Starting)
     }
 
+    /// Lets a follower apply a deletion that its leader has reported, without waiting for the metadata.
+    pub(super) fn adopt_tiered_log_start(&mut self, offset: Offset) {
+        if self.state_with_log_start().is_some()
+            && let Role::Follower(follower) = &mut self.role
+        {
+            follower.tiered_log_start = follower.tiered_log_start.max(offset);
+        }
+    }
+
     pub(super) fn objects(&self) -> Option<&TieredObjects> {
         self.tiered_state()?.objects.as_ref()
     }

@@ -189,6 +189,22 @@ fn only_the_committed_state_deletes_records() {
 }
 
 #[test]
+fn a_follower_with_late_metadata_applies_and_reports_its_leaders_log_start() {
+    let mut test = Tiered::new(10);
+    test.upload(7);
+    test.follow(6);
+    for start in [4, 9] {
+        test.state = test.state.starting_at(LogStart(start));
+        test.replicas.on(0).set_tiered(Some(Arc::new(test.state)), test.epoch);
+        test.follow(2);
+        test.replicas.on(1).complete_checkpoint();
+        assert_eq!(test.replicas.plan(1).log_start_offset, start);
+        let view = test.replicas.on(1).replica_view(None).expect("follows");
+        assert_eq!(view.source_of(start - 1, READ), ReadOutcome::Deleted);
+    }
+}
+
+#[test]
 fn a_new_follower_copies_only_the_tail() {
     let mut test = Tiered::new(10);
     test.upload(7);
