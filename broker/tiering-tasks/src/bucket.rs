@@ -3,7 +3,7 @@
 //!
 //! Each call is one attempt with a deadline, and is counted for the metrics. Callers back off and retry.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_metadata::BrokerSettings;
-use odradek_model::{ClusterId, MonotonicTime};
+use odradek_model::{ClusterId, MonotonicTime, Offset, TopicIdPartition};
 use odradek_objects::{
     MAX_DELETE_KEYS, MAX_PAGE_ITEMS, MAX_READ_BYTES, ObjectStore, Operation, StoreErrorKind, StoreFuture,
 };
 use odradek_platform::clock::Clock;
 use odradek_platform::threads::{ThreadPool, finished};
 pub use odradek_tiering::RemoteError;
+use odradek_tiering::keys::{ParsedKey, parse_key};
 use parking_lot::Mutex;
 
 /// A status lists no more unreadable objects than a person will read.
@@ -94,6 +95,8 @@ pub struct Bucket {
     stats: Mutex<BucketStats>,
     /// The unreadable objects, oldest report first.
     reports: Mutex<VecDeque<Report>>,
+    /// See [`Self::take_unreadable_offsets`].
+    unreadable_offsets: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
     pool: OnceLock<ThreadPool>,
 }
 
@@ -112,6 +115,7 @@ impl Bucket {
             clock,
             stats: Mutex::default(),
             reports: Mutex::default(),
+            unreadable_offsets: Mutex::default(),
             pool: OnceLock::new(),
         }
     }
@@ -185,6 +189,11 @@ impl Bucket {
     /// Logs that a live object is missing or damaged, and raises the alert. Ignores [`RemoteError::Unavailable`].
     pub fn report_unreadable(&self, error: &RemoteError) {
         let (RemoteError::Missing { key } | RemoteError::Damaged { key, .. }) = error else { return };
+        if let Some(ParsedKey::Object(partition, name)) = key.strip_prefix(&self.prefix).map(parse_key) {
+            let mut offsets = self.unreadable_offsets.lock();
+            let known = offsets.entry(partition).or_insert(name.base..name.end);
+            *known = known.start.min(name.base)..known.end.max(name.end);
+        }
         let now = self.clock.monotonic();
         let is_recent = |report: &Report| now.millis_since(report.at) < REPORT_INTERVAL_MS;
         let mut reports = self.reports.lock();
@@ -204,6 +213,11 @@ impl Bucket {
         reports.push_back(Report { key: key.clone(), sentence, at: now });
         drop(reports);
         tracing::error!(%error, "cannot read a tiered object; restore it, or delete the records up to its end");
+    }
+
+    /// For each partition, one range that covers all objects that were reported as unreadable since the last call.
+    pub(crate) fn take_unreadable_offsets(&self) -> BTreeMap<TopicIdPartition, Range<Offset>> {
+        std::mem::take(&mut *self.unreadable_offsets.lock())
     }
 
     /// The counts of requests, and the unreadable objects.

@@ -4,11 +4,13 @@
 //! The scheduler works in rounds. A round takes the outcomes of finished jobs, visits replicas, and returns new jobs. It
 //! runs on a thread that may read an index from the disk, but leaves every request and every write to a job. Each kind of
 //! job has its own queue, so a store that hangs delays no proposal, no local deletion and no update of a backlog.
+mod last_copies;
 mod outcomes;
 mod visit;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,6 +84,8 @@ struct Tracked {
     has_backlog: bool,
     /// The end of the local segments that the bucket also has, if there are any.
     uploaded_end: Option<Offset>,
+    /// Uploaded offsets that stay on the volume, because their objects may be unreadable.
+    last_copies: Option<Range<Offset>>,
     /// Why the last attempt to restore from the head has failed.
     restore_error: Option<String>,
 }
@@ -99,12 +103,20 @@ struct Queues {
     deletions: JobQueue,
     list_reads: JobQueue,
     inquiries: JobQueue,
+    object_checks: JobQueue,
     builds: JobQueue,
 }
 
 impl Queues {
-    fn all(&mut self) -> [&mut JobQueue; 5] {
-        [&mut self.restores, &mut self.deletions, &mut self.list_reads, &mut self.inquiries, &mut self.builds]
+    fn all(&mut self) -> [&mut JobQueue; 6] {
+        [
+            &mut self.restores,
+            &mut self.deletions,
+            &mut self.list_reads,
+            &mut self.inquiries,
+            &mut self.object_checks,
+            &mut self.builds,
+        ]
     }
 }
 
@@ -165,6 +177,7 @@ impl Scheduler {
                 deletions: queue(),
                 list_reads: queue(),
                 inquiries: queue(),
+                object_checks: queue(),
                 builds: queue(),
             },
             new_jobs: Vec::new(),
@@ -195,6 +208,7 @@ impl Scheduler {
         for outcome in outcomes {
             self.handle(outcome);
         }
+        self.find_last_copies();
         let is_check_due = now >= self.next_check_at;
         if is_check_due || metadata_end != self.metadata_end {
             self.metadata_end = metadata_end;

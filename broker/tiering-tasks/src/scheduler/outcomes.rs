@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Applies the results of finished jobs. A result from an earlier leader epoch only releases its job's resources.
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -42,6 +43,9 @@ pub(super) enum JobResult {
         epoch: LeaderEpoch,
         missing: MissingRecords,
         verdict: Verdict,
+    },
+    ObjectChecked {
+        readable: Range<Offset>,
     },
     Built {
         epoch: LeaderEpoch,
@@ -90,6 +94,13 @@ impl Scheduler {
                     self.report_gap(key, missing);
                 }
                 self.queues.inquiries.finish(key, gives_up, now);
+            }
+            JobResult::ObjectChecked { readable } => {
+                let kept = self.tracked.get_mut(&key).and_then(|tracked| tracked.last_copies.as_mut());
+                if let Some(kept) = kept.filter(|kept| readable.contains(&kept.start)) {
+                    kept.start = readable.end;
+                }
+                self.queues.object_checks.finish(key, !readable.is_empty(), now);
             }
             JobResult::Built { epoch, plan, reserved_bytes, object } => {
                 self.release_upload(reserved_bytes);

@@ -42,6 +42,7 @@ impl Scheduler {
             return;
         };
         self.restore_head(&visit, &mut tracked);
+        self.check_last_copies(key, &visit.facts, &mut tracked, visit.now);
         let local_due_ms = self.delete_segments(&visit, &mut tracked);
         let steps = self.lead(&visit, &mut tracked);
         self.start_searches(&visit, &steps);
@@ -104,6 +105,7 @@ impl Scheduler {
         // Below the removal offset, this replica would have to upload its whole log again if it became the leader.
         let limit = if facts.removal_offset > tiered_end { log_start } else { tiered_end };
         let limit = if facts.needs_head { 0 } else { limit.min(facts.high_watermark) };
+        let limit = tracked.last_copies.as_ref().map_or(limit, |kept| limit.min(kept.start));
         let ends = segments.iter().map(|segment| segment.end);
         tracked.uploaded_end = ends.filter(|end| *end > local_start && *end <= limit).max();
 

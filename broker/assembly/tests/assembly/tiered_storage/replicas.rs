@@ -8,7 +8,7 @@ use odradek_wire::ErrorCode;
 use odradek_wire::messages::{ConfigResourceType, ElectionType};
 
 use super::TOPIC_SETTINGS;
-use super::cluster::{COPY_QUOTA, TIERED, TieredCluster, bytes_of, pair, pair_bytes};
+use super::cluster::{COPY_QUOTA, SHORT_LOCAL_RETENTION, TIERED, TieredCluster, bytes_of, pair, pair_bytes};
 use crate::losses::producer_id;
 use crate::support::produce;
 
@@ -142,4 +142,28 @@ async fn a_corrupt_batch_that_a_tiered_upload_finds_is_repaired_without_the_scru
         tiered.until_tiered_end(1, 12).await;
         tiered.cluster.kill_all().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_local_copy_of_an_unreadable_tiered_object_stays_until_the_object_is_restored() {
+    let mut tiered = TieredCluster::one_broker(&[]).await;
+    tiered.create(&[0], &[TIERED, ("internal.segment.bytes", "2500")]).await;
+    tiered.write(0..6).await;
+    tiered.until_tiered_end(0, 6).await;
+    let head = tiered.store.objects().pop().unwrap().key;
+    let content = tiered.store.memory.remove(&head).unwrap();
+    // The first upload after a restart reads the footer of the head.
+    tiered.restart(0).await;
+    tiered.write(6..8).await;
+    tiered.until_tiered_end(0, 8).await;
+
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    tiered.until_local_start(0, 4).await;
+    tiered.assert_readable(0, 0..8).await;
+    tiered.store.memory.insert(&head, content);
+    tiered.until_local_start(0, 8).await;
+    // The earlier read has also tried the missing object, and the broker remembers such a failure for one back-off.
+    tiered.until_fetch_returns_records(0, 4).await;
+    tiered.assert_readable(0, 0..8).await;
+    tiered.cluster.kill_all().await;
 }

@@ -29,7 +29,7 @@ const SETTINGS: [(&str, &str); 11] = [
 /// An object holds two batches, but not their two markers as well. So some transactions end in the next object.
 pub(super) const OBJECT_BYTES: usize = 3950;
 
-const BUCKET_SETTINGS: [(&str, usize); 6] = [
+const BUCKET_SETTINGS: [(&str, usize); 7] = [
     ("remote.log.object.bytes", OBJECT_BYTES),
     ("remote.log.block.bytes", 1024),
     // The way to most objects then leads through the lists of other objects.
@@ -38,6 +38,7 @@ const BUCKET_SETTINGS: [(&str, usize); 6] = [
     ("remote.log.read.expiry.ms", 3000),
     // The sweep must not depend on how full this machine's disk is.
     ("remote.log.early.deletion.percent", 100),
+    ("remote.log.manager.task.retry.backoff.max.ms", 1_000),
 ];
 
 pub(super) const SCRUBBER_ROUNDS: &str = "odradek_scrubber_rounds_total";

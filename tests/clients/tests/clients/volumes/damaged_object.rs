@@ -10,7 +10,7 @@ use super::ledger::{Topic, Usage};
 use super::reading::{Reading, Symptom, read_replica};
 use super::wire::valid_batches;
 use anyhow::{Context, Result, bail, ensure};
-use odradek_client_tests::tiered::{Object, UNREADABLE_OBJECTS};
+use odradek_client_tests::tiered::{Object, UNREADABLE_OBJECTS, local_segments};
 use odradek_harness::eventually;
 use std::ops::Range;
 use std::path::Path;
@@ -52,6 +52,19 @@ impl<'a> DamagedObject<'a> {
             }
         }
         self.check_search(&mut client, timeout)
+    }
+
+    /// Fails if a broker still has segments of the topic, unless it has reported a loss and keeps records of this object.
+    pub(super) fn check_local_deletion(&self, cluster: &Cluster) -> Result<()> {
+        for broker in cluster.brokers.ids() {
+            let segments = local_segments(&cluster.brokers.data_dir(broker), &self.topic.name, 0)?;
+            let start = segments.into_keys().next().context("a log has no segment")?;
+            let log = cluster.brokers.log(broker);
+            let is_kept = start < self.offsets.end
+                && log.lines().any(|line| line.contains("keeping the local copy") && line.contains(&self.topic.name));
+            ensure!(is_kept || start >= self.topic.end, "{} starts at {start} on broker {broker}", self.topic.name);
+        }
+        Ok(())
     }
 
     /// The checksum of a batch does not cover its leader epoch, and the ledger does not record that field.

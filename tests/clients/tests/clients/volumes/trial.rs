@@ -125,15 +125,18 @@ impl<'a> Trial<'a> {
             eventually(self.timeout, || client.set_topic_setting(&topic.name, "local.retention.bytes", "0"))?;
             objects.push(object);
         }
-        for object in objects {
+        for object in &objects {
             let topic = object.topic;
-            eventually(self.timeout, || check_only_in_bucket(&self.cluster.brokers, &topic.name, 0, topic.end))?;
+            eventually(self.timeout, || object.check_local_deletion(&self.cluster))?;
             object
                 .check(&self.cluster, self.timeout)
                 .with_context(|| format!("{} without local segments", topic.name))?;
         }
         for wound in &self.wounds {
             std::fs::copy(intact.join(&wound.path), self.volume.data.join(&wound.path))?;
+        }
+        for topic in objects.into_iter().map(|object| object.topic) {
+            eventually(self.timeout, || check_only_in_bucket(&self.cluster.brokers, &topic.name, 0, topic.end))?;
         }
         audit_strictly(&mut self.cluster, &mut self.ledger, self.timeout).context("after the objects were restored")?;
         self.check_writes()
