@@ -114,6 +114,12 @@ pub fn early_deletions(
     starts
 }
 
+/// Whether a filling volume needs the active segment rolled. While producers write, the uploads never reach that segment's end,
+/// so it would keep up to `segment.bytes` of uploaded records. `min_bytes` prevents a roll for every few batches.
+pub fn needs_early_roll(segments: &[SegmentSpan], uploaded_end: Offset, min_bytes: u64) -> bool {
+    matches!(segments, [active] if active.base < uploaded_end && uploaded_end < active.end && active.bytes >= min_bytes)
+}
+
 /// The parts of a leader's log that retention depends on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetainedLog<'a> {
@@ -335,6 +341,13 @@ mod tests {
         assert_eq!(local_expiry(&segments, 30, &settings, 0).end, 10);
         settings.tiering.is_copy_disabled = true;
         assert_eq!(local_expiry(&segments, 30, &settings, 999), Expiry::default());
+    }
+
+    #[test]
+    fn a_filling_volume_rolls_a_large_and_partly_uploaded_segment_once_no_other_is_left() {
+        assert_eq!([10, 15, 20].map(|end| needs_early_roll(&[segment(10)], end, 1_000)), [false, true, false]);
+        assert!(!needs_early_roll(&[segment(10)], 15, 1_001));
+        assert!(!needs_early_roll(&[0, 10].map(segment), 15, 1_000));
     }
 
     #[test]

@@ -114,6 +114,17 @@ impl Log {
         Ok((count > MAX_DELETED_SEGMENTS).then(|| self.deletion_step(deletion, [])))
     }
 
+    /// Rolls the active segment if it has records below `offset`, so that a later deletion can remove them.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    pub fn seal_below(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
+        if self.active().base_offset < offset && self.active().size() > 0 {
+            self.roll(self.end, now_ms)?;
+        }
+        Ok(())
+    }
+
     fn deletion_step<const N: usize>(&self, deletion: LocalDeletion, files: [PathBuf; N]) -> DeletionStep {
         let files = files.into_iter().map(FileToSync::Closed).collect();
         DeletionStep { deletion, directory: Arc::clone(&self.shared.directory), files }
@@ -127,8 +138,8 @@ impl Log {
     /// Provides the segment that will be the first one with a valid producer snapshot, and returns its base offset. Returns
     /// `None` if no segment is to be deleted.
     fn prepare_first_segment(&mut self, offset: Offset, now_ms: Timestamp) -> Result<Option<Offset>, LogError> {
-        if offset == self.end && self.active().size() > 0 {
-            self.roll(self.end, now_ms)?;
+        if offset == self.end {
+            self.seal_below(offset, now_ms)?;
         }
         let count = self.segments_below(offset);
         if count == 0 {

@@ -56,6 +56,16 @@ fn spans_and_sizes_describe_the_segments() {
 }
 
 #[test]
+fn the_active_segment_is_sealed_once_for_its_uploaded_records() {
+    let (_disk, mut log) = filled();
+    let before = log.segment_count();
+    for (offset, added) in [(1, 0), (END, 1), (END, 1)] {
+        log.seal_below(offset, NOW_MS).expect("rolled");
+        assert_eq!(log.segment_count(), before + added);
+    }
+}
+
+#[test]
 fn a_replay_and_applied_batches_give_the_same_producers_at_each_offset() {
     let (_disk, mut log) = filled();
     for batch in [transactional(100, 1), abort(100)] {

@@ -63,6 +63,15 @@ impl MaintenanceJob {
         self.log.start_local_deletion(offset.min(self.local_deletion_limit), now_ms)
     }
 
+    /// Rolls the active segment if some of its records may be deleted. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    #[cfg(not(test))]
+    pub fn seal_uploaded(&mut self, now_ms: Timestamp) -> Result<(), LogError> {
+        self.log.seal_below(self.local_deletion_limit, now_ms)
+    }
+
     /// Continues a deletion, unless the limit has fallen meanwhile, for example because tiered storage was switched off. Blocks.
     ///
     /// # Errors

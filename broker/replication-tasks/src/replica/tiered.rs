@@ -95,6 +95,16 @@ impl Replica {
         deleted
     }
 
+    /// Rolls the active segment if it contains uploaded records, so that it can be deleted after the next upload. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    pub fn seal_uploaded(self: &Arc<Self>, now_ms: Timestamp) -> Result<(), LogError> {
+        let sealed = self.borrow_log(|job| job.seal_uploaded(now_ms));
+        self.mark_changed();
+        sealed.unwrap_or(Ok(()))
+    }
+
     fn run_local_deletion(self: &Arc<Self>, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         let mut next = self.borrow_log(|job| job.start_local_deletion(offset, now_ms));
         while let Some(step) = next.unwrap_or(Ok(None))? {

@@ -8,7 +8,7 @@ use odradek_model::{MonotonicTime, Offset, TieredPhase, Timestamp, TopicIdPartit
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::events::{self, ReplicaEvent};
 use odradek_replication_tasks::{Replica, TieredFacts};
-use odradek_tiering::retention::{local_expiry, segments_from};
+use odradek_tiering::retention::{local_expiry, needs_early_roll, segments_from};
 use odradek_tiering::upload::{LeaderFacts, LeaderSteps, TieredLeader, UploadKind, UploadPlan};
 
 use super::outcomes::{JobResult, Outcome};
@@ -112,11 +112,13 @@ impl Scheduler {
         let expiry = local_expiry(segments, limit, &visit.settings, now_ms);
         let regular = expiry.end.max(log_start).min(limit);
         let start = self.early_starts.get(&key).map_or(regular, |early| (*early).clamp(regular, limit));
-        if let Some(start) = self.queues.deletions.admit(key, (start > local_start).then_some(start), visit.now) {
+        let rolls = self.rules.is_volume_filling && needs_early_roll(segments, limit, self.rules.object_bytes);
+        let wanted = (start > local_start || rolls).then_some(start);
+        if let Some(start) = self.queues.deletions.admit(key, wanted, visit.now) {
             let early = segments_from(segments, regular).iter().take_while(|segment| segment.end <= start);
             let early_bytes: u64 = early.map(|segment| segment.bytes).sum();
             let replica = Arc::clone(&visit.replica);
-            let deletion = self.context.run_blocking(move || delete_below(&replica, start, now_ms));
+            let deletion = self.context.run_blocking(move || delete_below(&replica, start, rolls, now_ms));
             self.start(async move {
                 let is_deleted = finished(deletion).await;
                 Outcome::of(key, JobResult::Deleted { is_deleted, early_bytes })
@@ -255,14 +257,17 @@ impl Scheduler {
     }
 }
 
-/// Returns whether the local start has reached `start`. Blocks.
-fn delete_below(replica: &Arc<Replica>, start: Offset, now_ms: Timestamp) -> bool {
-    if let Err(error) = replica.delete_local_below(start, now_ms) {
+/// Returns whether the local start has reached `start`, and the only segment is sealed if `rolls` asks for that. Blocks.
+fn delete_below(replica: &Arc<Replica>, start: Offset, rolls: bool, now_ms: Timestamp) -> bool {
+    let deleted = replica.delete_local_below(start, now_ms);
+    if let Err(error) = deleted.and_then(|()| if rolls { replica.seal_uploaded(now_ms) } else { Ok(()) }) {
         tracing::warn!(
             topic = %replica.topic, partition = replica.index, %error,
             "cannot delete local segments; retrying later"
         );
         return false;
     }
-    replica.tiered_facts().is_some_and(|facts| facts.local_start.0 >= start)
+    replica
+        .tiered_facts()
+        .is_some_and(|facts| facts.local_start.0 >= start && (!rolls || facts.reader.segment_spans().len() > 1))
 }
