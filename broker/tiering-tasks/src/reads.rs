@@ -192,7 +192,7 @@ impl RemoteReads {
         if request.pattern == ReadPattern::Sequential {
             query.max_bytes = request.max_bytes.min(MAX_NEEDED_BYTES);
         }
-        if query.offsets.is_empty() || self.is_over_quota() {
+        if query.offsets.is_empty() {
             self.change_cache(|cache, _| cache.defer(wake));
             return RemoteRead::Pending;
         }
@@ -214,7 +214,6 @@ impl RemoteReads {
             return RemoteRead::Pending;
         }
         let batches = blocks.read(query.offsets.clone(), request.max_bytes, request.first_batch_always);
-        self.quota.lock().record(batches.records.len(), self.parts.clock.monotonic());
         self.change_cache(|cache, now| match request.pattern {
             _ if batches.records.is_empty() => cache.pass_over(&query, blocks.end()),
             ReadPattern::Sequential => cache.consume(&query, blocks.end(), &batches, now),
@@ -316,8 +315,13 @@ impl RemoteReads {
         turn
     }
 
+    /// The fetch quota applies here, where accounts take turns. Footers wait for it but are not charged: with a low quota,
+    /// an index would otherwise expire before the load of its blocks may start.
     fn start_loads(&self, loads: &mut TaskSet<FinishedLoad>) {
-        while let Some(load) = self.with_cache(ReadCache::start_load) {
+        while !self.is_over_quota()
+            && let Some(load) = self.with_cache(ReadCache::start_load)
+        {
+            self.quota.lock().record(load.batch_bytes(), self.parts.clock.monotonic());
             let (bucket, backoff) = (Arc::clone(&self.parts.bucket), self.parts.settings.time(BACKOFF_SETTING));
             let _runtime = self.parts.runtime.enter();
             loads.spawn(async move {

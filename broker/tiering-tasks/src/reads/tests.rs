@@ -136,7 +136,26 @@ async fn the_quota_delays_reads() {
     let (chain, began) = (Chain::new(5), Instant::now());
     let (records, _) = replay(&start(&chain, &[(QUOTA_SETTING, "100")]), request(&chain, 0)).await;
     assert_eq!(records, batches(0, 5000));
-    assert!(began.elapsed().as_secs() >= records.len() as u64 / 100 - 1);
+    // The last load, which is at most one object, delays only later ones.
+    assert!(began.elapsed().as_secs() >= batches(0, 4000).len() as u64 / 100 - 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_quota_counts_blocks_that_no_reader_takes_and_accounts_take_turns() {
+    let chain = Chain::new(11);
+    let reads = start(&chain, &[(QUOTA_SETTING, "100")]);
+    let single_block = |offset| RemoteRequest { pattern: ReadPattern::SingleBlock, ..request(&chain, offset) };
+    // Fills the cache with the first index, and uses up the burst.
+    for offset in [0, 2] {
+        assert!(matches!(read(&reads, &single_block(offset)).await, RemoteRead::Ready(_)));
+    }
+    let flood: Vec<_> = (1000..11_000).step_by(2).filter(|offset| offset % 1000 < 6).map(single_block).collect();
+    let count_ready = || flood.iter().filter(|one| reads.read(one, None) != RemoteRead::Pending).count();
+    assert_eq!(count_ready(), 0);
+    let other = RemoteRequest { account: Account::user("b"), ..single_block(4) };
+    assert!(matches!(read(&reads, &other).await, RemoteRead::Ready(_)));
+    sleep(Duration::from_secs(3)).await;
+    assert!((1..10).contains(&count_ready()));
 }
 
 /// Uses the real clock, since a paused one would run ahead while another thread searches.

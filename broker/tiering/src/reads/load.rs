@@ -144,6 +144,12 @@ impl Load {
         self.item_key().end
     }
 
+    /// The bytes of batches that the load reads; 0 for a part of a footer.
+    pub fn batch_bytes(&self) -> usize {
+        let LoadPart::Blocks(index, numbers) = &self.part else { return 0 };
+        length(index.positions(numbers))
+    }
+
     pub(super) fn item_key(&self) -> ItemKey {
         let (kind, end) = match &self.part {
             LoadPart::List => (Kind::List, self.entry.name.base),
