@@ -105,6 +105,13 @@ struct Reader<W> {
     waiters: Vec<Weak<W>>,
 }
 
+impl<W> Reader<W> {
+    /// Whether a request is waiting for this reader, whose load cannot start.
+    fn blocks_request(&self) -> bool {
+        matches!(self.phase, Phase::Queued(_)) && self.waiters.iter().any(|waiter| waiter.strong_count() > 0)
+    }
+}
+
 /// The remote reads of a broker. `W` is whatever a caller waits on; the cache only hands it back.
 #[derive(Debug)]
 pub struct ReadCache<W> {
@@ -257,7 +264,9 @@ impl<W> ReadCache<W> {
             self.remove_reader(&key);
         }
         self.items.expire(now, expiry_ms, backoff_ms);
-        self.items.revoke_protection(&self.turns.accounts(), now);
+        let blocked = self.readers.iter().filter(|(_, reader)| reader.blocks_request());
+        let blocked: BTreeSet<_> = blocked.map(|(key, _)| &key.account).collect();
+        self.items.revoke_protection(&self.turns.accounts(), &blocked, now);
         self.ahead.expire(now, expiry_ms);
         self.timestamps.retain(|_, (_, used_at)| now.millis_since(*used_at) < TIMESTAMP_EXPIRY_MS);
         self.woken.append(&mut self.deferred);

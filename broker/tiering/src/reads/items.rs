@@ -197,8 +197,9 @@ impl Items {
     }
 
     /// Ends the protection of unclaimed blocks that were passed over, or that keep one of the `waiting` accounts below an
-    /// equal share.
-    pub(super) fn revoke_protection(&mut self, waiting: &[Account], now: MonotonicTime) {
+    /// equal share. The `blocked` accounts have a request that waits for memory, and lose the protection of their own
+    /// blocks: one account can stand for many clients, and the client of those blocks is slow or has left.
+    pub(super) fn revoke_protection(&mut self, waiting: &[Account], blocked: &BTreeSet<&Account>, now: MonotonicTime) {
         let newcomers = waiting.iter().filter(|account| self.protected.used_by(account) == 0).count();
         let equal_share = self.limit() / (self.protected.holders().count() + newcomers + 1);
         let starved: Vec<_> = waiting.iter().filter(|account| self.protected.used_by(account) <= equal_share).collect();
@@ -206,7 +207,10 @@ impl Items {
         for key in self.keys_where(is_old) {
             let item = &self.by_key[&key];
             let is_above_share = self.excess == Some(key) || self.protected.used_by(&item.account) > equal_share;
-            if item.is_passed_over || (is_above_share && starved.iter().any(|account| **account != item.account)) {
+            if item.is_passed_over
+                || blocked.contains(&item.account)
+                || (is_above_share && starved.iter().any(|account| **account != item.account))
+            {
                 self.demote(key, Class::Ahead, now);
             }
         }

@@ -200,8 +200,10 @@ fn accounts_take_turns_and_then_their_partitions() {
 }
 
 #[test]
-fn unclaimed_blocks_give_way_to_another_account_or_after_they_were_passed_over() {
-    for (account, is_passed_over, is_served) in [("b", false, true), ("a", true, true), ("a", false, false)] {
+fn unclaimed_blocks_give_way_to_another_account_or_a_waiting_request_or_after_they_were_passed_over() {
+    let cases =
+        [("b", false, false, true), ("a", true, false, true), ("a", false, true, true), ("a", false, false, false)];
+    for (account, is_passed_over, is_awaited, is_served) in cases {
         let (mut world, account) = (World::new(0), Account::user(account));
         let unclaimed = world.query(&Account::user("a"), 0, 0);
         world.cache.find(&unclaimed, None, world.now);
@@ -209,7 +211,8 @@ fn unclaimed_blocks_give_way_to_another_account_or_after_they_were_passed_over()
         if is_passed_over {
             world.cache.pass_over(&unclaimed, 1);
         }
-        world.find(&account, 1, 0);
+        let (query, waiter) = (world.query(&account, 1, 0), is_awaited.then(|| Arc::new(())));
+        world.cache.find(&query, waiter.as_ref(), world.now);
         assert_eq!(world.settle(), 0);
         world.wait(1000);
         world.settle();
