@@ -363,6 +363,9 @@ impl<W> ReadCache<W> {
                 self.remember_timestamp(key, timestamp, now);
                 return self.remove_reader(key);
             }
+            // The caller finds these blocks without the cursor. It may never return, since dead letters ask for each
+            // offset of a batch, and then take the batch once.
+            Step::Blocks(..) if self.readers[key].cursor.offset == key.offset => return self.remove_reader(key),
             Step::Blocks(..) | Step::End => Phase::Done(None),
             Step::Failed(error) => Phase::Done(Some(error)),
         };

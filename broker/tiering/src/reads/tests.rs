@@ -134,6 +134,7 @@ fn one_call_loads_the_whole_way_from_a_store_that_is_slower_than_the_expiry() {
         assert_eq!(world.round(2 * EXPIRY_MS).len(), 1);
     }
     assert_eq!(world.cache.take_woken().len(), 1);
+    assert!(world.cache.readers.is_empty(), "readers whose blocks are loaded must leave their places to others");
     assert_eq!(world.consume(&Account::COMMON, 0, 45), Some(45));
     world.wait(EXPIRY_MS);
     assert!(world.cache.is_idle());
