@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Loads blocks and indexes before a sequential reader asks for them.
 //!
-//! Requests do not say which consumer they come from, so a *stream* is recognised by the offset at which its last read has
-//! ended. Its window is twice what it has consumed so far. A client that only peeks therefore causes few requests.
+//! Requests do not say which consumer they come from, so a *stream* is recognised by the offsets of its last read. The
+//! next read begins at their end, or among them if the reader has used only a part, as queues and the REST proxy do. The
+//! window is twice what the stream has consumed so far. A client that only peeks therefore causes few requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +27,8 @@ struct Stream {
     /// The read that is expected next.
     query: Query,
     window_bytes: usize,
+    /// The offset at which the last read began.
+    read_from: Offset,
     read_at: MonotonicTime,
     /// The loads since that read. Without a bound, footers that evict each other would be loaded again and again.
     loads: usize,
@@ -53,13 +56,17 @@ impl ReadAhead {
     /// Moves a stream to `next_offset`, after its reader has consumed `bytes`.
     pub(super) fn advance(&mut self, query: &Query, next_offset: Offset, bytes: usize, now: MonotonicTime) {
         let key = |offset| (query.chain(), offset, query.account.clone());
-        let grown = self.remove(&key(query.offsets.start)).saturating_add(2 * bytes);
-        // If a Fetch repeats a read, the stream has moved already.
+        let read_from = query.offsets.start;
+        let reached = self.find_continued(query).unwrap_or(read_from);
+        let growth = if next_offset > reached { 2 * bytes } else { 0 };
+        let grown = self.remove(&key(reached)).saturating_add(growth);
+        let next_offset = next_offset.max(reached);
+        // Another stream of the account may be at that offset already.
         let window_bytes = grown.max(self.remove(&key(next_offset))).min(self.max_window_bytes);
         if window_bytes > 0 && self.counts.try_take(&query.account, 1).is_ok() {
             let (offsets, max_bytes) = (next_offset..query.offsets.end, window_bytes.min(MAX_LOAD_BYTES));
             let query = Query { offsets, max_bytes, ..query.clone() };
-            let stream = Stream { query, window_bytes, read_at: now, loads: 0 };
+            let stream = Stream { query, window_bytes, read_from, read_at: now, loads: 0 };
             self.streams.insert(key(next_offset), stream);
             self.dirty.insert(key(next_offset));
         }
@@ -98,6 +105,14 @@ impl ReadAhead {
             self.dirty.remove(&key);
             self.counts.release(&stream.query.account, 1);
         }
+    }
+
+    /// The offset of the stream that a read continues or repeats.
+    fn find_continued(&self, query: &Query) -> Option<Offset> {
+        let (chain, offset) = (query.chain(), query.offsets.start);
+        let later = self.streams.range((chain, offset, query.account.clone())..);
+        let (key, stream) = later.take_while(|(key, _)| key.0 == chain).find(|(key, _)| key.2 == query.account)?;
+        (stream.read_from <= offset).then_some(key.1)
     }
 
     /// Removes a stream, and returns its window, or 0 if there is no such stream.

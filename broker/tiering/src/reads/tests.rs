@@ -191,6 +191,23 @@ fn read_ahead_grows_with_consumption_and_crosses_objects() {
 }
 
 #[test]
+fn read_ahead_grows_for_a_reader_that_uses_only_a_part_of_each_read() {
+    let mut world = World::new(1 << 20);
+    for offset in 0..9 {
+        let query = Query { max_bytes: 100_000, ..world.query(&Account::COMMON, 0, offset) };
+        world.cache.find(&query, None, world.now);
+        world.settle();
+        let Answer::Ready { blocks: Some(blocks), .. } = world.find(&Account::COMMON, 0, offset) else {
+            panic!("offset {offset} is not loaded");
+        };
+        let taken = blocks.read(offset..offset + 3, usize::MAX, true);
+        world.cache.consume(&query, blocks.end(), &taken, world.now);
+    }
+    world.settle();
+    assert_eq!(world.consume(&Account::COMMON, 0, 45), Some(45));
+}
+
+#[test]
 fn accounts_take_turns_and_then_their_partitions() {
     let mut world = World::new(1 << 20);
     for (name, partition, offset) in [("a", 0, 0), ("a", 0, 190), ("a", 0, 50), ("a", 1, 0), ("b", 2, 0), ("b", 3, 0)] {
