@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use odradek_harness::wait_until;
+use odradek_harness::{ProxyApi, wait_until};
 use serde_json::{Value, json};
 
 use crate::assert_has;
@@ -64,6 +64,23 @@ fn the_default_store_moves_with_the_data_directory_and_its_sizes_are_shown() {
             dev.refusal(&["topic", "alter", "orders", switch_off, "--set=remote.log.delete.on.disable=true"]);
         assert_has(&question, "only in the bucket");
     }
+}
+
+#[test]
+fn the_rest_proxy_returns_no_empty_page_for_records_in_a_failing_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let [bucket, away] = ["bucket", "away"].map(|name| folder.path().join(name));
+    fs::create_dir(&bucket).unwrap();
+    let dev = start(&[&format!("--tiered-storage=file://{}", bucket.display())]);
+    create_topic(&dev);
+    dev.ok_with(&["produce", "orders"], b"a\n");
+    wait_until_only_remote(&dev);
+    fs::rename(&bucket, &away).unwrap();
+    let (api, path) = (ProxyApi::of_dev(&dev.ready), "/api/v1/topics/orders/partitions/0/records");
+    assert_eq!(api.send(&format!("GET {path}"), "").unwrap().status, 503);
+    assert_eq!(api.get(&format!("{path}?from=1")).unwrap()["records"], json!([]));
+    fs::rename(&away, &bucket).unwrap();
+    assert_eq!(api.get(&format!("{path}?waitMs=20000")).unwrap()["next"], 1);
 }
 
 #[test]

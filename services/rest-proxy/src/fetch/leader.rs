@@ -8,6 +8,7 @@ use std::time::Duration;
 use odradek_client::{Error, Fetched, Isolation, LeaderConnection, RecordMemory, Subject};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_service::Caller;
+use odradek_wire::ErrorCode;
 use odradek_wire::client::ClientError;
 use odradek_wire::messages::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use parking_lot::Mutex;
@@ -28,6 +29,8 @@ const WATCH_WAIT_MS: i32 = 250;
 const WATCH_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a topic is watched. Waiting readers renew it.
 pub(super) const WATCH_TIMEOUT: Duration = Duration::from_secs(4);
+/// The error for the only partition of a request, if it has records that the response lacks.
+pub(super) const PENDING: ErrorCode = ErrorCode::RequestTimedOut;
 
 /// A partition in a request.
 pub(super) struct Wanted {
@@ -211,7 +214,13 @@ fn read_response(response: FetchResponse, isolation: Isolation, wanted: &[Wanted
         let is_stable = isolation == Isolation::ReadCommitted && data.last_stable_offset >= 0;
         let end = if is_stable { data.last_stable_offset } else { data.high_watermark };
         one.layout.ends.raise(isolation, one.index, end);
-        Ok(Fetched::new(one.partition(), one.offset, data))
+        let fetched = Fetched::new(one.partition(), one.offset, data);
+        // A single partition always gets its first batch (KIP-74), unless tiered storage has not supplied it.
+        if fetched.is_none() && wanted.len() == 1 && one.offset < end {
+            let message = Some(format!("the leader has not loaded offset {} yet; try again later", one.offset));
+            return Err(Error::Refused { subject: Subject::Partition(one.partition()), code: PENDING.code(), message });
+        }
+        Ok(fetched)
     };
     wanted.iter().map(read).collect()
 }

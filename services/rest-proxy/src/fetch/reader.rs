@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::layout::Layout;
-use super::leader::{MAX_FETCHES, RETRY_INTERVAL, WATCH_TIMEOUT, Wanted};
+use super::leader::{MAX_FETCHES, PENDING, RETRY_INTERVAL, WATCH_TIMEOUT, Wanted};
 use super::session::{self, MAX_LAYOUT_AGE};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -65,6 +65,8 @@ pub(crate) struct Reader {
     isolation: Isolation,
     /// Whether a record that was written just before a call may be left to the next call.
     is_stream: bool,
+    /// Whether records that tiered storage does not supply in time are an error.
+    reports_pending: bool,
     ids: BTreeMap<TopicName, TopicId>,
     /// The first partition of the last fetch. The next one begins behind it, so that no partition excludes others.
     last: Option<TopicPartition>,
@@ -99,12 +101,17 @@ impl Attempts {
 impl Reader {
     /// Each call finds the records that were acknowledged before it, also if it does not wait.
     pub(crate) fn new(isolation: Isolation) -> Self {
-        Self { isolation, is_stream: false, ids: BTreeMap::new(), last: None }
+        Self { isolation, is_stream: false, reports_pending: false, ids: BTreeMap::new(), last: None }
     }
 
     /// Reads committed records, and sends no request of its own while it is idle.
     pub(crate) fn for_stream() -> Self {
         Self { is_stream: true, ..Self::new(Isolation::ReadCommitted) }
+    }
+
+    /// Reads committed records of one partition, for a client that takes an empty page for the end.
+    pub(crate) fn for_pages() -> Self {
+        Self { reports_pending: true, ..Self::new(Isolation::ReadCommitted) }
     }
 
     /// Says to which topic the positions of the next call belong.
@@ -238,6 +245,7 @@ impl Reader {
             match result {
                 Ok(Some(batches)) => fetched.push(batches),
                 Ok(None) => empty.push(one),
+                Err(error) if error.code() == Some(PENDING) && !self.reports_pending => empty.push(one),
                 Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
                     return Ok(Next::OutOfRange(one.partition()));
                 }

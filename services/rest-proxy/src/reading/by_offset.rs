@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use odradek_admin::records::{Lookup, Record, Unchecked};
-use odradek_client::{ConsumedRecord, Isolation, Position};
+use odradek_client::{ConsumedRecord, Position};
 use odradek_model::{Offset, TopicPartition};
 use odradek_service::Operation;
 use parking_lot::Mutex;
@@ -129,7 +129,7 @@ async fn fetch_records(call: Call) -> Outcome {
     let _permit = call.account.try_acquire(Budget::Polls, 1)?;
     let (format, deadline) = (accepted_format(&call), deadline(timeout.unwrap_or(1000)));
     let (positions, max_bytes) = (BTreeMap::from([(partition.clone(), offset)]), max_bytes.unwrap_or(MAX_FETCH_BYTES));
-    let mut reader = Reader::new(Isolation::ReadCommitted);
+    let mut reader = Reader::for_pages();
     loop {
         let polled = tokio::select! {
             polled = fetch::poll(&call, &mut reader, &positions, format, max_bytes, deadline) => polled?,
@@ -155,7 +155,7 @@ async fn read_records(call: Call) -> Outcome {
         Position::Offset(offset) => offset,
         position => resolve_one(&call, &partition, position).await?,
     };
-    let (mut reader, deadline) = (Reader::new(Isolation::ReadCommitted), deadline(wait_ms.unwrap_or(0)));
+    let (mut reader, deadline) = (Reader::for_pages(), deadline(wait_ms.unwrap_or(0)));
     let skip_deadline = deadline.max(Instant::now() + SKIP_TIMEOUT);
     let mut interrupted = std::pin::pin!(interrupted(&call));
     loop {
