@@ -17,7 +17,7 @@ use crate::Error;
 /// A step visits no further record after this time, so that its caller can check a deadline despite a slow filter.
 const STEP_TIME: Duration = Duration::from_millis(250);
 /// How long a step waits for records that existed at the start. The consumer reports a failed leader after a minute, so
-/// this ends only the wait for records that a truncation has removed.
+/// this ends only the wait for records that a truncation has removed, or that tiered storage does not supply.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The offsets that each partition of a topic holds now, up to its first open transaction.
@@ -81,8 +81,13 @@ impl Cursor {
         while self.fetched.is_empty() && !self.unread().is_empty() {
             let before = self.unread().offsets();
             self.fetched = self.scan.fetch(Duration::ZERO).await?;
-            if self.unread().offsets() > before || (self.fetched.is_empty() && begun.elapsed() > FETCH_TIMEOUT) {
-                let topic = &self.scan.topic;
+            let topic = &self.scan.topic;
+            if self.fetched.is_empty() && begun.elapsed() > FETCH_TIMEOUT {
+                return Err(Error::Conflict(format!(
+                    "the leaders of topic {topic} do not return its records; run `odradek health`, and try again"
+                )));
+            }
+            if self.unread().offsets() > before {
                 return Err(Error::Conflict(format!("topic {topic} has lost records while it was read; try again")));
             }
         }
