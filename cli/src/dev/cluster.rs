@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Manages the brokers of a running dev cluster: starts, stops, kills, pauses and resumes them.
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -36,6 +37,7 @@ const VOTERS_POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) struct Cluster {
     brokers: Vec<Arc<ManagedBroker>>,
     store: Option<Store>,
+    folder: PathBuf,
 }
 
 /// A broker of the cluster, whether running or not.
@@ -103,7 +105,11 @@ impl Cluster {
                 state: watch::Sender::new(State::Stopped(None)),
             })
         };
-        Self { brokers: plan.brokers.iter().map(broker).collect(), store: plan.store.clone() }
+        Self {
+            brokers: plan.brokers.iter().map(broker).collect(),
+            store: plan.store.clone(),
+            folder: plan.folder.clone(),
+        }
     }
 
     /// Starts all brokers concurrently, since they wait for each other; returns when all serve clients.
@@ -121,8 +127,8 @@ impl Cluster {
             }
         }
         // A full disk must not prevent the start, since only running brokers can delete topics.
-        if let Some(Err(error)) = self.store.as_ref().map(Store::create_directory) {
-            files::print(&format!("tiered topics cannot upload their records: {error:#}"));
+        if let Some(Err(error)) = self.store.as_ref().map(|store| store.set_up(&self.folder)) {
+            files::print(&format!("the store for tiered topics is not set up: {error:#}"));
         }
         self.wait_for_voters().await;
         Ok(())

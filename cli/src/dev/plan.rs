@@ -88,6 +88,9 @@ impl Plan {
             }
         }
         let store = options.tiered_storage.choose(folder, &settings)?;
+        if let Some(store) = &store {
+            store.check_unchanged(folder)?;
+        }
         let advertised = advertised(options)?;
         if options.racks.iter().any(String::is_empty) {
             return Err(UsageError("--racks: empty rack name".to_owned()).into());

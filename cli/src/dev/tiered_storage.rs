@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Chooses the object store of `odradek dev`: the bucket that the options name, or else a local directory.
-use std::fs::{DirBuilder, File};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use odradek_assembly::config::{self, BrokerSettings, StoreConfig, StoreUrl};
 use odradek_model::TIERED_STORAGE_ENABLE;
@@ -15,6 +16,9 @@ use crate::output::UsageError;
 /// Name of the default store within the data directory. It must not be beside the data directory, which may be the only
 /// volume of a container. A single broker ignores it, since it is not the name of a partition.
 const DIRECTORY_NAME: &str = "bucket";
+
+/// Name of the file within the data directory that records the URL of `--tiered-storage`.
+const URL_FILE: &str = "bucket.url";
 
 /// Default settings with the default store. It shares its disk with the logs, so a full disk is no reason to move
 /// segments into it, and the space of deleted objects should become free within minutes.
@@ -85,17 +89,57 @@ impl Store {
         Ok(())
     }
 
-    /// Creates the default store if it is missing. Call this once the brokers have started, because a single broker
-    /// formats the data directory only while that is empty.
-    pub(super) fn create_directory(&self) -> Result<()> {
-        match self {
-            Self::Directory(path) if !path.is_dir() => {
-                let created = DirBuilder::new().mode(PRIVATE_MODE).create(path);
-                // Without the fsync, a loss of power could remove the directory with the only copy of some records.
-                let synced = created.and_then(|()| File::open(path.join(".."))?.sync_all());
-                synced.with_context(|| format!("cannot create {}", path.display()))
-            }
-            Self::Directory(_) | Self::Given(_) => Ok(()),
+    /// Fails if an earlier run on the data directory `folder` has used another store. The brokers could not read their older
+    /// records, and would spread each partition over two stores.
+    pub(super) fn check_unchanged(&self, folder: &Path) -> Result<()> {
+        let (file, default) = (folder.join(URL_FILE), std::path::absolute(folder.join(DIRECTORY_NAME))?);
+        let url = self.config().url;
+        match unless_missing(fs::read_to_string(&file), &file)?.as_deref().map(str::trim_end) {
+            Some(earlier) if earlier.parse::<StoreUrl>().as_ref() == Ok(&url) => Ok(()),
+            Some(earlier) => bail!(
+                "--data-dir {} keeps its older records in another store: set --tiered-storage {earlier}; if no topic uses \
+                 that store, or if you have copied its objects, delete {} instead",
+                folder.display(),
+                file.display()
+            ),
+            None if url == StoreUrl::Directory(default.clone()) => Ok(()),
+            // The default store stays empty until a topic uses it.
+            None if unless_missing(fs::read_dir(&default), &default)?.into_iter().flatten().next().is_none() => Ok(()),
+            None => bail!(
+                "--data-dir {} keeps its older records in {}: omit --tiered-storage, or move the content of that directory \
+                 to the new store and delete the directory",
+                folder.display(),
+                default.display()
+            ),
         }
+    }
+
+    /// Creates the default store, or records the URL of a given one, unless an earlier run has done so. Call this once the
+    /// brokers have started, because a single broker formats the data directory `folder` only while that is empty.
+    pub(super) fn set_up(&self, folder: &Path) -> Result<()> {
+        let file = folder.join(URL_FILE);
+        let (path, created) = match self {
+            Self::Directory(path) if !path.is_dir() => (path, DirBuilder::new().mode(PRIVATE_MODE).create(path)),
+            Self::Given(given) if !file.exists() => (&file, write_url(&file, &given.url)),
+            Self::Directory(_) | Self::Given(_) => return Ok(()),
+        };
+        // Without the fsync, a loss of power could remove the directory with the only copy of some records.
+        let synced = created.and_then(|()| File::open(folder)?.sync_all());
+        synced.with_context(|| format!("cannot create {}", path.display()))
+    }
+}
+
+/// Writes the file completely or not at all, since a part of the URL would prevent the next start.
+fn write_url(file: &Path, url: &StoreUrl) -> io::Result<()> {
+    let temporary = file.with_extension("new");
+    fs::write(&temporary, format!("{url}\n"))?;
+    File::open(&temporary)?.sync_all()?;
+    fs::rename(&temporary, file)
+}
+
+fn unless_missing<T>(result: io::Result<T>, path: &Path) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some).with_context(|| format!("cannot read {}", path.display())),
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::assert_has;
 use crate::http::{Console, NOTHING};
-use crate::process::Dev;
+use crate::process::{Dev, error_line, run};
 
 const TIERED: &str = "--set=remote.storage.enable=true";
 const SHORT_INTERVALS: [&str; 5] = [
@@ -21,6 +21,13 @@ const SHORT_INTERVALS: [&str; 5] = [
 
 fn start(arguments: &[&str]) -> Dev {
     Dev::start(&[arguments, &SHORT_INTERVALS[..]].concat())
+}
+
+/// The error of a start that has to fail.
+fn start_error(arguments: &[&str]) -> String {
+    let output = run(&[&["dev", "--listen=localhost:0"], arguments, &["--exec", "--", "true"]].concat());
+    assert!(!output.status.success(), "{arguments:?}");
+    error_line(&output)
 }
 
 /// The output of `odradek tiered-storage status`, or null if the broker was too slow to report.
@@ -53,6 +60,7 @@ fn the_default_store_moves_with_the_data_directory_and_its_sizes_are_shown() {
     assert_eq!(dev.stop(), Some(0));
 
     fs::rename(&first, &moved).unwrap();
+    assert_has(&start_error(&["--data-dir", &moved, "--tiered-storage=file:///other"]), "omit --tiered-storage");
     let dev = start(&["--data-dir", &moved]);
     assert_eq!(dev.ok(&["consume", "orders", "--exit-at-end", "--from=1h"]), "a\nb\n");
     assert_has(&dev.ok(&["topic", "sizes", "orders"]), "NOT-UPLOADED");
@@ -132,6 +140,9 @@ fn an_older_copy_of_the_data_stalls_until_it_adopts_the_bucket() {
     wait_until_only_remote(&dev);
     assert_eq!(dev.stop(), Some(0));
     assert!(Command::new("cp").args(["-R", &original, &copy]).status().unwrap().success());
+    let advice = format!("set --tiered-storage file://{}", bucket.path().display());
+    assert_has(&start_error(&["--data-dir", &original]), &advice);
+    assert_has(&start_error(&["--data-dir", &original, "--tiered-storage=file:///other"]), &advice);
 
     let dev = start(&["--data-dir", &original, &store]);
     dev.ok_with(&["produce", "orders"], b"b\n");
