@@ -62,6 +62,8 @@ SERVER_IMAGES = odradek-broker odradek-operator
 IMAGES = $(SERVER_IMAGES) odradek odradek-dev
 E2E_REGISTRY = $(filter --include-ignored --ignored,$(ARGS))$(findstring registry,$(ARGS))
 E2E_CONNECT = $(filter --include-ignored --ignored,$(ARGS))$(findstring connect,$(ARGS))
+# MinIO needs micromamba, so a run of other scenarios does without it.
+E2E_MINIO = $(if $(filter-out -%,$(ARGS)),$(if $(findstring bucket,$(ARGS)),setup-minio),setup-minio)
 E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_REGISTRY)$(E2E_CONNECT)$(findstring console,$(ARGS))$(findstring proxy,$(ARGS)),odradek)
 
 # The scenarios also need the next minor version of the brokers and the operator: the same sources with another name. The long
@@ -96,8 +98,7 @@ e2e-images: setup-images
 	ODRADEK_BUILD_PROFILE=debug tools/release/images $(E2E_IMAGES)
 
 .PHONY: e2e
-e2e: setup-e2e e2e-images ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
-	@tools/setup/install minio
+e2e: $(E2E_MINIO) setup-e2e e2e-images ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
 	$(if $(filter-out -%,$(ARGS)),,$(BUILD) cargo_test --test e2e -- --ignored --test-threads=1 site:: teardown::)
 	$(BUILD) use_programs debug && cargo_test --test outages --test scenarios -- $(ARGS)
 
@@ -327,11 +328,13 @@ help: ## Lists these targets.
 		END { print "Every day"; for (i = 1; i <= count; i++) printf "%s", first[names[i]]; printf "%s", rest } \
 	' $(MAKEFILE_LIST)
 
-.PHONY: setup-base setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
+.PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
 	@tools/setup/install base
+setup-minio:
+	@tools/setup/install minio
 setup-test-all:
-	@tools/setup/install base clients registry rest-proxy egress-proxy minio control-plane monitoring browser
+	@tools/setup/install base minio clients registry rest-proxy egress-proxy control-plane monitoring browser
 setup-clients:
 	@tools/setup/install base clients
 setup-ecosystem:
