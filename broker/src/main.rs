@@ -8,6 +8,7 @@ mod allocator;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
@@ -19,6 +20,10 @@ const VERSION: &str = match option_env!("ODRADEK_VERSION") {
     Some(version) => version,
     None => env!("CARGO_PKG_VERSION"),
 };
+
+/// How long the exit waits for the blocking calls of each runtime. A call to a store on a dead mount may never return, and
+/// the process must not stay alive without serving. Calls to a working disk take far less.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -127,7 +132,8 @@ fn run(path: &std::path::Path, check: bool) -> anyhow::Result<()> {
     logging::start(&config.log).context("log.level")?;
     let clients = threads::runtime(config.worker_threads)?;
     let resources = HostResources { clients: Some(clients.handle().clone()), ..HostResources::default() };
-    threads::runtime(config.worker_threads)?.block_on(async {
+    let runtime = threads::runtime(config.worker_threads)?;
+    let outcome: anyhow::Result<()> = runtime.block_on(async {
         let mut stop = signals::StopSignals::listen()?;
         let requested = async {
             _ = stop.requested().await;
@@ -142,7 +148,10 @@ fn run(path: &std::path::Path, check: bool) -> anyhow::Result<()> {
         };
         broker.shutdown().await;
         outcome
-    })
+    });
+    runtime.shutdown_timeout(EXIT_TIMEOUT);
+    clients.shutdown_timeout(EXIT_TIMEOUT);
+    outcome
 }
 
 #[expect(clippy::disallowed_methods, reason = "the file is not in the data folder")]

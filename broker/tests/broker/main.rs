@@ -5,7 +5,7 @@
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use odradek_harness::{BrokerBuilder, Process, TIMEOUT, http, ports};
 use serde_json::{Value, json};
@@ -109,6 +109,21 @@ impl Broker {
         let last = log.lines().last().unwrap_or_default();
         assert!(!status.success() && last.starts_with("odradek-broker: ") && last.contains(text), "{status}\n{log}");
     }
+}
+
+#[test]
+fn a_file_operation_that_never_returns_does_not_prevent_the_exit() {
+    let root = tempfile::tempdir().unwrap();
+    let (site, pipe) = (Site::new(root.path(), "broker", 0), root.path().join("levels"));
+    // Opening a pipe without a writer blocks, like any call to a store on a dead mount.
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let mut config = site.configure(root.path(), "one", &[&site]);
+    config["log"] = json!({"levelFile": pipe});
+    site.builder().configure(config).unwrap();
+    let mut broker = site.start();
+    broker.wait_until_ready();
+    let (status, _) = broker.process.terminate(TIMEOUT).unwrap();
+    assert!(status.success(), "{}", broker.log());
 }
 
 #[test]
