@@ -292,10 +292,14 @@ impl TieredLeader {
         let log = RetainedLog { state, segments, high_watermark, pending_bytes };
         steps.retention = self.retention.apply(&log, facts.settings, facts.now_ms);
         steps.visit_by(steps.retention.due_ms);
-        if facts.settings.tiering.is_copy_disabled {
-            self.blocked = None;
-        } else {
+        if !facts.settings.tiering.is_copy_disabled {
             self.plan_upload(facts, bytes_from, steps);
+        } else if facts.local_start.0 > state.tiered_end() {
+            // Consumers wait at the tiered end until another replica leads or a gap is committed. A gap copies no records.
+            self.plan_upload(facts, bytes_from, steps);
+            steps.upload = steps.upload.filter(|plan| plan.kind == UploadKind::Gap);
+        } else {
+            self.blocked = None;
         }
         if let Some(next) = self.uncommitted.next_state(state, &self.retention, facts.removal_offset) {
             return Some(TieredChange::Commit(next));

@@ -295,6 +295,21 @@ fn a_chain_that_no_replica_can_replace_is_continued() {
 }
 
 #[test]
+fn a_leader_that_copies_nothing_still_hands_over_or_commits_a_gap() {
+    let mut fixture = Fixture::new(&[50, 300]);
+    fixture.settings.tiering.is_copy_disabled = true;
+    let missing = fixture.visit().inquiry.unwrap().missing;
+    fixture.leader.conclude(missing, Verdict::HandOver(BrokerId(2)));
+    assert_eq!(fixture.visit().proposal, Some(TieredChange::HandOver(BrokerId(2))));
+    fixture.leader.conclude(missing, Verdict::GiveUp);
+    assert_eq!(fixture.planned(), Some((0..50, UploadKind::Gap)));
+    fixture.upload();
+    assert_eq!(fixture.planned(), None);
+    fixture.commit();
+    assert_eq!((fixture.state.tiered_end(), fixture.planned(), fixture.visit().is_overdue), (50, None, false));
+}
+
+#[test]
 fn a_leader_without_the_records_follows_the_verdict() {
     let mut fixture = Fixture::new(&[50, 300]);
     let Inquiry { missing, has_waited } = fixture.visit().inquiry.unwrap();
