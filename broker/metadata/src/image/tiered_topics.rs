@@ -96,12 +96,14 @@ impl Image {
         let switched = (0..topic.partitions.len() as i32).map(|partition| match topic.tiered(partition) {
             Some(old) => TieredState {
                 phase,
-                generation: old.generation.saturating_add(1),
+                // The leader may have uploaded a chain in the next generation, which has to expire too.
+                generation: old.generation.saturating_add(2),
                 version: old.version.saturating_add(1),
                 log_start: old.log_start,
                 objects: None,
             },
-            None => first_tiered_state(phase),
+            // Generation 1 proves that a partition has been tiered since its creation.
+            None => TieredState { generation: 2, ..first_tiered_state(phase) },
         });
         self.set_tiered_states(topic.id, 0, switched);
         Ok(())

@@ -101,7 +101,7 @@ fn a_tiered_topic_needs_a_store_and_must_not_be_compacted() {
 }
 
 #[test]
-fn each_switch_begins_a_generation_and_keeps_the_log_start() {
+fn each_switch_skips_a_generation_and_keeps_the_log_start() {
     let mut cluster = with_store();
     cluster.topic("t", &[&[1]], &[]);
     let states = |cluster: &Cluster| -> Vec<_> {
@@ -111,7 +111,7 @@ fn each_switch_begins_a_generation_and_keeps_the_log_start() {
     cluster.alter("t", ENABLE, Some("true")).expect("switched on");
     cluster.alter("t", ENABLE, Some("TRUE")).expect("still on");
     cluster.grow_to(2);
-    assert_eq!(states(&cluster), [(Starting, 1, 0), (Active, 1, 0)]);
+    assert_eq!(states(&cluster), [(Starting, 2, 0), (Active, 1, 0)]);
     assert!(!cluster.commit(&TieredState { phase: Active, ..cluster.uploaded_to(10) }));
     assert!(cluster.commit(&TieredState { phase: Active, log_start: LogStart(5), ..cluster.tiered() }));
     assert!(cluster.commit(&cluster.uploaded_to(10)));
@@ -122,11 +122,11 @@ fn each_switch_begins_a_generation_and_keeps_the_log_start() {
     cluster.alter("t", ENABLE, None).expect("switched off");
     assert!(!cluster.takes_effect(late));
     cluster.grow_to(3);
-    assert_eq!(states(&cluster), [(Stopping, 2, 5), (Stopping, 2, 0)]);
+    assert_eq!(states(&cluster), [(Stopping, 4, 5), (Stopping, 3, 0)]);
     assert!(!cluster.commit(&TieredState { phase: Active, ..cluster.tiered() }));
     assert!(cluster.commit(&TieredState { phase: Disabled, log_start: LogStart(8), ..cluster.tiered() }));
     cluster.alter("t", ENABLE, Some("true")).expect("switched on");
-    assert_eq!(states(&cluster), [(Starting, 3, 8), (Starting, 3, 0), (Starting, 1, 0)]);
+    assert_eq!(states(&cluster), [(Starting, 6, 8), (Starting, 5, 0), (Starting, 2, 0)]);
 }
 
 #[test]
