@@ -31,7 +31,7 @@ pub(crate) async fn run(context: &Context, key: TopicIdPartition, state: &Tiered
         return verdict;
     };
     match is_in_bucket(&context.bucket, key, state, offset..end).await {
-        Ok(true) => Verdict::Stall { id: TieringStall::id_from(context.random.number()) },
+        Ok(true) => inquiry.judge_uncommitted_objects(TieringStall::id_from(context.random.number())),
         Ok(false) => Verdict::GiveUp,
         Err(error) => {
             tracing::info!(%error, "cannot search the bucket for records that a leader lacks; retrying later");

@@ -144,6 +144,22 @@ impl Inquiry {
         let is_damaged = matches!(missing.reason, MissingReason::Damaged(_) | MissingReason::Unreadable);
         if !is_damaged && (self.has_waited || answers.iter().all(lacks)) { Verdict::GiveUp } else { Verdict::Wait }
     }
+
+    /// Decides about records that no replica provides, but that are in objects outside the committed chain.
+    ///
+    /// In generation 1 the partition has always been tiered, so replicas have deleted only committed records, and the
+    /// metadata must have lost a commit. After a switch, the leader may have deleted them earlier, and their uploader may
+    /// have left before its commit. Any tenant can switch a topic, so that blocks only this partition, for as long as an
+    /// unreachable replica would. The collector keeps and reports the objects behind the gap.
+    pub fn judge_uncommitted_objects(&self, stall_id: i64) -> Verdict {
+        if self.missing.generation == 1 {
+            Verdict::Stall { id: stall_id }
+        } else if self.has_waited {
+            Verdict::GiveUp
+        } else {
+            Verdict::Wait
+        }
+    }
 }
 
 #[cfg(test)]
@@ -156,6 +172,16 @@ mod tests {
             .map(|(id, (is_electable, offsets))| ReplicaAnswer { broker: BrokerId(id), is_electable, offsets })
             .collect();
         Inquiry { missing: MissingRecords { generation: 1, offset: 10, reason }, has_waited }.judge(&answers)
+    }
+
+    #[test]
+    fn uncommitted_objects_of_a_switched_topic_never_stall_the_cluster() {
+        let verdicts = |generation| {
+            let missing = MissingRecords { generation, offset: 10, reason: MissingReason::BelowLocalStart(50) };
+            [false, true].map(|has_waited| Inquiry { missing, has_waited }.judge_uncommitted_objects(7))
+        };
+        assert_eq!(verdicts(1), [Verdict::Stall { id: 7 }; 2]);
+        assert_eq!(verdicts(2), [Verdict::Wait, Verdict::GiveUp]);
     }
 
     #[test]
