@@ -131,7 +131,8 @@ impl World {
         let Some(tiered) = self.profile.tiered else { return };
         if !self.is_topic_setting_true(TieredProfile::ENABLE) || self.is_topic_setting_true(TieredProfile::COPY_DISABLE)
         {
-            self.alter_tiered_topic(tiered.topic_settings(true));
+            let uploads = tiered.workload != TieredWorkload::Switches || self.sim.random.per_mille(750);
+            self.alter_tiered_topic(tiered.topic_settings(uploads));
             self.schedule_fault((100, 3_500), Fault::SwitchTiering);
         } else if tiered.workload == TieredWorkload::Switches {
             let off = vec![(TieredProfile::ENABLE.to_owned(), Some("false".to_owned()))];

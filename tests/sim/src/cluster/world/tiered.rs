@@ -216,7 +216,7 @@ impl World {
     pub(in crate::cluster) fn watch_tiered_replicas(&mut self) {
         let Some(tiered) = self.profile.tiered else { return };
         self.sim.schedule(WATCH_INTERVAL_MS, Event::WatchTieredReplicas);
-        if self.sim.is_healed() && self.awaits_last_switch() {
+        if self.sim.is_healed() && self.awaits_last_switch() && !self.has_leader_above_tiered_end() {
             self.alter_tiered_topic(tiered.topic_settings(true));
         }
         for (key, state) in self.tiered_states() {
@@ -235,6 +235,14 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Whether consumers wait for records that a leader lacks. That has to end even while uploads are stopped.
+    fn has_leader_above_tiered_end(&self) -> bool {
+        self.tiered_states().into_iter().any(|(key, state)| {
+            let facts = self.leader_id(key).and_then(|id| self.tiered_facts(id, key));
+            state.phase == TieredPhase::Active && facts.is_some_and(|facts| facts.local_start.0 > state.tiered_end())
+        })
     }
 
     /// These properties hold even after an unclean election or a loss of power.

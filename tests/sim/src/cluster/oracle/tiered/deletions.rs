@@ -165,6 +165,10 @@ impl TieredPartition {
             || (name.generation > state.generation && name.leader_epoch == image.partition(key)?.leader_epoch);
         let is_dead = is_expired(state, name)
             || (!may_be_committed && is_duplicate(object, state, self.chain.iter().map(|id| &self.objects[id])));
-        (may_differ && !is_dead).then_some(Happening::OrphanKept)
+        // The collector has to keep the only copy of records. The gap itself was checked at its commit.
+        let mut live = self.chain.iter().map(|id| self.objects[id].entry);
+        let is_behind_gap =
+            live.any(|gap| gap.record_bytes == 0 && gap.name.base < name.end && name.base < gap.name.end);
+        ((may_differ || is_behind_gap) && !is_dead).then_some(Happening::OrphanKept)
     }
 }

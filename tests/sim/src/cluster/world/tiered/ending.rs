@@ -86,6 +86,10 @@ impl World {
     }
 
     fn check_uploads(&self, tiered: &TieredProfile) -> Result<(), Violation> {
+        if self.has_leader_above_tiered_end() {
+            let reason = "a leader lacks records, but neither hands over nor commits a gap".to_owned();
+            return Err(Violation::new(ViolationKind::UploadsStuck, reason));
+        }
         if self.awaits_last_switch() {
             let reason = format!("the controller does not accept {:?}", tiered.topic_settings(true));
             return Err(Violation::new(ViolationKind::UploadsStuck, reason));
