@@ -137,6 +137,11 @@ pub(super) enum Request {
         leader_epoch: LeaderEpoch,
         isolation: Isolation,
     },
+    OffsetByTime {
+        key: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        timestamp: i64,
+    },
     DeleteRecords {
         key: TopicIdPartition,
         offset: Offset,
@@ -229,6 +234,8 @@ pub(super) enum Response {
     Produce(Result<ProducedBatch, ClientError>),
     ConsumerFetch(Result<FetchedRecords, ClientError>),
     LatestOffset(Result<Offset, ClientError>),
+    /// The offset is -1 if all records are older.
+    OffsetByTime(Result<Offset, ClientError>),
     DeleteRecords(Result<(), ClientError>),
     Group(Result<GroupResponse, GroupError>),
     Transaction(TransactionResponse),

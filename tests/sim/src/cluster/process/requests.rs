@@ -162,8 +162,12 @@ impl Connection {
             }
             Request::ConsumerFetch(fetch) => Response::ConsumerFetch(self.fetch(fetch).await?),
             Request::LatestOffset { key, leader_epoch, isolation } => Response::LatestOffset(
-                self.latest_offset(key, leader_epoch, isolation).await.ok_or(ClientError::Retriable),
+                self.list_offset(key, leader_epoch, isolation, LATEST_TIMESTAMP).await.ok_or(ClientError::Retriable),
             ),
+            Request::OffsetByTime { key, leader_epoch, timestamp } => {
+                let found = self.list_offset(key, leader_epoch, Isolation::ReadUncommitted, timestamp).await;
+                Response::OffsetByTime(found.ok_or(ClientError::Retriable))
+            }
             Request::DeleteRecords { key, offset } => {
                 Response::DeleteRecords(self.delete_records(key, offset).await.ok_or(ClientError::Retriable))
             }
@@ -329,17 +333,19 @@ impl Connection {
         })
     }
 
-    async fn latest_offset(&self, key: TopicIdPartition, epoch: i32, isolation: Isolation) -> Option<Offset> {
-        let partition = ListOffsetsPartition {
-            partition_index: key.partition,
-            current_leader_epoch: epoch,
-            timestamp: LATEST_TIMESTAMP,
-        };
+    async fn list_offset(
+        &self,
+        key: TopicIdPartition,
+        epoch: i32,
+        isolation: Isolation,
+        timestamp: i64,
+    ) -> Option<Offset> {
+        let partition = ListOffsetsPartition { partition_index: key.partition, current_leader_epoch: epoch, timestamp };
         let request = ListOffsetsRequest {
             replica_id: -1,
             isolation_level: (isolation == Isolation::ReadCommitted).into(),
             topics: vec![ListOffsetsTopic { name: self.name_of(key)?, partitions: vec![partition] }],
-            ..ListOffsetsRequest::default()
+            timeout_ms: TIMEOUT_MS,
         };
         let listed = self.call(request, ListOffsetsRequest::MAX_VERSION).await?.topics.pop()?.partitions.pop()?;
         (listed.error_code == 0).then_some(listed.offset)

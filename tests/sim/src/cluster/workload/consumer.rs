@@ -8,6 +8,7 @@ use odradek_model::{LeaderEpoch, MANAGED_TOPICS, Offset, TopicIdPartition};
 use odradek_partition::Isolation;
 use odradek_records::Batches;
 
+use super::producer::TIMESTAMP_MS;
 use super::queue::DEAD_LETTERS;
 use super::read_committed::visible_records;
 use super::{ClientMetadata, ClientOutput, Observation, TRANSACTIONAL};
@@ -21,11 +22,14 @@ const RESETS: u64 = 2;
 /// Chance per mille that a replaying consumer seeks back, and by how many offsets at most.
 const SEEKS: u64 = 70;
 const MAX_SEEK_OFFSETS: u64 = 150;
+/// Chance per mille that a replaying consumer searches by time.
+const SEARCHES: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
 enum Pending {
     Records(TopicIdPartition),
     End(TopicIdPartition),
+    Search,
 }
 
 #[derive(Debug)]
@@ -99,6 +103,12 @@ impl Consumer {
                 self.positions.insert(key, earlier.max(0));
             }
             self.fetch(now, key, (leader, leader_epoch), &mut outputs);
+            if self.replays && self.is_active && self.metadata.random.per_mille(SEARCHES) {
+                let timestamp = TIMESTAMP_MS + self.metadata.random.between(0, now) as i64;
+                let request = Request::OffsetByTime { key, leader_epoch, timestamp };
+                let call = self.metadata.call(leader, request, &mut outputs);
+                self.pending.insert(call, Pending::Search);
+            }
             let lists_end = self.pending.values().any(|pending| matches!(pending, Pending::End(_)));
             if !lists_end && self.metadata.random.per_mille(100) {
                 let request = Request::LatestOffset { key, leader_epoch, isolation: self.isolation };
@@ -186,7 +196,8 @@ impl Consumer {
             (Response::LatestOffset(Ok(offset)), Some(Pending::End(key))) => {
                 outputs.push(ClientOutput::Observed(Observation::EndOffset { key, offset }));
             }
-            (Response::LatestOffset(Err(_)), Some(Pending::End(_))) => {}
+            (Response::LatestOffset(Err(_)), Some(Pending::End(_)))
+            | (Response::OffsetByTime(_), Some(Pending::Search)) => {}
             (other, _) => unreachable!("{other:?}"),
         }
         outputs

@@ -23,7 +23,7 @@ const NEW_PRODUCER_IDS: u64 = 300;
 /// A broker may still read a request this long after the client has given it up. With a new producer id, nothing would keep
 /// that batch from following later ones.
 const LATE_MS: u64 = 20_000;
-const TIMESTAMP_MS: i64 = 1_700_000_000_000;
+pub(super) const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 /// Chance per mille that a record is a tombstone.
 const TOMBSTONES: u64 = 150;
 

@@ -19,7 +19,7 @@ use odradek_objects::MemoryStore;
 use odradek_replication_tasks::TieredFacts;
 use odradek_tiering::keys::ParsedKey;
 
-use self::fetches::OpenFetch;
+use self::fetches::{OpenFetch, OpenSearch};
 use super::eligible::changed_partitions;
 use super::{Event, World};
 use crate::cluster::message::CallId;
@@ -42,6 +42,7 @@ pub(in crate::cluster) struct TieredRun {
     /// The offsets and numbers of the records that the first of them has got from formerly compacted partitions.
     final_records: BTreeMap<TopicIdPartition, Vec<(Offset, u64)>>,
     fetches: BTreeMap<CallId, OpenFetch>,
+    searches: BTreeMap<CallId, OpenSearch>,
     /// The last line about each replica in the trace.
     traced: BTreeMap<(usize, TopicIdPartition), String>,
 }
@@ -54,6 +55,7 @@ impl TieredRun {
             first_final_reader: None,
             final_records: BTreeMap::new(),
             fetches: BTreeMap::new(),
+            searches: BTreeMap::new(),
             traced: BTreeMap::new(),
         }
     }

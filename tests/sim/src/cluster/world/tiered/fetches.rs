@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use odradek_model::{Offset, TieredState, TopicIdPartition};
+use odradek_model::{Offset, TieredState, Timestamp, TopicIdPartition};
 use odradek_partition::Isolation;
 use odradek_records::Batches;
 
@@ -27,8 +27,21 @@ pub(super) struct OpenFetch {
     is_leader: bool,
 }
 
+/// A search by time, with the state that its replica had when it began.
+#[derive(Debug)]
+pub(super) struct OpenSearch {
+    key: TopicIdPartition,
+    timestamp: Timestamp,
+    state: TieredState,
+}
+
 impl World {
     pub(in crate::cluster::world) fn note_tiered_fetch(&mut self, id: usize, input: &Input) {
+        if let Input::Requested(_, call, Request::OffsetByTime { key, timestamp, .. }) = *input
+            && let Some(facts) = self.tiered_facts(id, key)
+        {
+            self.tiered.searches.insert(call, OpenSearch { key, timestamp, state: *facts.state });
+        }
         if let Input::Requested(_, call, Request::ConsumerFetch(fetch)) = input
             && let Some(facts) = self.tiered_facts(id, fetch.key)
         {
@@ -46,6 +59,14 @@ impl World {
     }
 
     pub(in crate::cluster::world) fn check_tiered_response(&mut self, id: usize, call: CallId, response: &Response) {
+        if let Response::OffsetByTime(result) = response
+            && let Some(search) = self.tiered.searches.remove(&call)
+            && let Ok(found) = result
+            && let Some(reason) = self.find_search_problem(&search, *found)
+        {
+            let violation = Violation::new(ViolationKind::TieredRecordsDiffer, reason);
+            self.sim.check(Err(self.with_replica(id, search.key, violation)));
+        }
         let Response::ConsumerFetch(result) = response else { return };
         let Some(open) = self.tiered.fetches.remove(&call) else { return };
         let ConsumerFetch { key, offset, .. } = open.fetch;
@@ -78,6 +99,27 @@ impl World {
         if let Err(violation) = outcome {
             self.sim.check(Err(self.with_replica(id, key, violation)));
         }
+    }
+
+    /// A search must neither pass an uploaded batch that is new enough, nor end in one that is too old.
+    fn find_search_problem(&self, search: &OpenSearch, found: Offset) -> Option<String> {
+        let OpenSearch { key, timestamp, state } = *search;
+        let partition = self.oracle.tiered.partitions.get(&key)?;
+        if partition.state?.generation != state.generation {
+            return None;
+        }
+        let certain = self.gapless_from(key).max(self.oracle.records.highest_log_start(key))..state.tiered_end();
+        let headers = partition.batches().map(|batch| batch.header);
+        let wrong =
+            headers.filter(|header| certain.contains(&header.base_offset) && !header.is_control()).find(|header| {
+                if header.max_timestamp >= timestamp {
+                    !(0..header.next_offset()).contains(&found)
+                } else {
+                    (header.base_offset..header.next_offset()).contains(&found)
+                }
+            })?;
+        let (base, newest) = (wrong.base_offset, wrong.max_timestamp);
+        Some(format!("finds offset {found} for the time {timestamp}, but the batch at {base} has the time {newest}"))
     }
 
     fn check_fetched(&self, id: usize, open: &OpenFetch, fetched: &FetchedRecords) -> Result<(), Violation> {
