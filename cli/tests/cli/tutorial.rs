@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The commands of the README, the tutorial for a laptop and the guides to HTTP, queues and schemas. `e2e` runs
-//! the tutorial for Kubernetes.
-use anyhow::{Context as _, Result};
+//! The commands of the README, the tutorial for a laptop and the guides to HTTP, queues, schemas and tiered storage.
+//! `e2e` runs the tutorial for Kubernetes.
+use anyhow::{Context as _, Result, ensure};
 use odradek_harness::documented::read_steps;
 use odradek_harness::{DevBuilder, TIMEOUT, checkout, eventually, jars};
 
@@ -66,6 +66,21 @@ fn the_guide_to_the_rest_proxy_runs() -> Result<()> {
         step.check_output(&terminal.run(&format!("{CURL}\n{}", step.commands.replace("localhost:8082", &address)))?)?;
     }
     Ok(())
+}
+
+#[test]
+fn the_guide_to_tiered_storage_runs_on_a_laptop() -> Result<()> {
+    let mut steps = read_steps("docs/guides/tiered-storage.md")?;
+    steps.retain(|step| step.heading == "Try it on a laptop");
+    let mut terminal = Terminal::open()?;
+    terminal.run(&format!("export PATH=~/{PROGRAMS}:$PATH"))?;
+    terminal.serve(steps[0].commands.trim())?;
+    terminal.run(&steps[1].commands)?;
+    eventually(TIMEOUT, || {
+        let status: serde_json::Value = serde_json::from_str(&terminal.run("odradek tiered-storage status -o json")?)?;
+        ensure!(status["topics"][0]["bytes"] == 0, "the record is still on the volume: {status}");
+        steps[2].check_output(&terminal.run(&steps[2].commands)?)
+    })
 }
 
 #[test]
