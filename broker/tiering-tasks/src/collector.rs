@@ -133,7 +133,8 @@ impl ObjectCollector {
         let Some(snapshot_at) = progress.snapshot_at else { return CollectorStatus::default() };
         let mut problems: Vec<_> =
             progress.failures.iter().map(|(work, error)| format!("The controller cannot {work}: {error}")).collect();
-        problems.extend(progress.findings.sentences(&self.parts.metadata.image(), MAX_PROBLEMS - problems.len()));
+        let (image, prefix) = (self.parts.metadata.image(), self.parts.bucket.full_key(""));
+        problems.extend(progress.findings.sentences(&image, &prefix, MAX_PROBLEMS - problems.len()));
         CollectorStatus {
             is_active: true,
             snapshot_age_ms: self.parts.clock.monotonic().millis_since(snapshot_at),

@@ -21,12 +21,13 @@ const REPAIR_BYTES: usize = 1 << 20;
 
 /// Decodes the producers of a footer. After an adoption the cluster may reuse their ids, so their sequence numbers are dropped.
 pub(crate) fn producers_of(
+    bucket: &Bucket,
     key: TopicIdPartition,
     footer: &Footer,
     is_adopted: bool,
 ) -> Result<ProducerSnapshot, RemoteError> {
     let mut producers = ProducerSnapshot::decode(&footer.state.producers).ok_or_else(|| RemoteError::Damaged {
-        key: object_key(key, &footer.entry.name),
+        key: bucket.full_key(&object_key(key, &footer.entry.name)),
         reason: "its producer state cannot be decoded".to_owned(),
     })?;
     if is_adopted {
@@ -51,7 +52,7 @@ pub(crate) async fn from_head(
     let footer =
         chain::read_footer(&bucket, key, head.name, head.size).await.map_err(|error| report(&bucket, &error))?;
     let restore = move || {
-        let producers = producers_of(key, &footer, is_adopted).map_err(|error| report(&bucket, &error))?;
+        let producers = producers_of(&bucket, key, &footer, is_adopted).map_err(|error| report(&bucket, &error))?;
         let FooterState { epochs, aborted, .. } = footer.state;
         manager.restore_from_head(
             key,

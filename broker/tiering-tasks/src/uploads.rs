@@ -154,7 +154,7 @@ impl Build {
         if let Earlier::Footer(footer) = earlier {
             let is_adopted =
                 self.continues_head() && self.facts.state.objects.is_some_and(|objects| objects.is_adopted);
-            match producers_of(self.replica.key(), footer, is_adopted) {
+            match producers_of(&self.context.bucket, self.replica.key(), footer, is_adopted) {
                 Ok(producers) => return Ok(producers),
                 Err(error) => self.context.bucket.report_unreadable(&error),
             }

@@ -104,7 +104,7 @@ async fn read_unknown_snapshot(parts: &CollectorParts) -> Result<Option<Evidence
         let bytes = parts.bucket.get(&key, 0..size).await?;
         on_blocking_thread(move || decode_snapshot(&bytes).map(|image| Evidence::new(&image, name))).await
     };
-    decoded.map(Some).map_err(|reason| CollectorError::Remote(RemoteError::Damaged { key, reason }))
+    decoded.map(Some).map_err(|reason| CollectorError::Remote(parts.bucket.damaged(&key, reason)))
 }
 
 /// Finds the log start and the best complete chain of a partition.
@@ -171,7 +171,7 @@ async fn summarize(
         let entries = with_retries(parts, || chain::entries_from(&parts.bucket, key, &state, offset)).await?;
         let Some(last) = entries.last().filter(|last| last.name.end > offset) else {
             let reason = format!("its list contains no object for offset {offset}");
-            return Err(RemoteError::Damaged { key: object_key(key, &head.name), reason });
+            return Err(parts.bucket.damaged(&object_key(key, &head.name), reason));
         };
         if offset == log_start.0 {
             objects.oldest = entries[0];

@@ -36,7 +36,7 @@ pub(super) async fn run(collector: &ObjectCollector, term: Term, mut newest: wat
 async fn run_round(collector: &ObjectCollector, term: Term, snapshot: &Uploaded) -> Result<(), CollectorError> {
     let (parts, name) = (&collector.parts, snapshot.evidence.snapshot);
     if list_and_check(parts, Some(name)).await?.wanted_size != Some(snapshot.size) {
-        let key = snapshot_key(name);
+        let key = parts.bucket.full_key(&snapshot_key(name));
         return Err(CollectorError::Other(format!(
             "{key} was removed or changed; check what else writes to the bucket"
         )));
@@ -55,7 +55,7 @@ async fn run_round(collector: &ObjectCollector, term: Term, snapshot: &Uploaded)
     let outcome = listed.and(failure.map_or(Ok(()), |error| Err(CollectorError::Remote(error))));
     let image = parts.metadata.image();
     findings.drop_obsolete(&image);
-    if let Some(first) = findings.sentences(&image, 1).pop() {
+    if let Some(first) = findings.sentences(&image, &parts.bucket.full_key(""), 1).pop() {
         warn!(%first, "listing of the bucket found objects that need attention");
     }
     let mut progress = collector.progress.lock();
@@ -145,7 +145,7 @@ impl Round<'_> {
 
     fn report(&mut self, key: TopicIdPartition, name: ObjectName, problem: Problem) {
         self.findings.add(key, name, problem);
-        let object = object_key(key, &name);
+        let object = self.collector.parts.bucket.full_key(&object_key(key, &name));
         let error = match problem {
             Problem::KeptOrphan => return,
             Problem::Missing => RemoteError::Missing { key: object },

@@ -43,7 +43,7 @@ impl LiveChain<'_> {
         let entries = with_retries(parts, || chain::entries_from(&parts.bucket, self.key, self.state, offset)).await?;
         let found = entries.first().filter(|entry| (entry.name.base..entry.name.end).contains(&offset));
         found.copied().ok_or_else(|| RemoteError::Damaged {
-            key: object_key(self.key, &self.state.objects.unwrap_or_default().head.name),
+            key: parts.bucket.full_key(&object_key(self.key, &self.state.objects.unwrap_or_default().head.name)),
             reason: format!("its list contains no object for offset {offset}"),
         })
     }

@@ -79,7 +79,8 @@ pub(super) async fn list_and_check(
             let ParsedKey::Snapshot(name) = parse_key(&listed.key) else { continue };
             // No cluster counts this far, and following such a number would use up the remaining ones.
             if name.number > u64::MAX / 2 {
-                return Err(CollectorError::Other(format!("the number of {} is too high; delete it", listed.key)));
+                let key = parts.bucket.full_key(&listed.key);
+                return Err(CollectorError::Other(format!("the number of {key} is too high; delete it")));
             }
             if Some(name) == wanted {
                 wanted_size = Some(listed.size);

@@ -262,7 +262,8 @@ async fn a_lost_object_raises_the_alert_and_its_duplicate_is_kept() {
             test.run_for(2 * DELAY).await;
             assert!(duplicate.is_none_or(|duplicate| test.is_stored(&duplicate)), "object {lost}");
             assert_eq!(test.stored_bases().len(), 3);
-            assert!(test.collector.parts.bucket.stats().unreadable_total > 0, "object {lost}");
+            let (reports, path) = (test.collector.parts.bucket.stats().unreadable, test.path(&test.chain[lost]));
+            assert!(matches!(&reports[..], [report] if report.contains(&path)), "object {lost}: {reports:?}");
         }
     }
 }

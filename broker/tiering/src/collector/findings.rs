@@ -77,8 +77,8 @@ impl Findings {
         self.unknown_topics.len() as u64 + u64::from(self.unknown_key.is_some())
     }
 
-    /// Describes at most `limit` findings for people.
-    pub fn sentences(&self, image: &Image, limit: usize) -> Vec<String> {
+    /// Describes at most `limit` findings for people. All keys of the cluster begin with `prefix`.
+    pub fn sentences(&self, image: &Image, prefix: &str, limit: usize) -> Vec<String> {
         let objects = self.objects.iter().filter_map(|((key, name), problem)| {
             let repair = || format!("Restore it, or delete the partition's records below offset {}.", name.end);
             let text = match problem {
@@ -91,11 +91,13 @@ impl Findings {
                 }
             };
             let topic = &image.topic_by_id(key.topic)?.name;
-            Some(format!("The object {} of {topic}-{} {text}", object_key(*key, name), key.partition))
+            Some(format!("The object {prefix}{} of {topic}-{} {text}", object_key(*key, name), key.partition))
         });
         let unknown = self.unknown_topics.values().copied().map(partition_prefix).chain(self.unknown_key.clone());
         let unknown = unknown.map(|key| {
-            format!("The bucket contains {key}, which this cluster does not know. Delete it if it is not needed.")
+            format!(
+                "The bucket contains {prefix}{key}, which this cluster does not know. Delete it if it is not needed."
+            )
         });
         objects.chain(unknown).take(limit).collect()
     }

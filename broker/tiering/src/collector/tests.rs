@@ -176,7 +176,7 @@ fn an_orphan_is_reported_until_the_log_start_passes_it() {
     for (log_start, kept) in [(24, 1), (25, 0)] {
         findings.drop_obsolete(&image(log_start));
         assert_eq!((findings.kept_objects(), findings.unknown_prefixes()), (kept, 1));
-        assert_eq!(findings.sentences(&image(log_start), 10).len() as u64, kept + 1);
+        assert_eq!(findings.sentences(&image(log_start), "c/", 10).len() as u64, kept + 1);
     }
 }
 
