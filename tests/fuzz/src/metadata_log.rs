@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The files of the metadata log, with any damage, and batches and snapshots from another broker. The snapshot of an image
-//! that was accepted can be read again, and gives the same image. If a single file is damaged and no checksum is forged,
-//! opening yields all that was written, or else reports damage and changes nothing.
+//! The files of the metadata log, with any damage, and batches and snapshots from another broker or from the bucket.
+//! The snapshot of an image that was accepted can be read again, and gives the same image. If a single file is damaged
+//! and no checksum is forged, opening yields all that was written, or else reports damage and changes nothing.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -10,21 +10,28 @@ use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
 use odradek_disk::{Outage, SimulatedDisk};
 use odradek_metadata::records::{
-    AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClientQuotaRecord, ControllerChangeRecord, EndpointRecord,
-    FeatureLevelRecord, GroupSettingRecord, LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord,
-    QuotaEntityRecord, RegisterBrokerRecord, RemoveTopicRecord, ScramCredentialRecord, TopicRecord, TopicSettingRecord,
+    AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClientQuotaRecord, ControllerChangeRecord,
+    DeletedTieredTopicRecord, EndpointRecord, FeatureLevelRecord, GroupSettingRecord, LastKnownReplicaRecord,
+    PartitionRecord, ProducerIdsRecord, QuotaEntityRecord, RegisterBrokerRecord, RemoveTopicRecord,
+    ScramCredentialRecord, TieredClusterRecord, TieredPartitionRecord, TopicRecord, TopicSettingRecord,
     UnregisterBrokerRecord,
 };
 use odradek_metadata::{Image, MetadataBatch, MetadataLog, Record, SUPPORTED_FEATURE_LEVEL, bootstrap};
-use odradek_model::{ClusterId, Promise};
+use odradek_model::{
+    ClusterId, LogStart, Promise, SnapshotName, TieredObjects, TieredPhase, TieredState, TopicIdPartition,
+};
+use odradek_tiering::collector::{Evidence, decode_snapshot, encode_snapshot};
 
 use crate::edits::{Files, checksum, edit};
 
 const FOLDER: &str = "/data/metadata";
+const SNAPSHOT_NAME: SnapshotName = SnapshotName { number: 1, id: 1 };
 
 /// The target.
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     static VALID: LazyLock<Files> = LazyLock::new(valid_files);
+    static UPLOADED: LazyLock<Bytes> = LazyLock::new(|| uploaded_snapshot(&VALID));
+    check_uploaded_snapshot(input, &UPLOADED)?;
     check_damaged_file(input, &VALID)?;
     let mut files = VALID.clone();
     let is_from_peer: bool = input.arbitrary()?;
@@ -71,6 +78,46 @@ fn check_damaged_file(input: &Unstructured<'_>, valid: &Files) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Like [`check_damaged_file`], this consumes no input.
+fn check_uploaded_snapshot(input: &Unstructured<'_>, valid: &[u8]) -> Result<()> {
+    let mut bytes = valid.to_vec();
+    edit(&mut Unstructured::new(input.peek_bytes(input.len()).unwrap_or_default()), &mut bytes)?;
+    repair("snapshot", &mut bytes);
+    match decode_snapshot(&bytes) {
+        Ok(image) => {
+            drop(Evidence::new(&image, SNAPSHOT_NAME));
+            let again =
+                decode_snapshot(&encode_snapshot(&image, SNAPSHOT_NAME, 0)).expect("a broker reads its own snapshot");
+            assert_eq!(encoded(&again), encoded(&image));
+        }
+        Err(reason) => assert_ne!(bytes, valid, "{reason}"),
+    }
+    Ok(())
+}
+
+/// The metadata of these files and the records of tiered storage, as the controller uploads them.
+fn uploaded_snapshot(files: &Files) -> Bytes {
+    let (log, _) = open(&files.to_disk(Path::new(FOLDER))).expect("the files are valid");
+    let mut image = log.image().expect("valid records");
+    let key = TopicIdPartition { topic: image.topic("topic-2").expect("the topic exists").id, partition: 0 };
+    let mut objects = TieredObjects::default();
+    (objects.head.name.generation, objects.head.name.end) = (1, 10);
+    let state = TieredState {
+        phase: TieredPhase::Active,
+        generation: 1,
+        version: 1,
+        log_start: LogStart(5),
+        objects: Some(objects),
+    };
+    let deleted =
+        DeletedTieredTopicRecord { topic_id: vec![1; 16].into(), name: "t".into(), deleted_ms: Some(1), account: None };
+    let stall = TieredClusterRecord { stall_id: 1, stall_reason: 1, ..Default::default() };
+    for record in [Record::from(TieredPartitionRecord::new(key, &state)), deleted.into(), stall.into()] {
+        image.apply_mut(2, &record).expect("a valid record");
+    }
+    encode_snapshot(&image, SNAPSHOT_NAME, 0)
 }
 
 fn open(disk: &SimulatedDisk) -> Option<(MetadataLog, Image)> {
