@@ -51,12 +51,21 @@ pub(crate) async fn from_head(
     let (bucket, manager) = (Arc::clone(&context.bucket), Arc::clone(&context.replica_manager));
     let footer =
         chain::read_footer(&bucket, key, head.name, head.size).await.map_err(|error| report(&bucket, &error))?;
+    let mut last_batch = Bytes::new();
+    if is_adopted {
+        match chain::read_batches(&bucket, key, head.name, head.size, head.name.end - 1, 0).await {
+            Ok(batch) => last_batch = batch,
+            // The epochs have to suffice then, or one damaged block would leave the partition without a leader.
+            Err(error @ RemoteError::Damaged { .. }) => bucket.report_unreadable(&error),
+            Err(error) => return Err(report(&bucket, &error)),
+        }
+    }
     let restore = move || {
         let producers = producers_of(&bucket, key, &footer, is_adopted).map_err(|error| report(&bucket, &error))?;
         let FooterState { epochs, aborted, .. } = footer.state;
         manager.restore_from_head(
             key,
-            &HeadState { head: head.name, producers: producers.encode().into(), epochs, aborted },
+            &HeadState { head: head.name, producers: producers.encode().into(), epochs, aborted, last_batch },
         )
     };
     finished(context.run_blocking(restore)).await

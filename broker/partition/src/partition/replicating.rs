@@ -147,6 +147,9 @@ impl Partition {
             LeaderFetchResponse::Records { records, high_watermark, log_start_offset } => {
                 self.check_leader_start(log_start_offset)?;
                 self.adopt_tiered_log_start(log_start_offset.min(self.high_watermark));
+                if self.may_hold_replaced_records() {
+                    return Ok(Some(self.follower_job(FollowerWork::Truncate { to: 0, diverging_epoch: None })));
+                }
                 let leader_epoch = plan.leader_epoch;
                 (self.confirmed_epoch, self.refused) = (leader_epoch, None);
                 FollowerWork::Append { leader_epoch, records, high_watermark, log_start_offset }

@@ -29,6 +29,8 @@ pub struct HeadState {
     pub epochs: Vec<EpochEntry>,
     /// The aborted transactions that overlap the object, including those whose marker comes after it.
     pub aborted: Vec<AbortedTransaction>,
+    /// If the object was adopted, the batch that contains its last offset. Empty if there is no such batch.
+    pub last_batch: Bytes,
 }
 
 /// Why a log was not restored. Unless its log has failed, the replica can try again.
@@ -59,9 +61,11 @@ pub enum RestoreStep {
 
 #[derive(Debug)]
 enum RestoreWork {
-    /// Restart the log at the tiered end, unless the local batch before it has `end_epoch` after all.
+    /// Restart the log at the tiered end, unless the local batch before it has `end_epoch` after all, and equals
+    /// `last_batch`. Unknown values are not compared.
     Restart {
         end_epoch: Option<LeaderEpoch>,
+        last_batch: Bytes,
     },
     Producers,
     Markers {
@@ -103,9 +107,9 @@ impl RestoreJob {
         let offset = *offset;
         let decode = || ProducerSnapshot::decode(producers).ok_or(RestoreError::InvalidProducers(offset));
         match work {
-            RestoreWork::Restart { end_epoch } => {
+            RestoreWork::Restart { end_epoch, last_batch } => {
                 // No checksum covers the file of the epochs, so it alone must not cost the records after the tiered end.
-                if end_epoch.is_none() || batch_epoch(log, offset - 1)? != *end_epoch {
+                if !matches_head(log, offset, *end_epoch, last_batch)? {
                     log.restart_at(offset, Some(&decode()?), epochs, now_ms)?;
                 }
             }
@@ -124,13 +128,26 @@ impl RestoreJob {
     }
 }
 
-/// The leader epoch of the local batch at `offset`; `None` if the log has no intact batch there.
-fn batch_epoch(log: &Log, offset: Offset) -> Result<Option<LeaderEpoch>, LogError> {
-    match log.reader().read(offset, 0, Offset::MAX, true) {
-        Ok(slice) => Ok(BatchHeader::parse(&slice.bytes).ok().map(|header| header.partition_leader_epoch)),
-        Err(odradek_log::ReadError::Disk(error)) if error.is_lack_of_resources() => Err(error.into()),
-        Err(_) => Ok(None),
+/// Whether the local batch before `end` is the one with which the head ends.
+fn matches_head(log: &Log, end: Offset, end_epoch: Option<LeaderEpoch>, last_batch: &[u8]) -> Result<bool, LogError> {
+    if log.log_end_offset() < end {
+        return Ok(false);
     }
+    let bytes = match log.reader().read(end - 1, 0, Offset::MAX, true) {
+        Ok(slice) => slice.bytes,
+        Err(odradek_log::ReadError::Disk(error)) if error.is_lack_of_resources() => return Err(error.into()),
+        Err(_) => Bytes::new(),
+    };
+    let Ok(header) = BatchHeader::parse(&bytes) else {
+        // Damage alone must not cost the records after the tiered end.
+        return Ok(end_epoch.is_none() || log.epoch_at(end - 1) == end_epoch);
+    };
+    // Compaction leaves different parts of a batch on different replicas.
+    let lacks_records =
+        |header: BatchHeader| header.base_offset >= end || header.record_count <= header.last_offset_delta;
+    let has_epoch = end_epoch.is_none_or(|epoch| epoch == header.partition_leader_epoch);
+    let is_compacted = lacks_records(header) || BatchHeader::parse(last_batch).is_ok_and(lacks_records);
+    Ok(has_epoch && (is_compacted || bytes.starts_with(last_batch)))
 }
 
 /// The marker that ended the producer's open transaction in the uploader's log. The footer proves nothing about a transaction
@@ -204,7 +221,9 @@ impl Partition {
                 return Ok(RestoreStep::Checkpoint);
             }
             self.checkpointed_max = Some(0);
-            RestoreWork::Restart { end_epoch: self.tiered_end_epoch() }
+            let compared = head.filter(|_| self.needs_comparison(elected.leadership.leader_epoch));
+            let last_batch = compared.map(|head| head.last_batch.clone()).unwrap_or_default();
+            RestoreWork::Restart { end_epoch: self.tiered_end_epoch(), last_batch }
         } else if self.needs_producers() {
             RestoreWork::Producers
         } else {

@@ -14,6 +14,9 @@ use crate::isolation::Isolation;
 use crate::planted::PlantedBug;
 use crate::view::TieredView;
 
+/// An adoption of the bucket raises the leader epoch by at least this much.
+const PARTITION_EPOCH_JUMP: LeaderEpoch = 1 << 20;
+
 impl Partition {
     /// Applies the tiered state of new metadata, in which the partition has `leader_epoch`. The role change of the same metadata
     /// has to follow. Does not need the log.
@@ -114,7 +117,8 @@ impl Partition {
         }
         // A log that has been compared with neither the bucket nor its leader may hold the last copy of other records.
         let is_confirmed = self.confirmed_epoch >= self.objects().map_or(0, |objects| objects.head.name.leader_epoch);
-        let is_uploaded = !self.differs_at_tiered_end() && (is_confirmed || self.reaches_tiered_end());
+        let may_differ = self.differs_at_tiered_end() || self.may_predate_adoption(self.epochs.0);
+        let is_uploaded = !may_differ && (is_confirmed || self.reaches_tiered_end());
         let limit =
             if is_uploaded && !self.has_removals_above_tiered_end() { state.tiered_end() } else { state.log_start.0 };
         limit.min(self.high_watermark)
@@ -145,8 +149,31 @@ impl Partition {
         // objects were adopted since, another epoch there shows only that the file of the epochs is wrong.
         let may_diverge =
             self.local_start().0 < self.tiered_end() || self.objects().is_some_and(|objects| objects.is_adopted);
-        let diverges = may_diverge && self.differs_at_tiered_end() && !elected.has_matching_batch;
+        let may_differ = self.differs_at_tiered_end() || self.needs_comparison(elected.leadership.leader_epoch);
+        let diverges = may_diverge && may_differ && !elected.has_matching_batch;
         (diverges || !self.reaches_tiered_end()) && !self.planted.has(PlantedBug::LeadsBelowTieredEnd)
+    }
+
+    /// Whether the log contains records below the tiered end, and has not been checked since the leader epoch jumped. A
+    /// restored cluster uses the epochs of its lost history again, so equal epochs do not prove that these records are the
+    /// adopted ones.
+    fn may_predate_adoption(&self, leader_epoch: LeaderEpoch) -> bool {
+        let (log_end, jumped_from) = (self.log.log_end_offset(), leader_epoch.saturating_sub(PARTITION_EPOCH_JUMP));
+        self.objects().is_some()
+            && self.confirmed_epoch <= jumped_from
+            && self.local_start().0 < self.tiered_end().min(log_end)
+            && self.log.epoch_at(log_end - 1).is_some_and(|epoch| epoch <= jumped_from)
+    }
+
+    /// Whether the replica has to compare its log with the last adopted batch before it leads in this epoch.
+    pub(super) fn needs_comparison(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.objects().is_some_and(|objects| objects.is_adopted) && self.may_predate_adoption(leader_epoch)
+    }
+
+    /// Whether a follower has to discard its log, although its leader sees no divergence. If the leader has given up records
+    /// for adopted ones, the follower has been truncated to the tiered end by now, so the bucket covers all of its offsets.
+    pub(super) fn may_hold_replaced_records(&self) -> bool {
+        self.may_predate_adoption(self.epochs.0) && self.log.log_end_offset() <= self.tiered_end()
     }
 
     /// Whether a transaction is open whose first records were uploaded. Only decided transactions are uploaded, so its marker

@@ -93,6 +93,7 @@ impl Tiered {
             producers: reader.producers_at(end, NOW).expect("known").encode().into(),
             epochs: epochs.entries().to_vec(),
             aborted: reader.aborted_transactions(base, end).expect("readable"),
+            last_batch: reader.read(end - 1, 0, Offset::MAX, true).expect("readable").bytes,
         });
         let (head, end_epoch) =
             (ObjectEntry { name, ..ObjectEntry::default() }, epochs.epoch_at(end - 1).expect("known"));
@@ -295,6 +296,31 @@ fn the_uploads_of_a_later_leader_neither_commit_nor_restore_anything() {
     test.publish();
     test.restore(1);
     assert_eq!((test.replicas.end(1), test.replicas.on(1).leadership().is_some()), (0, false));
+}
+
+#[test]
+fn an_adoption_replaces_other_records_of_the_same_epoch_on_all_replicas() {
+    for (differs, leader) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+        let (mut original, mut restored) = (Tiered::new(6), Tiered::new(3));
+        original.upload(6);
+        for offset in 3..9 {
+            restored.append(first_batch(if differs { offset + 100 } else { offset }, false));
+        }
+        restored.follow(10);
+        restored.state.objects = original.state.objects.map(|objects| TieredObjects { is_adopted: true, ..objects });
+        restored.head = original.head.clone();
+        restored.epoch += 1 << 20;
+        restored.elect(leader);
+        assert_eq!([0, 1].map(|broker| restored.delete_local(broker)), [0, 0]);
+        restored.restore(leader);
+        restored.produce(1);
+        restored.follow(20);
+        for broker in 0..2 {
+            let partition = restored.replicas.on(broker);
+            let offsets = partition.local_start().0..partition.log_end_offset();
+            assert_eq!(offsets, if differs { 6..7 } else { 0..10 }, "broker {broker} with leader {leader}");
+        }
+    }
 }
 
 proptest! {
