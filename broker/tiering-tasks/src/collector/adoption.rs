@@ -4,7 +4,7 @@
 //! Each step can be repeated, so the next controller simply starts over. An object that cannot be read is never skipped:
 //! the adoption waits, and the status names the object, until it is readable or a person has removed it.
 use odradek_metadata::{AdoptedPartition, AlterBucket, Image};
-use odradek_model::{ADOPT_STALL_ID, LogStart, TieredObjects, TieredPhase, TieredState, TopicIdPartition};
+use odradek_model::{ADOPT_STALL_ID, LogStart, Offset, TieredObjects, TieredPhase, TieredState, TopicIdPartition};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::Footer;
 use odradek_tiering::collector::{ChainFinder, Evidence, decode_snapshot, is_expired, max_snapshot_bytes};
@@ -107,7 +107,7 @@ async fn read_unknown_snapshot(parts: &CollectorParts) -> Result<Option<Evidence
     decoded.map(Some).map_err(|reason| CollectorError::Remote(parts.bucket.damaged(&key, reason)))
 }
 
-/// Finds the log start and the best complete chain of a partition.
+/// Finds the log start and the best chain of a partition.
 async fn search(
     parts: &CollectorParts,
     key: TopicIdPartition,
@@ -139,7 +139,11 @@ async fn search(
         let footer =
             with_retries(parts, || chain::read_footer(&parts.bucket, key, listed.head, listed.head_size)).await?;
         let log_start = state.log_start.max(footer.state.log_start);
-        if (listed.base..listed.head.end).contains(&log_start.0) {
+        let mut connects = listed.base <= log_start.0;
+        for committed in [Some(&state), lost.and_then(|lost| lost.state(key))].into_iter().flatten() {
+            connects = connects || continues_committed(parts, key, listed.base, &footer, committed).await?;
+        }
+        if connects && log_start.0 < listed.head.end {
             let objects = Some(summarize(parts, key, &footer, log_start).await?);
             return Ok(AdoptedPartition { log_start, objects, ..without_chain });
         }
@@ -147,6 +151,27 @@ async fn search(
         warn!(%prefix, from, to, "objects do not connect to the log start; keeping them without adopting them");
     }
     Ok(without_chain)
+}
+
+/// Whether the objects from `base` to `footer` belong to the chain of a committed state, although an earlier object is
+/// missing. That object was lost, and must not cost all records after it. Other holes are uploads that never finished.
+async fn continues_committed(
+    parts: &CollectorParts,
+    key: TopicIdPartition,
+    base: Offset,
+    footer: &Footer,
+    committed: &TieredState,
+) -> Result<bool, RemoteError> {
+    let Some(objects) = committed.objects else { return Ok(false) };
+    let (head, last) = (objects.head.name, footer.entry.name);
+    if head.generation != last.generation || !(base..=last.end).contains(&head.end) {
+        return Ok(false);
+    }
+    // Only listed objects are looked up: the committed head, or else its successor.
+    let offset = base.max(head.end - 1);
+    let state = TieredState { objects: Some(TieredObjects { head: footer.entry, ..objects }), ..*committed };
+    let entries = with_retries(parts, || chain::entries_from(&parts.bucket, key, &state, offset)).await?;
+    Ok(entries.first().is_some_and(|entry| entry.name == head || entry.name.previous == head.id))
 }
 
 /// Walks through the head's list, to find the oldest object and the largest timestamp.

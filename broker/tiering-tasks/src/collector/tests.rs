@@ -316,3 +316,20 @@ async fn an_adoption_waits_for_a_head_that_cannot_be_read() {
     test.run_for(DELAY).await;
     assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_adoption_passes_a_lost_object_but_not_an_unfinished_upload() {
+    let mut test = Test::new();
+    let stall_id = test.lose_metadata().await;
+    test.store.remove(&test.path(&test.chain[2]));
+    // One upload competes with the committed head, and the other continues it.
+    for (previous, end) in [(2, 40), (3, 50)] {
+        let unfinished = test.upload(Some(&test.chain[previous]), end, None);
+        test.upload(Some(&unfinished), 60, None);
+        test.store.remove(&test.path(&unfinished));
+    }
+    test.approve(stall_id);
+    test.run_for(2 * DELAY).await;
+    assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
+    assert!(test.collector.status().problems[0].contains(&test.path(&test.chain[2])));
+}
