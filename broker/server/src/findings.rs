@@ -6,6 +6,7 @@
 //! from memory.
 use std::cmp::Reverse;
 
+use odradek_model::TieredPhase;
 use odradek_replication_tasks::folder::SetAsideDirectory;
 use odradek_replication_tasks::{DamagedReplica, RepairState};
 use odradek_status_api::TieredStorageView;
@@ -39,7 +40,7 @@ impl Broker {
 
     /// The state of tiered storage, for DescribeLogDirs.
     pub(crate) fn tiered_storage_report(&self) -> TieredStorageReport {
-        let Some(tiering) = &self.tiering else { return TieredStorageReport::default() };
+        let Some(tiering) = &self.tiering else { return self.report_without_store() };
         let (status, stall) = (tiering.status(), self.image().tiering_stall());
         TieredStorageReport {
             is_configured: true,
@@ -49,6 +50,23 @@ impl Broker {
             stall_reason: stall.map(|stall| stall.reason.to_string()).unwrap_or_default().into(),
             problem_count: i32::try_from(status.problem_count).unwrap_or(i32::MAX),
             problems: status.problems.into_iter().map(Into::into).collect(),
+        }
+    }
+
+    /// A store that topics depend on, but that was removed from the configuration, is reported as a failing one.
+    fn report_without_store(&self) -> TieredStorageReport {
+        let image = self.image();
+        let mut states = image.topics().flat_map(|topic| topic.tiered_partitions());
+        if !image.uses_tiering() || states.all(|(_, state)| state.phase == TieredPhase::Disabled) {
+            return TieredStorageReport::default();
+        }
+        let error = "topics are tiered, but the broker has no object store, so it neither reads, uploads nor deletes their \
+                     older records; start it with the store that the cluster used before";
+        TieredStorageReport {
+            is_configured: true,
+            is_probed: true,
+            store_error: error.to_owned().into(),
+            ..TieredStorageReport::default()
         }
     }
 

@@ -59,6 +59,10 @@ fn the_default_store_moves_with_the_data_directory_and_its_sizes_are_shown() {
     wait_until_only_remote(&dev);
     assert_eq!(dev.stop(), Some(0));
 
+    let dev = start(&["--data-dir", &first, "--set=remote.log.storage.system.enable=false"]);
+    wait_until("the missing store is reported", || status(&dev)["brokers"][0]["store"] == "failing");
+    assert_eq!(dev.stop(), Some(0));
+
     fs::rename(&first, &moved).unwrap();
     assert_has(&start_error(&["--data-dir", &moved, "--tiered-storage=file:///other"]), "omit --tiered-storage");
     let dev = start(&["--data-dir", &moved]);
