@@ -33,6 +33,16 @@ A cluster stalls if its bucket may be newer than its metadata, as after a restor
 Stop the producers, and any other cluster with the same id, before you adopt the bucket. Its records
 replace those that this cluster has written at the same offsets, and the replaced records are lost.";
 
+const RESUME_EXAMPLES: &str = "\
+Example:
+  odradek tiered-storage resume
+
+A copy of a cluster that uses the same bucket, as in a drill, also stalls the original.
+Stop the copy, and then run this command for the original.";
+
+const RESUME_QUESTION: &str = "First stop any other cluster with the same id. This cluster keeps its own records, and \
+    ignores newer ones in the bucket. If it was restored from older volumes, those records are lost. Resume?";
+
 /// Show the state of tiered storage, and end a stall.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -58,6 +68,13 @@ enum Command {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Let a cluster that was stalled by a copy of it continue with its own records.
+    #[command(after_help = RESUME_EXAMPLES)]
+    Resume {
+        /// Do not ask for a confirmation.
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
@@ -68,7 +85,9 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             output::print_result(arguments.output, &status, text)?;
             Ok(if status.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
-        Command::Adopt { yes } => adopt(&mut client, arguments.output, yes).await.map(|()| ExitCode::SUCCESS),
+        Command::Adopt { yes } | Command::Resume { yes } => {
+            end_stall(&mut client, &arguments.command, arguments.output, yes).await.map(|()| ExitCode::SUCCESS)
+        }
     }
 }
 
@@ -95,14 +114,20 @@ fn text(status: &Status) -> String {
     format!("{brokers}\n{topics}{}{}", problems_text(&status.problems), output::notes(&status.missing))
 }
 
-async fn adopt(client: &mut Client, output: Output, yes: bool) -> anyhow::Result<()> {
+async fn end_stall(client: &mut Client, command: &Command, output: Output, yes: bool) -> anyhow::Result<()> {
     let stall = tiered_storage::find_stall(client).await?;
     let mut outcome = "tiered storage is not stalled; nothing was changed\n";
     if let Some(stall) = &stall {
         let cause = format!("Tiered storage is stalled: {}", escaped(&stall.reason));
-        output::confirm_plan(&cause, &format!("{} Adopt the bucket?", Stall::ADOPTION_WARNING), yes)?;
-        tiered_storage::adopt(client, stall).await?;
-        outcome = "approved the adoption; start producers once `odradek tiered-storage status` shows no stall\n";
+        if matches!(command, Command::Resume { .. }) {
+            output::confirm_plan(&cause, RESUME_QUESTION, yes)?;
+            tiered_storage::resume(client, stall).await?;
+            outcome = "approved; uploads and deletions will resume\n";
+        } else {
+            output::confirm_plan(&cause, &format!("{} Adopt the bucket?", Stall::ADOPTION_WARNING), yes)?;
+            tiered_storage::adopt(client, stall).await?;
+            outcome = "approved the adoption; start producers once `odradek tiered-storage status` shows no stall\n";
+        }
     }
     output::print_result(output, &json!({"approved": stall.is_some(), "stall": stall}), |_| outcome.to_owned())
 }

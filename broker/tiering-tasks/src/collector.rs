@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_metadata::{BrokerSettings, TieringStall};
-use odradek_model::{ADOPT_STALL_ID, BrokerId, ControllerEpoch, MonotonicTime, Planted};
+use odradek_model::{ADOPT_STALL_ID, BrokerId, ControllerEpoch, MonotonicTime, Planted, RESUME_STALL_ID};
 use odradek_peers::controller::{ControllerError, ControllerHandle};
 use odradek_platform::clock::{Clock, Random};
 use odradek_replication_tasks::MetadataCache;
@@ -179,7 +179,8 @@ impl ObjectCollector {
                     stall_id = id, %reason,
                     "tiered storage is stalled, so uploads and deletions stop; once no other cluster uses the bucket, set \
                      {ADOPT_STALL_ID} to this id to adopt its records, which gives up any other records that this \
-                     cluster has written at their offsets"
+                     cluster has written at their offsets; if this cluster is the original and has lost nothing, set \
+                     {RESUME_STALL_ID} instead"
                 );
                 adoption::run(self, id).await;
             } else {

@@ -164,4 +164,14 @@ fn an_older_copy_of_the_data_stalls_until_it_adopts_the_bucket() {
     assert_eq!(dev.json(&["tiered-storage", "adopt", "--yes"])["approved"], true);
     wait_until("the stall ends", || status(&dev).get("stall") == Some(&Value::Null));
     assert_eq!(dev.ok(&["consume", "orders", "--exit-at-end"]), "a\nb\n");
+    dev.ok_with(&["produce", "orders"], b"drill\n");
+    wait_until_only_remote(&dev);
+    assert_eq!(dev.stop(), Some(0));
+
+    let dev = start(&["--data-dir", &original, &store]);
+    wait_until("the original stalls", || status(&dev)["stall"].is_object());
+    dev.ok_with(&["produce", "orders"], b"c\n");
+    assert_eq!(dev.json(&["tiered-storage", "resume", "--yes"])["approved"], true);
+    wait_until_only_remote(&dev);
+    assert_eq!(dev.ok(&["consume", "orders", "--exit-at-end"]), "a\nb\nc\n");
 }

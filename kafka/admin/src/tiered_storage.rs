@@ -2,7 +2,7 @@
 //! Reads the state of tiered storage, and lets a stalled cluster adopt its bucket.
 
 use odradek_client::Client;
-use odradek_model::ADOPT_STALL_ID;
+use odradek_model::{ADOPT_STALL_ID, RESUME_STALL_ID};
 use serde::Serialize;
 
 use crate::error::Error;
@@ -102,6 +102,14 @@ fn reported_stall(health: &Health) -> Result<Option<Stall>, Error> {
 /// Fails if the brokers cannot be reached, or if the account may not change the cluster's settings.
 pub async fn adopt(client: &mut Client, stall: &Stall) -> Result<(), Error> {
     Ok(client.set_cluster_setting(ADOPT_STALL_ID, &stall.id.to_string()).await?)
+}
+
+/// Approves that the cluster ends this stall with its own metadata. Needs AlterConfigs on the cluster.
+///
+/// # Errors
+/// Fails if the brokers cannot be reached, or if the account may not change the cluster's settings.
+pub async fn resume(client: &mut Client, stall: &Stall) -> Result<(), Error> {
+    Ok(client.set_cluster_setting(RESUME_STALL_ID, &stall.id.to_string()).await?)
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ mod topic_settings;
 pub use account::Account;
 pub use broker_settings::{
     ADOPT_STALL_ID, BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS,
-    GroupSetting, SettingNotice, ShareGroupConfig, TIERED_STORAGE_ENABLE, Treatment, UnusedSetting,
+    GroupSetting, RESUME_STALL_ID, SettingNotice, ShareGroupConfig, TIERED_STORAGE_ENABLE, Treatment, UnusedSetting,
     check_broker_settings, check_group_settings, dynamic_broker_setting,
 };
 pub use coordinator_kind::{

@@ -3,8 +3,13 @@
 //!
 //! Each step can be repeated, so the next controller simply starts over. An object that cannot be read is never skipped:
 //! the adoption waits, and the status names the object, until it is readable or a person has removed it.
+//!
+//! A copy of a cluster also stalls the original, and only a person knows which of the two counts. The original *resumes*
+//! instead: it ends the stall without changing any partition.
 use odradek_metadata::{AdoptedPartition, AlterBucket, Image};
-use odradek_model::{ADOPT_STALL_ID, LogStart, Offset, TieredObjects, TieredPhase, TieredState, TopicIdPartition};
+use odradek_model::{
+    ADOPT_STALL_ID, LogStart, Offset, RESUME_STALL_ID, TieredObjects, TieredPhase, TieredState, TopicIdPartition,
+};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::Footer;
 use odradek_tiering::collector::{ChainFinder, Evidence, decode_snapshot, is_expired, max_snapshot_bytes};
@@ -32,24 +37,37 @@ pub(super) async fn run(collector: &ObjectCollector, stall_id: i64) {
     let mut applied = parts.metadata.applied();
     let mut back_off = BackOff::new(&parts.settings);
     let mut adoption = None;
+    let is_approved =
+        |name: &'static str| parts.settings.current_number(&parts.metadata.image(), parts.id, name) == stall_id;
     loop {
-        while parts.settings.current_number(&parts.metadata.image(), parts.id, ADOPT_STALL_ID) != stall_id {
+        while !is_approved(ADOPT_STALL_ID) && !is_approved(RESUME_STALL_ID) {
             adoption = None;
             // The cache owns the sender, so this wait cannot fail.
             let _ = applied.changed().await;
         }
-        let outcome = take_step(parts, stall_id, &mut adoption).await.map_err(|error| match error {
+        let outcome = if is_approved(RESUME_STALL_ID) {
+            resume(parts, stall_id).await.map(|()| true)
+        } else {
+            take_step(parts, stall_id, &mut adoption).await
+        };
+        let outcome = outcome.map_err(|error| match error {
             CollectorError::Remote(damage @ RemoteError::Damaged { .. }) => {
                 CollectorError::Other(format!("{damage}; restore it, or move it out of the bucket to go on without it"))
             }
             other => other,
         });
-        match collector.record_outcome("adopt the bucket", outcome) {
+        match collector.record_outcome("end the stall", outcome) {
             Some(true) => return,
             Some(false) => back_off = BackOff::new(&parts.settings),
             None => back_off.wait().await,
         }
     }
+}
+
+async fn resume(parts: &CollectorParts, stall_id: i64) -> Result<(), CollectorError> {
+    let adopted_through = list_and_check(parts, None).await?.highest_number;
+    info!(stall_id, "resuming tiered storage with the cluster's own metadata");
+    execute(parts, AlterBucket::EndStall { stall_id, adopted_through }).await
 }
 
 /// Begins the adoption, adopts one partition, or ends the stall. Returns whether the stall has ended.

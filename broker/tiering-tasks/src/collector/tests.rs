@@ -333,3 +333,19 @@ async fn an_adoption_passes_a_lost_object_but_not_an_unfinished_upload() {
     assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
     assert!(test.collector.status().problems[0].contains(&test.path(&test.chain[2])));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_original_resumes_without_the_uploads_and_deletions_of_its_copy() {
+    let mut test = Test::new();
+    let original = test.image.clone();
+    test.commit(25, 40);
+    test.run_for(5).await;
+    test.image = original.clone();
+    test.apply(&[]);
+    test.run_for(DELAY).await;
+    let value = Some(test.image.tiering_stall().expect("stalled").id.to_string());
+    test.apply(&[BrokerSettingRecord { broker_id: -1, name: RESUME_STALL_ID.into(), value }.into()]);
+    test.run_for(3 * DELAY).await;
+    assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key)), (None, original.tiered(test.key)));
+    assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
+}

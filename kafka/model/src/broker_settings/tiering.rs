@@ -10,6 +10,9 @@ pub const TIERED_STORAGE_ENABLE: &str = "remote.log.storage.system.enable";
 /// The setting with which a person lets a stalled cluster adopt the content of its bucket.
 pub const ADOPT_STALL_ID: &str = "remote.log.adopt.stall.id";
 
+/// The setting with which a person lets a stalled cluster continue with its own metadata.
+pub const RESUME_STALL_ID: &str = "remote.log.resume.stall.id";
+
 const POSITIVE: SettingKind = SettingKind::Long { min: 1 };
 
 pub(super) const SETTINGS: &[BrokerSetting] = &[
@@ -142,6 +145,13 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "60000",
         "Timeout of each request to the object store. Not in Kafka.",
     ),
+    for_all_brokers(obeyed(
+        RESUME_STALL_ID,
+        SettingKind::Long { min: 0 },
+        "0",
+        "Ends the stall of tiered storage with this id: the cluster keeps its own records, and ignores what a copy of \
+         it has uploaded or deleted. Only for a cluster that has lost no metadata. Not in Kafka.",
+    )),
     obeyed(
         "remote.log.snapshot.interval.ms",
         POSITIVE,

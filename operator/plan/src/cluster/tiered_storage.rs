@@ -89,7 +89,8 @@ impl ObservedBucket {
         Some(format!(
             "uploads and deletions have stopped: {}; make sure that no other copy of this cluster uses the bucket, and then \
              add `remote.log.adopt.stall.id: \"{}\"` to spec.config; the cluster then adopts the records in the bucket, and \
-             gives up any other records that it has written at the same offsets{}",
+             gives up any other records that it has written at the same offsets; if this cluster is the original and has \
+             lost nothing, set `remote.log.resume.stall.id` instead{}",
             quote(&report.stall_reason),
             report.stall_id,
             self.problems()
