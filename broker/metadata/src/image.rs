@@ -46,7 +46,6 @@ pub(crate) use snapshot::{acl_record, doubted_record, last_known_record, partiti
 pub use tiered_topics::DeletedTieredTopic;
 pub(crate) use tiered_topics::first_tiered_state;
 use uuid::Uuid;
-pub(crate) use voter_exclusion::PARTITION_EPOCH_JUMP;
 
 use crate::Feature;
 use crate::records::BrokerSettingRecord;

@@ -48,7 +48,8 @@ pub use setting_kind::{SettingKind, SettingSupport};
 pub use shares::{ShareExceeded, ShareHolder, Shares};
 pub use throttled_replicas::ThrottledReplicas;
 pub use tiered::{
-    LocalStart, LogStart, ObjectEntry, ObjectName, SnapshotName, TieredObjects, TieredPhase, TieredState,
+    LocalStart, LogStart, ObjectEntry, ObjectName, PARTITION_EPOCH_JUMP, SnapshotName, TieredObjects, TieredPhase,
+    TieredState,
 };
 pub use time::MonotonicTime;
 pub use topic_name::{MAX_TOPIC_NAME_LENGTH, METADATA_TOPIC, TopicName, TopicNameError};

@@ -6,6 +6,10 @@
 
 use crate::{LeaderEpoch, Offset, Timestamp};
 
+/// Added to a partition's epochs when lost voters are excluded or the bucket is adopted. A million lost elections of one
+/// partition would take weeks at one election every two seconds. An `i32` has room for 2,000 jumps.
+pub const PARTITION_EPOCH_JUMP: LeaderEpoch = 1 << 20;
+
 /// The first offset of a partition that clients can read, whether from a volume or from the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct LogStart(pub Offset);

@@ -18,13 +18,11 @@
 //! This module must not depend on why the partition changes.
 
 use bytes::Bytes;
-use odradek_model::{BrokerId, LeaderEpoch, LogPosition, TopicIdPartition};
+use odradek_model::{BrokerId, LeaderEpoch, LogPosition, PARTITION_EPOCH_JUMP, TopicIdPartition};
 
 use super::min_isr::TopicElectionSettings;
 use super::{ControllerSettings, PlantedBug};
-use crate::image::{
-    Doubt, LastKnownReplica, PARTITION_EPOCH_JUMP, doubted_record, last_known_record, partition_record,
-};
+use crate::image::{Doubt, LastKnownReplica, doubted_record, last_known_record, partition_record};
 use crate::records::PartitionRecord;
 use crate::{PartitionImage, Record, TopicImage};
 

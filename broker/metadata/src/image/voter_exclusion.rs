@@ -9,14 +9,11 @@
 
 use std::sync::Arc;
 
-use odradek_model::TopicIdPartition;
+use odradek_model::{PARTITION_EPOCH_JUMP, TopicIdPartition};
 
 use super::Image;
 use crate::records::{ProducerIdsRecord, Record};
 
-/// Added to the epochs of partitions. A million lost elections of one partition would take weeks at one election
-/// every two seconds. An `i32` has room for 2,000 exclusions.
-pub(crate) const PARTITION_EPOCH_JUMP: i32 = 1 << 20;
 /// Added to the highest broker epoch. Lost epochs are below it, since they are close to the offsets of their records.
 const BROKER_EPOCH_JUMP: i64 = 1 << 32;
 /// Added to the next producer id: about a thousand million lost blocks.

@@ -7,15 +7,12 @@
 
 use std::sync::Arc;
 
-use odradek_model::{LeaderEpoch, Offset, TieredObjects, TieredPhase, TieredState};
+use odradek_model::{LeaderEpoch, Offset, PARTITION_EPOCH_JUMP, TieredObjects, TieredPhase, TieredState};
 
 use super::{Elected, Partition, PartitionEffect, Role};
 use crate::isolation::Isolation;
 use crate::planted::PlantedBug;
 use crate::view::TieredView;
-
-/// An adoption of the bucket raises the leader epoch by at least this much.
-const PARTITION_EPOCH_JUMP: LeaderEpoch = 1 << 20;
 
 impl Partition {
     /// Applies the tiered state of new metadata, in which the partition has `leader_epoch`. The role change of the same metadata

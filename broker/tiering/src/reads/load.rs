@@ -4,15 +4,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use odradek_model::{Account, ObjectEntry, Offset, TieredObjects, TieredState, Timestamp, TopicIdPartition};
+use odradek_model::{
+    Account, ObjectEntry, Offset, PARTITION_EPOCH_JUMP, TieredObjects, TieredState, Timestamp, TopicIdPartition,
+};
 
 use crate::blocks::Blocks;
 use crate::footer::{FOOTER_READ_BYTES, FooterHeader};
 use crate::index::{ObjectIndex, max_timestamp};
 use crate::list::NearestList;
-
-/// An adoption raises the partition's leader epoch by at least this much (`PARTITION_EPOCH_JUMP` in the metadata).
-const ADOPTION_EPOCH_STEP: i32 = 1 << 20;
 
 /// What a reader is looking for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -53,7 +52,7 @@ impl Query {
             key: self.key,
             generation: head.name.generation,
             adopted_head: if *is_adopted { head.name.id } else { 0 },
-            epoch_steps: head.name.leader_epoch / ADOPTION_EPOCH_STEP,
+            epoch_steps: head.name.leader_epoch / PARTITION_EPOCH_JUMP,
         }
     }
 }
