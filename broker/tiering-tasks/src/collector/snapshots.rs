@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::requests::{BackOff, Listing, execute, with_retries};
 use super::{CollectorError, CollectorParts, ObjectCollector, Term};
+use crate::chain;
 
 /// A snapshot whose upload has succeeded.
 pub(super) struct Uploaded {
@@ -53,7 +54,11 @@ async fn upload(collector: &ObjectCollector, term: Term) -> Result<Uploaded, Col
     let parts = &collector.parts;
     // The number also exceeds those of another cluster, which would otherwise ignore this snapshot as too old.
     let listed = list_and_check(parts, None).await?.highest_number;
-    let highest = listed.max(parts.metadata.image().bucket().highest_number());
+    let named = parts.metadata.image().bucket().highest_number();
+    if listed == 0 && named > 0 {
+        check_one_head(parts).await;
+    }
+    let highest = listed.max(named);
     let name = SnapshotName { number: highest.saturating_add(1), id: parts.random.number() };
     execute(parts, AlterBucket::NameSnapshot(name)).await?;
     // The image is taken before any later name is committed, so a higher number never stands for older metadata.
@@ -64,6 +69,20 @@ async fn upload(collector: &ObjectCollector, term: Term) -> Result<Uploaded, Col
     let key = snapshot_key(name);
     with_retries(parts, || parts.bucket.put(&key, bytes.clone())).await?;
     Ok(Uploaded { evidence, size: bytes.len() as u64, at: parts.clock.monotonic() })
+}
+
+/// A store without any of the earlier snapshots was probably emptied or replaced. This raises the alert at once, while the
+/// volumes may still hold the records, and not only after the first round of deletions.
+async fn check_one_head(parts: &CollectorParts) {
+    let image = parts.metadata.image();
+    let first = image
+        .topics()
+        .flat_map(|topic| topic.tiered_partitions())
+        .find_map(|(key, state)| Some((key, state.objects?.head)));
+    let Some((key, head)) = first else { return };
+    if let Err(error) = with_retries(parts, || chain::read_footer(&parts.bucket, key, head.name, head.size)).await {
+        parts.bucket.report_unreadable(&error);
+    }
 }
 
 /// Lists the snapshots, and lets the controller stall tiered storage if one of them is unknown.

@@ -349,3 +349,14 @@ async fn the_original_resumes_without_the_uploads_and_deletions_of_its_copy() {
     assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key)), (None, original.tiered(test.key)));
     assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_emptied_store_is_reported_before_the_first_round() {
+    let mut test = Test::new();
+    test.run_for(5).await;
+    for key in test.store.objects().keys() {
+        test.store.remove(key);
+    }
+    test.run_for(DELAY / 2).await;
+    assert!(test.collector.parts.bucket.stats().unreadable[0].contains(&test.path(&test.chain[2])));
+}
