@@ -245,6 +245,7 @@ fn every_command_has_examples_and_completions() {
         &["tiered-storage"],
         &["tiered-storage", "status"],
         &["tiered-storage", "adopt"],
+        &["tiered-storage", "resume"],
         &["produce"],
         &["consume"],
         &["copy"],
