@@ -8,7 +8,8 @@
 //! instead: it ends the stall without changing any partition.
 use odradek_metadata::{AdoptedPartition, AlterBucket, Image};
 use odradek_model::{
-    ADOPT_STALL_ID, LogStart, Offset, RESUME_STALL_ID, TieredObjects, TieredPhase, TieredState, TopicIdPartition,
+    ADOPT_STALL_ID, LogStart, Offset, RESUME_STALL_ID, TieredObjects, TieredPhase, TieredState, TopicDefaults,
+    TopicIdPartition, TopicOverrides, TopicSettings,
 };
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::Footer;
@@ -116,13 +117,47 @@ async fn read_unknown_snapshot(parts: &CollectorParts) -> Result<Option<Evidence
         warn!(%key, "unknown snapshot was removed from the bucket; adopting only the log starts that objects contain");
         return Ok(None);
     };
-    let decoded = if size > max_snapshot_bytes(&parts.metadata.image(), parts.id) {
-        Err(format!("its {size} bytes are too many for the broker's memory limit"))
-    } else {
-        let bytes = parts.bucket.get(&key, 0..size).await?;
-        on_blocking_thread(move || decode_snapshot(&bytes).map(|image| Evidence::new(&image, name))).await
+    let damaged = |reason: String| CollectorError::Remote(parts.bucket.damaged(&key, reason));
+    if size > max_snapshot_bytes(&parts.metadata.image(), parts.id) {
+        return Err(damaged(format!("its {size} bytes are too many for the broker's memory limit")));
+    }
+    let bytes = parts.bucket.get(&key, 0..size).await?;
+    let (own, defaults) = (parts.metadata.image(), parts.settings.topic_defaults.clone());
+    let decode = move || {
+        decode_snapshot(&bytes).map(|lost| (Evidence::new(&lost, name), check_retention(&own, &lost, &defaults)))
     };
-    decoded.map(Some).map_err(|reason| CollectorError::Remote(parts.bucket.damaged(&key, reason)))
+    let (evidence, checked) = on_blocking_thread(decode).await.map_err(damaged)?;
+    checked.map(|()| Some(evidence)).map_err(CollectorError::Other)
+}
+
+/// Fails if a tiered topic has a shorter retention than in the lost metadata, since its adopted records could expire at once.
+fn check_retention(own: &Image, lost: &Image, configured: &TopicDefaults) -> Result<(), String> {
+    let [own_defaults, lost_defaults] = [own, lost].map(|image| image.topic_defaults(configured, None));
+    for topic in own.topics() {
+        let is_active = topic.tiered_partitions().any(|(_, state)| state.phase == TieredPhase::Active);
+        let Some(lost_topic) = lost.topic_by_id(topic.id).filter(|_| is_active) else { continue };
+        let limits = retention_limits(&topic.overrides, &own_defaults);
+        let lost_limits = retention_limits(&lost_topic.overrides, &lost_defaults);
+        for ((setting, limit), (_, lost_limit)) in limits.into_iter().zip(lost_limits) {
+            if let Some(limit) = limit.filter(|limit| lost_limit.is_none_or(|longer| longer > *limit)) {
+                let (name, longer) = (&topic.name, lost_limit.unwrap_or(-1));
+                return Err(format!(
+                    "topic {name} has {setting}={limit}, but {longer} in the bucket's snapshot, so adopted records \
+                     could expire at once; run `odradek topic alter {name} --set {setting}={longer}`, or change its \
+                     Topic resource; you can lower the value again after the adoption"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The limits of a topic's total retention with the names of their settings. `None` means that no limit applies.
+fn retention_limits(overrides: &TopicOverrides, defaults: &TopicDefaults) -> [(&'static str, Option<i64>); 2] {
+    let settings = TopicSettings::resolve_readable(overrides, defaults);
+    let bytes = settings.retention_bytes.and_then(|bytes| i64::try_from(bytes).ok());
+    [("retention.ms", settings.retention_ms), ("retention.bytes", bytes)]
+        .map(|(name, limit)| (name, limit.filter(|_| settings.cleanup.delete)))
 }
 
 /// Finds the log start and the best chain of a partition.

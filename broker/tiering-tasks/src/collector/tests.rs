@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_metadata::records::{BrokerSettingRecord, PartitionRecord, TieredPartitionRecord, TopicRecord};
+use odradek_metadata::records::{
+    BrokerSettingRecord, PartitionRecord, TieredPartitionRecord, TopicRecord, TopicSettingRecord,
+};
 use odradek_metadata::{
     ControllerCommand, ControllerReply, ControllerSettings, DeleteTopics, Image, Record, TopicReference, bootstrap,
     decide,
@@ -359,4 +361,26 @@ async fn an_emptied_store_is_reported_before_the_first_round() {
     }
     test.run_for(DELAY / 2).await;
     assert!(test.collector.parts.bucket.stats().unreadable[0].contains(&test.path(&test.chain[2])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_adoption_waits_while_the_retention_is_shorter_than_in_the_lost_metadata() {
+    let mut test = Test::new();
+    let stall_id = test.lose_metadata().await;
+    let topic_id = Bytes::copy_from_slice(test.key.topic.0.as_bytes());
+    let set = |name: &str, value: &str| -> Record {
+        TopicSettingRecord { topic_id: topic_id.clone(), name: name.into(), value: Some(value.into()) }.into()
+    };
+    let default = BrokerSettingRecord { broker_id: -1, name: "log.retention.ms".into(), value: Some("5".into()) };
+    test.apply(&[default.into(), set("retention.bytes", "5")]);
+    test.approve(stall_id);
+    for (name, value) in [("retention.ms", "604800000"), ("retention.bytes", "-1")] {
+        test.run_for(DELAY).await;
+        let problem = test.collector.status().problems.remove(0);
+        assert!(problem.contains(&format!("`odradek topic alter t --set {name}={value}`")), "{problem}");
+        assert_eq!(test.image.tiered(test.key).unwrap().tiered_end(), 30);
+        test.apply(&[set(name, value)]);
+    }
+    test.run_for(DELAY).await;
+    assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
 }
