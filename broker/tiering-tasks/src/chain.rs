@@ -64,6 +64,24 @@ pub async fn read_list(bucket: &Bucket, key: TopicIdPartition, state: &TieredSta
     Ok(ObjectList::from_metadata(objects))
 }
 
+/// Whether the state has several objects, but the store lists none of their generation. That points to an emptied or
+/// exchanged store, rather than to the loss of an object.
+pub(crate) async fn has_vanished(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &TieredState,
+) -> Result<bool, RemoteError> {
+    if state.objects.is_none_or(|objects| objects.head.name.base <= state.log_start.0) {
+        return Ok(false);
+    }
+    let before_first = object_key(key, &ObjectName { generation: state.generation, ..ObjectName::default() });
+    let page = bucket.list(&partition_prefix(key), Some(&before_first)).await?;
+    // An unknown key proves nothing, since objects may follow it on later pages.
+    Ok(page.first().is_none_or(
+        |first| matches!(parse_key(&first.key), ParsedKey::Object(_, name) if name.generation > state.generation),
+    ))
+}
+
 /// Between 1 and 256 consecutive objects, from the one that contains `offset`, or the log start if that is higher. The
 /// result is empty only from the tiered end on.
 ///

@@ -96,6 +96,8 @@ struct Leadership {
     puts: Vec<(Arc<Footer>, DropGuard)>,
     /// Why the last build has failed, unless the cause was transient.
     build_error: Option<String>,
+    /// Whether the due upload waits because the store has none of the partition's objects.
+    has_chain_vanished: bool,
 }
 
 struct Queues {

@@ -29,6 +29,9 @@ pub(crate) enum BuildError {
     /// The uncommitted object before this one was stored, but cannot be read back.
     #[error(transparent)]
     PreviousLost(RemoteError),
+    /// The store was emptied or exchanged. Another leader could not upload either, so this must not cause a hand-over.
+    #[error("the store has none of the partition's objects")]
+    ChainVanished,
     /// The partition is blocked until a repair or a person removes the cause.
     #[error("{0}")]
     Blocked(String),
@@ -108,6 +111,9 @@ impl Build {
             Err(RemoteError::Unavailable(reason)) => return Err(BuildError::Transient(reason)),
             Err(error) if self.continues_head() => bucket.report_unreadable(&error),
             Err(error) => return Err(BuildError::PreviousLost(error)),
+        }
+        if chain::has_vanished(bucket, key, &self.facts.state).await? {
+            return Err(BuildError::ChainVanished);
         }
         let list = chain::read_list(bucket, key, &self.facts.state).await;
         Ok(Earlier::List(list.inspect_err(|error| bucket.report_unreadable(error))?))

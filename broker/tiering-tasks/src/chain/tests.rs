@@ -176,3 +176,16 @@ async fn uploads_continue_after_several_losses_and_restored_objects_are_found_ag
     chain.store.insert(&chain.key(3), predecessor);
     assert_eq!(chain.entries_from(0).await.unwrap(), chain.entries);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_chain_has_vanished_only_if_it_had_several_objects_and_none_is_listed() {
+    let chain = Chain::new(2);
+    for key in chain.store.objects().keys().rev() {
+        assert_eq!(has_vanished(&chain.bucket, KEY, &chain.state(0)).await, Ok(false));
+        chain.store.remove(key);
+    }
+    assert_eq!(has_vanished(&chain.bucket, KEY, &chain.state(999)).await, Ok(true));
+    assert_eq!(has_vanished(&chain.bucket, KEY, &chain.state(1000)).await, Ok(false));
+    chain.store.set_outage(Some(StoreErrorKind::Unavailable));
+    assert!(matches!(has_vanished(&chain.bucket, KEY, &chain.state(0)).await, Err(RemoteError::Unavailable(_))));
+}

@@ -149,6 +149,7 @@ impl Scheduler {
                 tracing::warn!(%error, "cannot read back an uncommitted object; uploading its records again");
                 leadership.leader.drop_uploads();
             }
+            BuildError::ChainVanished => leadership.has_chain_vanished = true,
             BuildError::Blocked(error) => leadership.build_error = Some(error),
         }
     }
@@ -168,6 +169,7 @@ impl Scheduler {
             object.len().max(build_bytes.min(self.rules.object_bytes as usize)) + footer_bytes(&footer);
         let Some(leadership) = self.leadership(key, name.leader_epoch) else { return false };
         leadership.build_error = None;
+        leadership.has_chain_vanished = false;
         if !leadership.leader.add_object(plan, footer.entry, footer.state.end_epoch, now) {
             return false;
         }

@@ -135,9 +135,16 @@ impl Scheduler {
             self.proposals.remove(&key);
         }
         let Some(leader_epoch) = facts.leader_epoch else { return LeaderSteps::default() };
-        let begin =
-            || Box::new(Leadership { leader: TieredLeader::new(leader_epoch), puts: Vec::new(), build_error: None });
-        let Leadership { leader, puts, build_error } = &mut **tracked.leadership.get_or_insert_with(begin);
+        let begin = || {
+            Box::new(Leadership {
+                leader: TieredLeader::new(leader_epoch),
+                puts: Vec::new(),
+                build_error: None,
+                has_chain_vanished: false,
+            })
+        };
+        let Leadership { leader, puts, build_error, has_chain_vanished } =
+            &mut **tracked.leadership.get_or_insert_with(begin);
         if let Some((_, offset)) = self.requested_starts.remove(&key).filter(|(epoch, _)| *epoch == leader_epoch) {
             leader.retention.raise_start(offset.min(facts.high_watermark));
         }
@@ -162,6 +169,7 @@ impl Scheduler {
         puts.retain(|(footer, _)| leader.uncommitted().rev().any(|name| *name == footer.entry.name));
         if steps.upload.is_none() {
             *build_error = None;
+            *has_chain_vanished = false;
         }
         if let Some(start) = steps.retention.expired_below {
             events::report(|| [ReplicaEvent::RetentionApplied { key, start, size_bytes: None }]);
@@ -228,6 +236,12 @@ impl Scheduler {
             Some(format!(
                 "uploads are blocked, because {missing}; start the brokers of all its replicas, or restore or \
                  delete these records"
+            ))
+        } else if tracked.leadership.as_ref().is_some_and(|leadership| leadership.has_chain_vanished) {
+            Some(format!(
+                "uploads are blocked, because the store has none of the partition's objects; correct the store's \
+                 endpoint, restore the objects, or give up the records below offset {} with `odradek topic trim`",
+                facts.state.tiered_end()
             ))
         } else {
             build_error
