@@ -35,7 +35,7 @@ impl World {
             TieredWorkload::Switches => self.schedule_fault((500, 3_000), Fault::SwitchTiering),
             // By then, the replicas have had time for the two passes that remove a tombstone.
             TieredWorkload::Compacted => {
-                self.schedule_fault((duration_ms * 3 / 8, duration_ms * 5 / 8), Fault::SwitchTiering)
+                self.schedule_fault((duration_ms * 3 / 8, duration_ms * 5 / 8), Fault::SwitchTiering);
             }
             TieredWorkload::Records | TieredWorkload::Transactions | TieredWorkload::Queue => {}
         }
