@@ -7,9 +7,8 @@ use crate::exactly_once::upgrade::{
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native;
 use odradek_client_tests::tiered::{check_no_alerts, check_only_in_bucket};
+use odradek_harness::tools::CONFIGS;
 use odradek_harness::{BrokerProcesses, JavaTools, TIMEOUT, TestFolder, eventually};
-use rdkafka::error::KafkaError;
-use rdkafka::types::RDKafkaErrorCode;
 use serde_json::json;
 
 const TOPIC: &str = "events";
@@ -18,12 +17,13 @@ const MIN_ISR: (&str, &str) = ("min.insync.replicas", "2");
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
 /// Until the level is raised, a broker may return to the earlier version. So a store alone must not allow tiered topics.
-fn check_rejected(bootstrap: &str) -> Result<()> {
-    let outcome = native::set_topic_settings(bootstrap, TOPIC, &[MIN_ISR, TIERED]);
-    let error = outcome.err().context("a topic was tiered at the old feature level")?;
-    let is_expected =
-        matches!(error.downcast_ref::<KafkaError>(), Some(KafkaError::AdminOp(RDKafkaErrorCode::InvalidConfig)));
-    ensure!(is_expected, "an unexpected error at the old feature level: {error:#}");
+/// This check uses Kafka's tool, because the crate `rdkafka` ignores the errors of single resources in AlterConfigs.
+fn check_rejected(tools: &mut JavaTools, bootstrap: &str) -> Result<()> {
+    let args =
+        ["--bootstrap-server", bootstrap, "--alter", "--topic", TOPIC, "--add-config", "remote.storage.enable=true"];
+    let outcome = tools.expect_success(CONFIGS, &args, "");
+    let error = format!("{:#}", outcome.err().context("a topic was tiered at the old feature level")?);
+    ensure!(error.contains("feature level 9"), "an unexpected error at the old feature level: {error}");
     Ok(())
 }
 
@@ -53,7 +53,7 @@ fn the_records_of_an_earlier_version_move_to_a_bucket_that_is_added_after_the_up
         }
         restart_in_turn(&mut brokers)?;
         if !had_tiered_storage {
-            check_rejected(&bootstrap)?;
+            check_rejected(&mut tools, &bootstrap)?;
             let raise = ["--bootstrap-server", &bootstrap, "upgrade", "--feature", "odradek.level=9"];
             tools.expect_success(FEATURES, &raise, "")?;
         }
