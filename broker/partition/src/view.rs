@@ -306,7 +306,7 @@ impl PartitionView {
     /// Like [`Self::read`], for topics that cannot be tiered.
     ///
     /// # Errors
-    /// Fails in the same cases, and also if `offset` is below the log start or its records are not on the volume.
+    /// Fails in the same cases, and if `offset` is below the log start or its records are not on the volume.
     pub fn read_local(
         &self,
         offset: Offset,

@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-/// The longest build takes 7 minutes on 2 cores, and may have to wait for that of another process.
+/// The longest build takes 7 minutes on 2 cores, and may have to wait for another process's build.
 const BUILD_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// The root of the repository. It is found at run time, since checkouts may share a build folder.

@@ -52,7 +52,7 @@ pub(super) async fn run(collector: &ObjectCollector, term: Term, newest: &watch:
 
 async fn upload(collector: &ObjectCollector, term: Term) -> Result<Uploaded, CollectorError> {
     let parts = &collector.parts;
-    // The number also exceeds those of another cluster, which would otherwise ignore this snapshot as too old.
+    // The number also exceeds another cluster's numbers. That cluster would otherwise ignore this snapshot as too old.
     let listed = list_and_check(parts, None).await?.highest_number;
     let named = parts.metadata.image().bucket().highest_number();
     if listed == 0 && named > 0 {

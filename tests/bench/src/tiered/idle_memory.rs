@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Measures the memory of an idle broker without a store, beside that of a version without tiered storage.
+//! Measures the memory of an idle broker without a store, and compares it with a version without tiered storage.
 
 use super::TieredPlan;
 use crate::figures::{Goal, Measure};
