@@ -153,6 +153,7 @@ where
     }
     let live = Box::pin(migrate_field_ownership(&api, live, ownership)).await?;
     let before = live.resource_version();
+    let desired = with_node_port_precondition(desired, before.as_deref());
     let after = with_timeout(
         format!("apply {kind} {name}"),
         api.patch(&name, &PatchParams::apply(OPERATOR).force(), &Patch::Apply(&desired)),
@@ -162,6 +163,20 @@ where
         outcome = ApplyOutcome::Updated;
     }
     Ok((outcome, after))
+}
+
+/// Makes the apply of a Service with fixed node ports conditional on its resource version.
+///
+/// The API server first tries an update on its cached copy of the Service, which may lack the previous write. That attempt
+/// allocates the new ports, and does not release them when etcd rejects it. The second attempt then fails with "provided port is
+/// already allocated", and so does every apply until Kubernetes repairs the leak minutes later. With a resource version, the API
+/// server notices that its copy is stale before it allocates anything (`Store.Update` in `k8s.io/apiserver`).
+fn with_node_port_precondition(mut desired: Value, resource_version: Option<&str>) -> Value {
+    let ports = desired["spec"]["ports"].as_array();
+    if ports.is_some_and(|ports| ports.iter().any(|port| port["nodePort"].is_number())) {
+        desired["metadata"]["resourceVersion"] = json!(resource_version);
+    }
+    desired
 }
 
 /// Sends [`field_ownership_patch`] if the object needs it. After a conflict, it reads the object again and retries.
@@ -252,6 +267,15 @@ mod tests {
         assert!(covers(&live, &desired));
         assert!(!covers(&json!({"spec": {"ports": [{"port": 9093}]}}), &desired));
         assert!(!covers(&json!({"spec": {"ports": [{"port": 9092}, {"port": 1}]}}), &desired));
+    }
+
+    #[test]
+    fn only_an_apply_with_a_fixed_node_port_is_conditional() {
+        let fixed = json!({"metadata": {}, "spec": {"ports": [{"port": 9094}, {"port": 9095, "nodePort": 30020}]}});
+        assert_eq!(with_node_port_precondition(fixed, Some("7"))["metadata"]["resourceVersion"], "7");
+        for other in [json!({"spec": {"ports": [{"port": 9094}]}}), json!({"data": {}})] {
+            assert_eq!(with_node_port_precondition(other.clone(), Some("7")), other);
+        }
     }
 
     #[test]

@@ -199,7 +199,8 @@ async fn node_ports_can_be_fixed_and_released(test: &TestEnvironment) {
     let broker = json!({"broker": 0, "nodePort": 30020, "annotations": {"dns": "b0"}});
     let fixed = json!({"bootstrap": {"nodePort": 30010}, "brokers": [broker]});
     change_listener(test, json!({"configuration": fixed})).await;
-    assert_eq!((node_port(test, BOOTSTRAP).await, ports().await), (30010, vec![30020, chosen]));
+    let conditions = test.cluster("c").await.status.unwrap().conditions;
+    assert_eq!((node_port(test, BOOTSTRAP).await, ports().await), (30010, vec![30020, chosen]), "{conditions:#?}");
     assert_eq!(test.api::<Service>().get(BROKER).await.unwrap().annotations()["dns"], "b0");
     assert!(configuration_file(test).await.contains("${NODE_IP}:30020"));
     test.reconcile("c").await;
