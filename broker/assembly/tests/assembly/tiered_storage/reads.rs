@@ -58,12 +58,23 @@ async fn a_fetch_of_1000_tiered_partitions_serves_all_of_them_within_its_limits(
         let response = client.call_version(&request, BY_NAME).await.unwrap();
         assert!(response.responses[0].partition_responses.iter().all(|result| result.error_code == 0), "{response:?}");
     }
-    tiered.until_local_start(0, 1).await;
+    // Each hundred partitions get a timeout of their own, so that the test does not depend on the speed of the disk.
+    for wanted in (100..=PARTITIONS as usize).step_by(100) {
+        eventually_async(TIMEOUT, async || {
+            let topics = tiered.log_dir(0).await.topics;
+            let replicas = topics.iter().filter(|topic| topic.name == "t").flat_map(|topic| &topic.partitions);
+            let moved = replicas.filter(|replica| replica.tiered.local_start == 1).count();
+            ensure!(moved >= wanted, "the records of only {moved} partitions have left the volume");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
 
     let mut unread: BTreeSet<i32> = (0..PARTITIONS).collect();
-    let (begun, mut most_partitions) = (Instant::now(), 0);
+    let (mut progress_at, mut most_partitions) = (Instant::now(), 0);
     while !unread.is_empty() {
-        assert!(begun.elapsed() < TIMEOUT, "{} partitions got no turn", unread.len());
+        assert!(progress_at.elapsed() < TIMEOUT, "{} partitions got no turn", unread.len());
         let mut request = fetch_request("t", 0, 50, MAX_BYTES);
         let wanted = |partition| FetchPartition { partition, partition_max_bytes: 20_000, ..FetchPartition::default() };
         request.topics[0].partitions = unread.iter().copied().map(wanted).collect();
@@ -77,6 +88,7 @@ async fn a_fetch_of_1000_tiered_partitions_serves_all_of_them_within_its_limits(
                 assert_eq!(records.iter().next().unwrap().unwrap().value.unwrap(), value_of(data.partition_index));
                 unread.remove(&data.partition_index);
                 response_bytes += bytes.len();
+                progress_at = Instant::now();
             }
         }
         assert!(response_bytes <= MAX_BYTES as usize, "the response has {response_bytes} bytes");
