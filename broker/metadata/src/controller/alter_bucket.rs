@@ -5,7 +5,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use odradek_model::{LeaderEpoch, LogStart, SnapshotName, TieredObjects, TieredPhase, TopicId, TopicIdPartition};
+use odradek_model::{
+    LeaderEpoch, LogStart, ProducerId, SnapshotName, TieredObjects, TieredPhase, TopicId, TopicIdPartition,
+};
 
 use super::Decision;
 use super::partition_change::skip_lost_epochs;
@@ -30,6 +32,11 @@ pub enum AlterBucket {
     NameSnapshot(SnapshotName),
     /// Forgets deleted topics whose objects are gone.
     ForgetTopics(BTreeSet<TopicId>),
+    /// Skips the producer ids of an unknown snapshot, whose cluster may have skipped ids itself.
+    SkipProducerIds {
+        /// The next producer id in that snapshot.
+        used: ProducerId,
+    },
     /// Moves one partition forward to what the bucket contains.
     Adopt {
         /// The stall whose adoption a person has approved.
@@ -83,8 +90,15 @@ fn alter(image: &Image, command: &AlterBucket) -> Result<Vec<Record>, &'static s
             bucket.newest_unknown = unknown;
             let stall = TieringStall { id: TieringStall::id_from(*random), reason: StallReason::UnknownSnapshot };
             bucket.stall = bucket.stall.or(Some(stall));
-            Ok(vec![bucket.record()])
+            // Clients are served during the stall, so they need unused ids from its beginning.
+            let skip = current_stall.is_none().then(|| image.skip_lost_producer_ids());
+            Ok(skip.into_iter().chain([bucket.record()]).collect())
         }
+        AlterBucket::SkipProducerIds { used } if *used > ProducerId::MAX / 2 => {
+            Err("the producer ids in the unknown snapshot are too high; move that snapshot out of the bucket")
+        }
+        AlterBucket::SkipProducerIds { used } if image.has_skipped_producer_id(*used) => Ok(Vec::new()),
+        AlterBucket::SkipProducerIds { used } => Ok(vec![image.skip_producer_ids_after(*used)]),
         AlterBucket::NameSnapshot(name) if name.number <= bucket.highest_number() => {
             Err("the number of the snapshot does not rise")
         }

@@ -79,6 +79,7 @@ pub(super) fn decide(image: &Image, settings: &ControllerSettings, command: &Alt
             TieredChange::HandOver(to) => hand_over(image, settings, key, *to),
             TieredChange::Stall { id } if *id > 0 && !is_stalled => {
                 is_stalled = true;
+                records.push(image.skip_lost_producer_ids());
                 let mut bucket = image.bucket().clone();
                 bucket.stall = Some(TieringStall { id: *id, reason: StallReason::BucketAhead });
                 Some(bucket.record())

@@ -9,22 +9,37 @@
 
 use std::sync::Arc;
 
-use odradek_model::{PARTITION_EPOCH_JUMP, TopicIdPartition};
+use odradek_model::{PARTITION_EPOCH_JUMP, ProducerId, TopicIdPartition};
 
 use super::Image;
 use crate::records::{ProducerIdsRecord, Record};
 
 /// Added to the highest broker epoch. Lost epochs are below it, since they are close to the offsets of their records.
 const BROKER_EPOCH_JUMP: i64 = 1 << 32;
-/// Added to the next producer id: about a thousand million lost blocks.
+/// Added to the next producer id: about a thousand million lost blocks. The schema registry depends on this value,
+/// because it recognises a restore by the jump (docs/protocol/schema-registry.md, "Ids after a restore").
 const PRODUCER_ID_JUMP: i64 = 1 << 40;
 
 impl Image {
     /// The record that skips all producer ids which lost records may have allocated. Otherwise a new producer could get the
     /// id of a running one, and its batches would be dropped as duplicates.
     pub fn skip_lost_producer_ids(&self) -> Record {
+        self.skip_producer_ids_after(self.next_producer_id)
+    }
+
+    /// Whether the producer ids have jumped since this id was allocated, so that lost records may have allocated it too.
+    pub fn has_skipped_producer_id(&self, id: ProducerId) -> bool {
+        id / PRODUCER_ID_JUMP < self.producer_id_jumps()
+    }
+
+    /// A number that rises whenever producer ids are skipped, for example when a stall of tiered storage begins or ends.
+    pub fn producer_id_jumps(&self) -> i64 {
+        self.next_producer_id / PRODUCER_ID_JUMP
+    }
+
+    pub(crate) fn skip_producer_ids_after(&self, used: ProducerId) -> Record {
         // The same copies may be restored twice, but the epoch of the Lease does not repeat.
-        let next_producer_id = self.next_producer_id.saturating_add(PRODUCER_ID_JUMP + (self.epoch << 30));
+        let next_producer_id = used.saturating_add(PRODUCER_ID_JUMP + (self.epoch << 30));
         ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into()
     }
 

@@ -65,7 +65,7 @@ pub(crate) fn handle(
             started.map_or_else(|failed| failed, allocated).into()
         });
     }
-    if let Some(id) = broker.transactions.producer_ids.next() {
+    if let Some(id) = broker.transactions.producer_ids.next(&broker.image()) {
         return HandlerOutcome::ready(allocated(ProducerIdAndEpoch { id, epoch: 0 }));
     }
     let broker = Arc::clone(broker);
@@ -77,7 +77,7 @@ pub(crate) fn handle(
 
 /// A new producer id; `None` if the controller returns none.
 pub(super) async fn allocate(broker: &Arc<Broker>) -> Option<ProducerId> {
-    if let Some(id) = broker.transactions.producer_ids.next() {
+    if let Some(id) = broker.transactions.producer_ids.next(&broker.image()) {
         return Some(id);
     }
     // Without a registration in the metadata the controller would refuse the request.

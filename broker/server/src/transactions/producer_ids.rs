@@ -3,7 +3,7 @@
 //! left in a block when the broker stops are never used.
 use std::time::Duration;
 
-use odradek_metadata::{AllocateProducerIds, ProducerIdBlock};
+use odradek_metadata::{AllocateProducerIds, Image, ProducerIdBlock};
 use odradek_model::{BrokerEpoch, BrokerId, ProducerId};
 use odradek_peers::ControllerClient;
 use parking_lot::Mutex;
@@ -21,8 +21,13 @@ pub(crate) struct ProducerIdManager {
 }
 
 impl ProducerIdManager {
-    /// The next id, if the block is not exhausted.
-    pub(crate) fn next(&self) -> Option<ProducerId> {
+    /// The next id, unless the block is exhausted or the controller has skipped its ids after a loss of metadata.
+    pub(crate) fn next(&self, image: &Image) -> Option<ProducerId> {
+        self.block.lock().take_if(|block| image.has_skipped_producer_id(block.first));
+        self.take_id()
+    }
+
+    fn take_id(&self) -> Option<ProducerId> {
         let mut block = self.block.lock();
         let block = block.as_mut().filter(|block| block.len > 0)?;
         let id = block.first;
@@ -39,7 +44,7 @@ impl ProducerIdManager {
         broker_epoch: impl Fn() -> Option<BrokerEpoch>,
     ) -> Option<ProducerId> {
         let _guard = self.refilling.lock().await;
-        if let Some(id) = self.next() {
+        if let Some(id) = self.take_id() {
             return Some(id);
         }
         let command = AllocateProducerIds { broker_id, broker_epoch: broker_epoch()? };
@@ -54,6 +59,21 @@ impl ProducerIdManager {
                 return None;
             }
         }
-        self.next()
+        self.take_id()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_block_from_before_a_jump_is_discarded() {
+        let (ids, mut image) = (ProducerIdManager::default(), Image::default());
+        *ids.block.lock() = Some(ProducerIdBlock { first: 0, len: 10 });
+        assert_eq!(ids.next(&image), Some(0));
+        let jump = image.skip_lost_producer_ids();
+        image.apply_mut(0, &jump).unwrap();
+        assert_eq!((ids.next(&image), ids.take_id()), (None, None));
     }
 }

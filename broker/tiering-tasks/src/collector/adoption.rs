@@ -110,6 +110,7 @@ fn tiered_partitions(image: &Image) -> Vec<TopicIdPartition> {
     image.topics().flat_map(|topic| topic.tiered_partitions()).map(|(key, _)| key).collect()
 }
 
+/// Reads the newest unknown snapshot, and skips the producer ids that its cluster has used.
 async fn read_unknown_snapshot(parts: &CollectorParts) -> Result<Option<Evidence>, CollectorError> {
     let Some(name) = parts.metadata.image().bucket().newest_unknown else { return Ok(None) };
     let key = snapshot_key(name);
@@ -124,9 +125,11 @@ async fn read_unknown_snapshot(parts: &CollectorParts) -> Result<Option<Evidence
     let bytes = parts.bucket.get(&key, 0..size).await?;
     let (own, defaults) = (parts.metadata.image(), parts.settings.topic_defaults.clone());
     let decode = move || {
-        decode_snapshot(&bytes).map(|lost| (Evidence::new(&lost, name), check_retention(&own, &lost, &defaults)))
+        decode_snapshot(&bytes)
+            .map(|lost| (Evidence::new(&lost, name), lost.next_producer_id(), check_retention(&own, &lost, &defaults)))
     };
-    let (evidence, checked) = on_blocking_thread(decode).await.map_err(damaged)?;
+    let (evidence, used, checked) = on_blocking_thread(decode).await.map_err(damaged)?;
+    execute(parts, AlterBucket::SkipProducerIds { used }).await?;
     checked.map(|()| Some(evidence)).map_err(CollectorError::Other)
 }
 

@@ -239,9 +239,25 @@ fn an_unknown_snapshot_stalls_new_heads_but_not_the_log_start() {
 
     assert!(!cluster.takes_effect(AlterBucket::EndStall { stall_id: 3, adopted_through: 50 }));
     assert!(cluster.takes_effect(AlterBucket::EndStall { stall_id: 2, adopted_through: 50 }));
-    assert!(cluster.image.next_producer_id() >= 1 << 40);
+    assert!(cluster.image.next_producer_id() >= 2 << 40);
     assert!(!cluster.finds_unknown(50, 2) && cluster.commit(&cluster.uploaded_to(20)));
     assert!(cluster.finds_unknown(51, 2), "the other cluster is still running");
+}
+
+#[test]
+fn producer_ids_jump_when_a_stall_begins_and_pass_those_of_the_unknown_snapshot() {
+    let mut cluster = with_object();
+    assert!(!cluster.image.has_skipped_producer_id(0));
+    assert!(cluster.takes_effect(cluster.tiered_command(TieredChange::Stall { id: 7 })));
+    assert!(cluster.image.has_skipped_producer_id(0));
+
+    let mut cluster = with_object();
+    assert!(cluster.finds_unknown(2, 2) && cluster.finds_unknown(3, 2));
+    assert_eq!(cluster.image.next_producer_id() >> 40, 1);
+    for (used, jumps) in [(1_000, false), (5 << 40, true), (5 << 40, false), (i64::MAX, false)] {
+        assert_eq!(cluster.takes_effect(AlterBucket::SkipProducerIds { used }), jumps, "{used}");
+    }
+    assert_eq!(cluster.image.next_producer_id() >> 40, 6);
 }
 
 #[test]
