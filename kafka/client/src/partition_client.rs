@@ -9,9 +9,9 @@ use std::time::Duration;
 use odradek_model::{Offset, TopicPartition};
 use odradek_records::BatchOptions;
 use odradek_wire::messages::{
-    EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchTopic, LATEST_TIMESTAMP, ListOffsetsPartition,
-    ListOffsetsRequest, ListOffsetsTopic, MetadataResponseTopic, PartitionProduceData, ProduceRequest,
-    TopicProduceData,
+    EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchTopic, InitProducerIdRequest, LATEST_TIMESTAMP,
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, MetadataResponseTopic, PartitionProduceData,
+    ProduceRequest, TopicProduceData,
 };
 use odradek_wire::{ErrorCode, Records, Request, requests};
 
@@ -181,6 +181,22 @@ impl PartitionClient {
         let result = result.ok_or_else(|| self.no_leader())?;
         check(|| self.subject(), result.error_code, result.error_message.as_deref())?;
         Ok(result.base_offset)
+    }
+
+    /// Asks the leader for a producer id that no producer has had before.
+    ///
+    /// # Errors
+    /// Fails if the leader is unknown, does not respond in time, or cannot get ids from the controller.
+    pub async fn allocate_producer_id(&mut self, client: &mut Client) -> Result<i64, Error> {
+        let request = InitProducerIdRequest {
+            transactional_id: None,
+            transaction_timeout_ms: i32::MAX,
+            producer_id: -1,
+            producer_epoch: -1,
+        };
+        let response = self.call_leader(client, request).await?;
+        check(|| Subject::Cluster, response.error_code, None)?;
+        Ok(response.producer_id)
     }
 
     async fn call_leader<R: Request>(&mut self, client: &mut Client, request: R) -> Result<R::Response, Error> {

@@ -30,6 +30,10 @@ const MAX_WAITING_COMMANDS: usize = 64;
 /// any one of these fences the last writer.
 const MAX_WRITING_EPOCH: i16 = i16::MAX - 65;
 
+/// The brokers raise their producer ids by this much whenever they may have lost metadata. No cluster allocates that many
+/// ids, so a new producer id shows the number of these jumps.
+const PRODUCER_ID_JUMP: i64 = 1 << 40;
+
 /// The result of InitProducerId.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Producer {
@@ -45,6 +49,9 @@ pub struct Producer {
 pub enum Action {
     /// Send InitProducerId with the registry's transactional id, and call [`Leader::on_producer`].
     InitProducerId { current: Option<Producer> },
+    /// Send InitProducerId without a transactional id, and call [`Leader::on_allocated_id`]. The new id only serves to
+    /// show whether the cluster was restored.
+    AllocateProducerId,
     /// Produce one batch outside of a transaction with `acks=all`, and call [`Leader::on_append`]. The batch may be sent
     /// again, but only unchanged.
     Append { producer: Producer, sequence: i32, records: Vec<Record> },
@@ -79,6 +86,7 @@ enum Request {
     InitProducerId {
         sent_ms: u64,
     },
+    AllocateProducerId,
     Noop,
     Write {
         expected_offset: i64,
@@ -107,6 +115,8 @@ pub struct Leader {
     /// The end of this leader's last batch. It decides nothing on a store that is behind.
     written_end: i64,
     waiting: VecDeque<(Caller, Command)>,
+    /// How often the producer ids have jumped. It is looked up for the first waiting command, and valid only for it.
+    jumps: Option<i32>,
     /// The command whose batch is in flight, or not read back yet.
     current: Option<(Caller, Reply)>,
     /// Replies and `StepDown`, until the next poll.
@@ -137,6 +147,7 @@ impl Leader {
     pub fn resign(&mut self) {
         (self.is_elected, self.is_started) = (false, false);
         (self.epoch, self.retry_at_ms, self.written_end) = (None, None, 0);
+        self.jumps = None;
         self.in_flight = self.in_flight.map(|_| Request::Abandoned);
         self.fail_current(Error::new(
             ErrorCode::Store,
@@ -211,8 +222,12 @@ impl Leader {
     }
 
     fn run_next_command(&mut self, store: &Store, epoch: Epoch) -> Option<Action> {
+        if self.jumps.is_none() && matches!(self.waiting.front(), Some((_, Command::Register(_)))) {
+            self.in_flight = Some(Request::AllocateProducerId);
+            return Some(Action::AllocateProducerId);
+        }
         let (caller, command) = self.waiting.pop_front()?;
-        let decision = store.decide(&command, self.planted);
+        let decision = store.decide(&command, self.jumps.take().unwrap_or(0), self.planted);
         let decision = decision.and_then(|(records, reply)| Ok((store.charge(&caller.account, records)?, reply)));
         let result = match decision {
             Ok((records, reply)) if records.is_empty() => Ok(reply),
@@ -245,6 +260,15 @@ impl Leader {
                 let renew_at_ms = if self.planted.has(PlantedBug::NoRenewal) { u64::MAX } else { renew_at_ms };
                 self.epoch = Some(Epoch { producer, next_sequence: 0, renew_at_ms });
             }
+            Err(failure) => self.back_off(failure, now_ms),
+        }
+    }
+
+    /// The outcome of [`Action::AllocateProducerId`].
+    pub fn on_allocated_id(&mut self, outcome: Result<i64, WriteFailure>, now_ms: u64) {
+        let Some(Request::AllocateProducerId) = self.in_flight.take() else { return };
+        match outcome {
+            Ok(id) => self.jumps = self.waiting.front().map(|_| (id / PRODUCER_ID_JUMP) as i32),
             Err(failure) => self.back_off(failure, now_ms),
         }
     }
@@ -284,7 +308,7 @@ impl Leader {
                 self.end_epoch();
                 self.on_failed_write(failure, now_ms);
             }
-            (None | Some(Request::Abandoned | Request::InitProducerId { .. }), _) => {}
+            (None | Some(Request::Abandoned | Request::AllocateProducerId | Request::InitProducerId { .. }), _) => {}
         }
     }
 
@@ -337,6 +361,7 @@ impl Leader {
             let reason = self.last_failure.as_deref().unwrap_or("the brokers are slow");
             self.fail(caller.ticket, Error::new(ErrorCode::Timeout, format!("The write timed out: {reason}")));
             self.waiting.pop_front();
+            self.jumps = None;
         }
     }
 

@@ -146,8 +146,12 @@ impl Record {
         Self::new(&Key::Context(context.to_owned()), &json!({"tenant": "default", "context": context}))
     }
 
-    pub(crate) fn max_id(context: &str, id: i32) -> Self {
-        Self::new(&Key::Noop(Some(context.to_owned())), &json!({"maxId": id}))
+    pub(crate) fn max_id(context: &str, id: i32, jumps: i32) -> Self {
+        let mut value = json!({"maxId": id});
+        if jumps != 0 {
+            value["jumps"] = jumps.into();
+        }
+        Self::new(&Key::Noop(Some(context.to_owned())), &value)
     }
 
     /// An upper bound of its bytes in a batch, with lengths, deltas and a share of the batch's header.

@@ -36,6 +36,8 @@ struct Context {
     max_id: i32,
     /// The id in the record that outlives permanent deletes.
     recorded_max_id: i32,
+    /// The number of jumps of the cluster's producer ids that this context's ids have followed.
+    jumps: i32,
     /// Whether the log contains a `CONTEXT` record, from which Confluent's server learns of the context.
     has_record: bool,
 }
@@ -148,7 +150,10 @@ impl Store {
             }
             Key::Noop(Some(context)) => {
                 let id = json::required_number(&value, "maxId")?;
+                let jumps = json::number(&value, "jumps")?.unwrap_or(0);
                 self.raise_ids(&context, id, id);
+                let new = Context { jumps, ..self.context(&context) };
+                self.contexts.insert_mut(context, new);
             }
             Key::Noop(None) => {}
         }

@@ -140,6 +140,13 @@ impl Task {
                 };
                 self.leader.on_producer(outcome, self.now_ms());
             }
+            Action::AllocateProducerId => {
+                let outcome = match Box::pin(self.allocate_producer_id()).await {
+                    Ok(id) => Ok(id),
+                    Err(error) => Err(self.classify(error).await),
+                };
+                self.leader.on_allocated_id(outcome, self.now_ms());
+            }
             Action::Append { producer, sequence, records } => {
                 let outcome = Box::pin(self.append(producer, sequence, records)).await;
                 self.leader.on_append(outcome, self.now_ms());
@@ -180,6 +187,12 @@ impl Task {
             self.brokers.client().await?.init_producer(&self.transactional_id, TRANSACTION_TIMEOUT_MS, current);
         let (id, epoch) = within(ATTEMPT_TIMEOUT, "InitProducerId", Box::pin(request)).await?;
         Ok(Producer { id, epoch })
+    }
+
+    async fn allocate_producer_id(&mut self) -> Result<i64, ClientError> {
+        let client = self.brokers.client().await?;
+        self.partition.locate(client).await?;
+        self.partition.allocate_producer_id(client).await
     }
 
     async fn create_topic(&mut self) -> Result<(), ClientError> {

@@ -19,6 +19,12 @@ use crate::subject::{Deleted, GLOBAL_CONTEXT, Subject, VersionSelector};
 /// The referring versions that the error of a delete names: a few lines, and at most about 10 KB.
 const MAX_NAMED_REFERRERS: usize = 10;
 
+/// The ids that a context skips for each jump of the producer ids. Lost records must have assigned fewer.
+const ID_JUMP: u32 = 100_000;
+
+/// The most jumps that one registration follows, so that an implausible producer id takes only 0.5 % of the ids.
+const MAX_JUMPS: u32 = 100;
+
 /// A change. For a configuration or a mode, `subject` may be a whole context.
 #[derive(Clone, Debug)]
 pub enum Command {
@@ -119,8 +125,9 @@ impl Basis {
 type Decision = Result<(Vec<Record>, Reply), Error>;
 
 impl Store {
-    /// Valid only if the records become the next ones of the log.
-    pub(crate) fn decide(&self, command: &Command, planted: Planted) -> Decision {
+    /// Valid only if the records become the next ones of the log. A registration needs `jumps`, the number of times
+    /// that the cluster's producer ids have jumped.
+    pub(crate) fn decide(&self, command: &Command, jumps: i32, planted: Planted) -> Decision {
         match command {
             Command::Register(new) => {
                 let is_stale = new.basis != Basis::of(self, &new.subject, &new.schema);
@@ -128,7 +135,7 @@ impl Store {
                 if is_stale {
                     return Ok((Vec::new(), Reply::Stale));
                 }
-                self.register(new)
+                self.register(new, jumps)
             }
             Command::DeleteVersion { subject, version, permanent } => {
                 self.delete_version(subject, *version, *permanent, planted)
@@ -159,7 +166,7 @@ impl Store {
         }
     }
 
-    fn register(&self, new: &Registration) -> Decision {
+    fn register(&self, new: &Registration, jumps: i32) -> Decision {
         let (subject, context) = (&new.subject, new.subject.context());
         self.check_capacity(subject)?;
         self.check_guid(new)?;
@@ -175,7 +182,13 @@ impl Store {
             }
             records.push(Record::context(context));
         }
-        let id = self.choose_id(new)?;
+        let known = self.context(context);
+        // After a jump the log may lack schemas whose ids are in use. The number falls if the log is from another cluster.
+        let max_id = known.max_id.saturating_add_unsigned(jumps.abs_diff(known.jumps).min(MAX_JUMPS) * ID_JUMP);
+        let id = self.choose_id(new, max_id)?;
+        if jumps != known.jumps && new.imported_id.is_none() {
+            records.push(Record::max_id(context, max_id, jumps));
+        }
         let earlier = self.versions.of_subject(subject).filter(|old| old.id == id);
         let version = Version {
             subject: subject.clone(),
@@ -211,7 +224,7 @@ impl Store {
         )))
     }
 
-    fn choose_id(&self, new: &Registration) -> Result<i32, Error> {
+    fn choose_id(&self, new: &Registration, max_id: i32) -> Result<i32, Error> {
         let (subject, context) = (&new.subject, new.subject.context());
         let is_taken = |id| self.versions.first_with_id(context, id).is_some_and(|first| first.schema != new.schema);
         if let Some(id) = new.imported_id {
@@ -227,7 +240,7 @@ impl Store {
             .with_guid(new.guid)
             .find(|other| other.subject.context() == context && !is_taken(other.id))
             .map(|other| other.id)
-            .or_else(|| self.max_id(subject).checked_add(1))
+            .or_else(|| max_id.checked_add(1))
             .ok_or_else(|| not_permitted(format!("Context {context} has used the highest possible id")))
     }
 
@@ -301,7 +314,7 @@ impl Store {
         let is_unrecorded = context.recorded_max_id < context.max_id;
         let is_unrecorded = is_unrecorded && !planted.has(PlantedBug::HighestIdForgotten);
         if is_unrecorded {
-            records.push(Record::max_id(subject.context(), context.max_id));
+            records.push(Record::max_id(subject.context(), context.max_id, context.jumps));
         }
         let mut keys: Vec<Key> = versions.iter().rev().map(|old| Key::Schema(subject.clone(), old.version)).collect();
         if self.versions.of_subject(subject).count() == versions.len() && !subject.is_context() {

@@ -63,6 +63,8 @@ pub(crate) struct Instance {
     pub(crate) log: Vec<Record>,
     /// Sends the commands.
     pub(crate) account: Account,
+    /// The producer id that the brokers allocate next.
+    pub(crate) next_producer_id: i64,
     leader: Leader,
 }
 
@@ -92,6 +94,7 @@ impl Instance {
         loop {
             match self.leader.poll(&self.store, 0).unwrap() {
                 Action::InitProducerId { .. } => self.leader.on_producer(Ok(Producer { id: 1, epoch: 0 }), 0),
+                Action::AllocateProducerId => self.leader.on_allocated_id(Ok(self.next_producer_id), 0),
                 Action::Append { records, .. } => {
                     self.leader.on_append(Ok(self.store.next_offset()), 0);
                     self.append(records);

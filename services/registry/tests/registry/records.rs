@@ -148,3 +148,30 @@ fn replay_goes_on_after_malformed_records_and_keeps_both_schemas_of_an_id() {
     assert_eq!([instance.text(1, ""), instance.text(1, "b")], [Ok("first"), Ok("second")]);
     assert_eq!(instance.register("c", "second"), Ok((2, 1)));
 }
+
+#[test]
+fn a_restored_log_skips_the_ids_that_it_may_have_lost() {
+    let mut original = Instance::default();
+    assert_eq!(original.register("kept", "a"), Ok((1, 1)));
+    let (mut restored, mut restored_again) = (original.compacted(), original.compacted());
+    assert_eq!(original.register("lost", "b"), Ok((2, 1)));
+    assert_eq!(original.register(":.new:lost", "b"), Ok((1, 1)));
+
+    restored.next_producer_id = 1 << 40;
+    assert_eq!(restored.register("c", "c"), Ok((100_002, 1)));
+    assert_eq!(restored.register(":.new:c", "c"), Ok((100_001, 1)));
+    restored.set_mode("lost", Mode::Import, true).unwrap();
+    assert_eq!(restored.register("lost", json!({"schema": "b", "id": 2, "version": 1})), Ok((2, 1)));
+
+    // A permanent delete rewrites the record of the jump, which must not cause another one.
+    restored.delete("c", false).unwrap();
+    restored.delete("c", true).unwrap();
+    let mut restarted = restored.compacted();
+    restarted.next_producer_id = (1 << 40) + 1_000;
+    assert_eq!(restarted.register("d", "d"), Ok((100_003, 1)));
+    restarted.next_producer_id = 2 << 40;
+    assert_eq!(restarted.register("e", "e"), Ok((200_004, 1)));
+
+    restored_again.next_producer_id = 3 << 40;
+    assert_eq!(restored_again.register("f", "f"), Ok((300_002, 1)));
+}

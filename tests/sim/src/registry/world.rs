@@ -308,6 +308,8 @@ impl World {
             let decided_at = instance.store.next_offset();
             match instance.leader.poll(&instance.store, self.sim.now) {
                 Some(Action::InitProducerId { current }) => self.send(index, Request::InitProducerId(current)),
+                // These brokers lose no metadata, so their producer ids never jump.
+                Some(Action::AllocateProducerId) => instance.leader.on_allocated_id(Ok(0), self.sim.now),
                 Some(Action::Append { producer, sequence, records }) => {
                     self.send(index, Request::Append { producer, sequence, records, decided_at });
                 }
