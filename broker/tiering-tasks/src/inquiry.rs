@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use odradek_metadata::TieringStall;
-use odradek_model::{BrokerId, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_model::{ADOPT_STALL_ID, BrokerId, ObjectName, Offset, TieredState, TopicIdPartition};
 use odradek_replication_tasks::replication::ReplicaClient;
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
 use odradek_tiering::upload::{Inquiry, MissingReason, ReplicaAnswer, Verdict};
@@ -30,9 +30,15 @@ pub(crate) async fn run(context: &Context, key: TopicIdPartition, state: &Tiered
     let (Verdict::GiveUp, MissingReason::BelowLocalStart(end)) = (verdict, inquiry.missing.reason) else {
         return verdict;
     };
-    match is_in_bucket(&context.bucket, key, state, offset..end).await {
-        Ok(true) => inquiry.judge_uncommitted_objects(TieringStall::id_from(context.random.number())),
-        Ok(false) => Verdict::GiveUp,
+    match search_bucket(&context.bucket, key, state, offset..end).await {
+        Ok(Some(found)) => {
+            let image = context.replicas.image();
+            // The id survives a change of the leader, but not a stall, so an approval causes only one adoption.
+            let id = TieringStall::id_from(found.object_id ^ image.producer_id_jumps() as u64);
+            let approved_id = context.settings.current_number(&image, context.replicas.id, ADOPT_STALL_ID);
+            inquiry.judge_uncommitted_objects(found.covers_all, id, approved_id)
+        }
+        Ok(None) => Verdict::GiveUp,
         Err(error) => {
             tracing::info!(%error, "cannot search the bucket for records that a leader lacks; retrying later");
             Verdict::Wait
@@ -64,33 +70,62 @@ async fn ask(
     (response.error_code == ErrorCode::None.code()).then_some(response.log_start..response.log_end)
 }
 
-/// Whether uncommitted objects cover these offsets. Gaps alone do not count: an earlier leader may have uploaded one and
-/// failed before its commit.
-async fn is_in_bucket(
+/// Uncommitted objects with records that a leader lacks.
+struct Found {
+    /// The random id of the first one.
+    object_id: u64,
+    /// Whether the objects leave none of the missing offsets out.
+    covers_all: bool,
+}
+
+/// Searches for uncommitted objects that overlap these offsets. Gaps alone do not count: an earlier leader may have
+/// uploaded one and failed before its commit.
+async fn search_bucket(
     bucket: &Bucket,
     key: TopicIdPartition,
     state: &TieredState,
     offsets: Range<Offset>,
-) -> Result<bool, RemoteError> {
+) -> Result<Option<Found>, RemoteError> {
     // Keys sort by generation and base offset, so all objects that continue or replace the chain come after its head.
+    if let Some(objects) = state.objects
+        && let Some(found) = search_after(bucket, key, objects.head.name, &offsets).await?
+    {
+        return Ok(Some(found));
+    }
+    // A long object of another leader may begin before the head. It does not show that a commit was lost.
     let lowest = ObjectName { generation: state.generation, ..ObjectName::default() };
-    let mut after = object_key(key, &state.objects.map_or(lowest, |objects| objects.head.name));
-    let (prefix, mut reached, mut has_records) = (partition_prefix(key), offsets.start, false);
+    let found = search_after(bucket, key, lowest, &offsets).await?;
+    Ok(found.map(|found| Found { covers_all: found.covers_all && state.objects.is_none(), ..found }))
+}
+
+async fn search_after(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    start: ObjectName,
+    offsets: &Range<Offset>,
+) -> Result<Option<Found>, RemoteError> {
+    let (prefix, mut after) = (partition_prefix(key), object_key(key, &start));
+    let (mut reached, mut first_id) = (offsets.start, None);
     loop {
         let page = bucket.list(&prefix, Some(&after)).await?;
         if page.is_empty() {
-            return Ok(false);
+            return Ok(first_id.map(|object_id| Found { object_id, covers_all: false }));
         }
         for listed in page {
             if let ParsedKey::Object(_, name) = parse_key(&listed.key)
-                && name.base <= reached.min(offsets.end - 1)
+                && name.base < offsets.end
                 && name.end > offsets.start
             {
-                reached = reached.max(name.end);
-                has_records =
-                    has_records || chain::read_footer(bucket, key, name, listed.size).await?.entry.record_bytes > 0;
-                if has_records && reached >= offsets.end {
-                    return Ok(true);
+                if name.base <= reached {
+                    reached = reached.max(name.end);
+                }
+                if first_id.is_none()
+                    && chain::read_footer(bucket, key, name, listed.size).await?.entry.record_bytes > 0
+                {
+                    first_id = Some(name.id);
+                }
+                if let Some(object_id) = first_id.filter(|_| reached >= offsets.end) {
+                    return Ok(Some(Found { object_id, covers_all: true }));
                 }
             }
             after = listed.key;
@@ -124,7 +159,7 @@ mod tests {
     }
 
     /// Searches for offsets 0 to 19 of generation 2. Each object has a generation, offsets, and either a record or none.
-    async fn search(store: MemoryStore, objects: &[(u32, Range<Offset>, bool)]) -> Result<bool, RemoteError> {
+    async fn search(store: MemoryStore, objects: &[(u32, Range<Offset>, bool)]) -> Result<Option<bool>, RemoteError> {
         let cluster = ClusterId::new("cluster").unwrap();
         let bucket = Bucket::new(Arc::new(store), &cluster, &BrokerSettings::default(), Arc::new(FixedClock));
         for (generation, Range { start: base, end }, has_records) in objects.iter().cloned() {
@@ -154,17 +189,17 @@ mod tests {
             log_start: LogStart(0),
             objects: None,
         };
-        is_in_bucket(&bucket, KEY, &state, 0..20).await
+        Ok(search_bucket(&bucket, KEY, &state, 0..20).await?.map(|found| found.covers_all))
     }
 
     #[tokio::test]
-    async fn only_records_that_reach_the_local_start_show_lost_metadata() {
+    async fn objects_are_found_even_if_they_cover_only_some_missing_records() {
         for (objects, expected) in [
-            ([(2, 0..10, true), (2, 10..30, true)], true),
-            ([(2, 0..20, false), (2, 0..30, true)], true),
-            ([(2, 0..20, false), (2, 20..30, true)], false),
-            ([(2, 0..10, true), (2, 11..30, true)], false),
-            ([(1, 0..10, true), (2, 10..30, true)], false),
+            ([(2, 0..10, true), (2, 10..30, true)], Some(true)),
+            ([(2, 0..20, false), (2, 0..30, true)], Some(true)),
+            ([(2, 0..20, false), (2, 20..30, true)], None),
+            ([(2, 0..10, true), (2, 11..30, true)], Some(false)),
+            ([(1, 0..10, true), (2, 10..30, true)], Some(false)),
         ] {
             assert_eq!(search(MemoryStore::new(0), &objects).await.unwrap(), expected, "{objects:?}");
         }

@@ -126,6 +126,8 @@ pub struct LeaderSteps {
     pub upload: Option<UploadPlan>,
     /// Records whose absence blocks the uploads.
     pub missing: Option<MissingRecords>,
+    /// The id with which a person can approve an adoption, if uncommitted objects contain missing records.
+    pub adoption_id: Option<i64>,
     /// A question for the other replicas. [`TieredLeader::conclude`] takes the result.
     pub inquiry: Option<Inquiry>,
     /// The result of retention.
@@ -307,7 +309,7 @@ impl TieredLeader {
         match self.blocked?.verdict {
             Verdict::HandOver(broker) => Some(TieredChange::HandOver(broker)),
             Verdict::Stall { id } => Some(TieredChange::Stall { id }),
-            Verdict::Wait | Verdict::GiveUp => None,
+            Verdict::Wait | Verdict::AwaitApproval { .. } | Verdict::GiveUp => None,
         }
     }
 
@@ -349,6 +351,9 @@ impl TieredLeader {
         self.set_missing(missing.filter(|_| !awaits_commit), facts.now);
         if let Some(Blocked { missing, since, verdict }) = self.blocked {
             steps.missing = Some(missing);
+            if let Verdict::AwaitApproval { id } = verdict {
+                steps.adoption_id = Some(id);
+            }
             if verdict == Verdict::GiveUp {
                 let up_to = missing.gap_end().filter(|end| *end <= facts.last_stable_offset);
                 steps.upload = up_to.map(|up_to| UploadPlan { position, up_to, kind: UploadKind::Gap });

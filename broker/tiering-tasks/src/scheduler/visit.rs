@@ -232,6 +232,12 @@ impl Scheduler {
         let problem = if facts.needs_head {
             let cause = tracked.restore_error.as_deref().unwrap_or("the store has not answered yet");
             Some(format!("the replica needs the footer of the newest object: {cause}"))
+        } else if let Some((missing, id)) = steps.missing.zip(steps.adoption_id) {
+            Some(format!(
+                "uploads are blocked, because {missing}, and only uncommitted objects contain such records; to \
+                 adopt the bucket, which can discard newer records of any tiered topic, stop the producers and set \
+                 remote.log.adopt.stall.id={id} for all brokers; to give the records up, run `odradek topic trim`"
+            ))
         } else if let Some(missing) = steps.missing {
             Some(format!(
                 "uploads are blocked, because {missing}; start the brokers of all its replicas, or restore or \

@@ -111,6 +111,11 @@ pub enum Verdict {
         /// The id for the stall.
         id: i64,
     },
+    /// The bucket has some or all of the records, and a person has to adopt them or give them up.
+    AwaitApproval {
+        /// The value of `remote.log.adopt.stall.id` that approves the adoption.
+        id: i64,
+    },
     /// The leader continues without the records.
     GiveUp,
 }
@@ -149,15 +154,13 @@ impl Inquiry {
     ///
     /// In generation 1 the partition has always been tiered, so replicas have deleted only committed records, and the
     /// metadata must have lost a commit. After a switch, the leader may have deleted them earlier, and their uploader may
-    /// have left before its commit. Any tenant can switch a topic, so that blocks only this partition, for as long as an
-    /// unreachable replica would. The collector keeps and reports the objects behind the gap.
-    pub fn judge_uncommitted_objects(&self, stall_id: i64) -> Verdict {
-        if self.missing.generation == 1 {
-            Verdict::Stall { id: stall_id }
-        } else if self.has_waited {
-            Verdict::GiveUp
+    /// have left before its commit. Any tenant can switch a topic, so that blocks only this partition until a person
+    /// decides. So do objects that cover only a part of the records. `approved_id` is `remote.log.adopt.stall.id`.
+    pub fn judge_uncommitted_objects(&self, covers_all: bool, id: i64, approved_id: i64) -> Verdict {
+        if (self.missing.generation == 1 && covers_all) || id == approved_id {
+            Verdict::Stall { id }
         } else {
-            Verdict::Wait
+            Verdict::AwaitApproval { id }
         }
     }
 }
@@ -175,13 +178,17 @@ mod tests {
     }
 
     #[test]
-    fn uncommitted_objects_of_a_switched_topic_never_stall_the_cluster() {
-        let verdicts = |generation| {
+    fn uncommitted_objects_are_never_given_up_and_stall_only_with_proof_or_approval() {
+        let verdicts = |generation, covers_all, approved_id| {
             let missing = MissingRecords { generation, offset: 10, reason: MissingReason::BelowLocalStart(50) };
-            [false, true].map(|has_waited| Inquiry { missing, has_waited }.judge_uncommitted_objects(7))
+            [false, true]
+                .map(|has_waited| Inquiry { missing, has_waited }.judge_uncommitted_objects(covers_all, 7, approved_id))
         };
-        assert_eq!(verdicts(1), [Verdict::Stall { id: 7 }; 2]);
-        assert_eq!(verdicts(2), [Verdict::Wait, Verdict::GiveUp]);
+        assert_eq!(verdicts(1, true, 0), [Verdict::Stall { id: 7 }; 2]);
+        for (generation, covers_all) in [(1, false), (2, false), (2, true)] {
+            assert_eq!(verdicts(generation, covers_all, 6), [Verdict::AwaitApproval { id: 7 }; 2]);
+            assert_eq!(verdicts(generation, covers_all, 7), [Verdict::Stall { id: 7 }; 2]);
+        }
     }
 
     #[test]

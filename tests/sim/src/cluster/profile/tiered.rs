@@ -104,7 +104,7 @@ impl TieredProfile {
             ("remote.log.snapshot.interval.ms", 400),
             ("remote.log.upload.interval.ms", self.upload_interval_ms),
         ];
-        // After a switch, a leader waits this long if only an orphan has the records that it lacks.
+        // After a switch, a leader waits this long for a replica that may have the records that it lacks.
         let gap_delay = (self.workload == TieredWorkload::Switches).then_some(("remote.log.gap.delay.ms", 3_000));
         let settings = numbers.into_iter().chain(gap_delay).map(|(name, value)| (name.to_owned(), value.to_string()));
         settings.chain([("remote.log.storage.system.enable".to_owned(), "true".to_owned())]).collect()

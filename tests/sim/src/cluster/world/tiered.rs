@@ -222,6 +222,9 @@ impl World {
             self.alter_tiered_topic(tiered.topic_settings(true));
         }
         for (key, state) in self.tiered_states() {
+            if self.sim.is_healed() {
+                self.remove_blocking_orphans(key, &state);
+            }
             for id in 0..self.machines.len() {
                 let Some(facts) = self.tiered_facts(id, key) else { continue };
                 if self.sim.has_trace() {
@@ -235,6 +238,27 @@ impl World {
                         format!("{problem}: {}; committed: {}", describe_replica(&facts), describe_state(&state));
                     self.sim.check(Err(self.with_replica(id, key, Violation::new(kind, reason))));
                 }
+            }
+        }
+    }
+
+    /// Acts as the person who gives up records that the leader lacks, and that an earlier leader has uploaded but never
+    /// committed. The leader commits no gap while such objects exist.
+    fn remove_blocking_orphans(&mut self, key: TopicIdPartition, state: &TieredState) {
+        let Some(facts) = self.leader_id(key).and_then(|id| self.tiered_facts(id, key)) else { return };
+        let missing = state.tiered_end()..facts.local_start.0;
+        if state.phase != TieredPhase::Active || missing.is_empty() || !self.is_current_leader(key, &facts) {
+            return;
+        }
+        let Some(partition) = self.oracle.tiered.partitions.get(&key) else { return };
+        for (full_key, name) in partition.uncommitted_objects() {
+            if Some(name.leader_epoch) < facts.leader_epoch
+                && name.generation >= state.generation
+                && name.base < missing.end
+                && name.end > missing.start
+                && self.tiered.bucket.remove(full_key).is_some()
+            {
+                self.sim.trace(|| format!("  tiered: a person removes {full_key}"));
             }
         }
     }

@@ -125,6 +125,12 @@ impl Tiered {
 }
 
 impl TieredPartition {
+    /// The full keys and the names of the objects that contain records and were never committed.
+    pub(in crate::cluster) fn uncommitted_objects(&self) -> impl Iterator<Item = (&str, ObjectName)> {
+        let objects = self.objects.values().filter(|object| !object.was_committed && object.entry.record_bytes > 0);
+        objects.map(|object| (object.key.as_str(), object.entry.name))
+    }
+
     /// Returns why the object may be deleted.
     fn delete_sent(&mut self, name: &ObjectName, now: u64) -> Result<Happening, (ViolationKind, &'static str)> {
         let Some(object) = self.objects.get_mut(&name.id) else {
