@@ -81,6 +81,7 @@ mod start_space;
 mod tiered_reads;
 mod truncation_marker;
 mod unread;
+mod unreadable_objects;
 mod verification;
 mod volume;
 mod volume_reserve;

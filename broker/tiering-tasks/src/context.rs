@@ -15,8 +15,8 @@ use tokio::sync::Notify;
 use crate::bucket::Bucket;
 use crate::job_queue::MAX_RUNNING_JOBS;
 
-/// One thread for the scheduler, and one for each build, restore and deletion, so that none of them waits for another.
-const MAX_THREADS: usize = 1 + 3 * MAX_RUNNING_JOBS;
+/// One thread for the scheduler, and one for each build, restore, deletion and check of an object, so that none waits for another.
+const MAX_THREADS: usize = 1 + 4 * MAX_RUNNING_JOBS;
 
 /// The records of a replica that are not in the bucket yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -3,7 +3,7 @@
 //!
 //! The scheduler works in rounds. A round takes the outcomes of finished jobs, visits replicas, and returns new jobs. It
 //! runs on a thread that may read an index from the disk, but leaves every request and every write to a job. Each kind of
-//! job has its own queue, so a store that hangs delays no proposal, no local deletion and no update of a backlog.
+//! job has its own queue, so a store that hangs delays no proposal, no deletion below the log start and no update of a backlog.
 mod last_copies;
 mod outcomes;
 mod visit;
@@ -86,8 +86,17 @@ struct Tracked {
     uploaded_end: Option<Offset>,
     /// Uploaded offsets that stay on the volume, because their objects may be unreadable.
     last_copies: Option<Range<Offset>>,
+    confirmation: Option<Confirmation>,
     /// Why the last attempt to restore from the head has failed.
     restore_error: Option<String>,
+}
+
+/// The objects of a replica's local records below `end` were found in the bucket.
+#[derive(Clone, Copy)]
+struct Confirmation {
+    generation: u32,
+    end: Offset,
+    at: MonotonicTime,
 }
 
 struct Leadership {
@@ -106,17 +115,19 @@ struct Queues {
     list_reads: JobQueue,
     inquiries: JobQueue,
     object_checks: JobQueue,
+    confirmations: JobQueue,
     builds: JobQueue,
 }
 
 impl Queues {
-    fn all(&mut self) -> [&mut JobQueue; 6] {
+    fn all(&mut self) -> [&mut JobQueue; 7] {
         [
             &mut self.restores,
             &mut self.deletions,
             &mut self.list_reads,
             &mut self.inquiries,
             &mut self.object_checks,
+            &mut self.confirmations,
             &mut self.builds,
         ]
     }
@@ -180,6 +191,7 @@ impl Scheduler {
                 list_reads: queue(),
                 inquiries: queue(),
                 object_checks: queue(),
+                confirmations: queue(),
                 builds: queue(),
             },
             new_jobs: Vec::new(),

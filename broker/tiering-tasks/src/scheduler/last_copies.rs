@@ -1,22 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keeps the local records of an object that this broker has found unreadable, since they may be the last copy.
+//! Keeps local records unless their objects are readable, since they may be the last copy.
 //!
-//! The broker reads such an object again after each back-off, which also keeps the alert raised. Local deletion continues once
-//! the object has been restored, or its records have been deleted.
+//! Just before a replica deletes uploaded segments, it *confirms* their objects by reading the footers. So each replica finds
+//! a lost object by itself. A footer does not show a damaged block, so the log also stores up to which offset this broker has
+//! seen unreadable objects. Below that offset, a confirmation reads whole objects.
+//!
+//! The broker reads an unreadable object again after each back-off, which also keeps the alert raised. Local deletion continues
+//! once the object has been restored, or its records have been deleted.
 use std::ops::Range;
 use std::sync::Arc;
 
+use odradek_log::SegmentSpan;
 use odradek_model::{MonotonicTime, ObjectEntry, Offset, TieredState, TopicIdPartition};
+use odradek_platform::threads::finished;
 use odradek_records::Batches;
 use odradek_replication_tasks::TieredFacts;
+use odradek_tiering::retention::segments_from;
 
 use super::outcomes::{JobResult, Outcome};
-use super::{Scheduler, Tracked};
+use super::{Confirmation, Scheduler, Tracked};
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain;
 
 /// The size of one read of an object. A larger block is read alone.
 const READ_BYTES: usize = 1 << 20;
+
+/// How long a confirmation stays valid. The deletion normally follows at once, but may have to wait for its turn.
+const CONFIRMATION_EXPIRY_MS: i64 = 60_000;
+
+/// One job confirms segments until they reach this size, which is 64 full objects by default. So a large deletion frees
+/// space in steps, and other partitions get their turns.
+const CONFIRMATION_BYTES: u64 = 1 << 30;
 
 impl Scheduler {
     /// Marks the local copies of the objects that were reported since the last round.
@@ -27,7 +41,7 @@ impl Scheduler {
             let kept = self.tracked.entry(key).or_default().last_copies.get_or_insert_with(|| {
                 tracing::warn!(
                     topic = %replica.topic, partition = replica.index, ?offsets,
-                    "keeping the local copy of an unreadable object; back up the segments before this broker restarts"
+                    "keeping the local copy of an unreadable object; the volume grows until the object is restored"
                 );
                 offsets.clone()
             });
@@ -45,15 +59,56 @@ impl Scheduler {
         now: MonotonicTime,
     ) {
         tracked.last_copies = tracked.last_copies.take().and_then(|offsets| local_part(offsets, facts));
-        let first = tracked.last_copies.as_ref().map(|offsets| offsets.start);
-        if let Some(offset) = self.queues.object_checks.admit(key, first, now) {
-            let (bucket, state) = (Arc::clone(&self.context.bucket), Arc::clone(&facts.state));
+        let Some(kept) = self.queues.object_checks.admit(key, tracked.last_copies.clone(), now) else { return };
+        let Range { start, end } = kept;
+        let (context, state, reader) = (Arc::clone(&self.context), Arc::clone(&facts.state), facts.reader.clone());
+        self.start(async move {
+            if let Err(error) = finished(context.run_blocking(move || reader.raise_unreadable_objects_end(end))).await {
+                tracing::warn!(%error, "cannot store the offset of an unreadable object for the next start; retrying");
+            }
+            let first_record = Range { start, end: start + 1 };
+            let end = Box::pin(readable_end(&context.bucket, key, &state, first_record, Offset::MAX)).await;
+            Outcome::of(key, JobResult::ObjectChecked { readable: start..end })
+        });
+    }
+
+    /// Returns how far the local start may rise towards `wanted` now, and starts to confirm the objects of the rest.
+    pub(super) fn confirm_objects(
+        &mut self,
+        key: TopicIdPartition,
+        facts: &TieredFacts,
+        segments: &[SegmentSpan],
+        wanted: Offset,
+        tracked: &mut Tracked,
+        now: MonotonicTime,
+    ) -> Offset {
+        let generation = facts.state.generation;
+        tracked.confirmation = tracked
+            .confirmation
+            .filter(|known| known.generation == generation && now.millis_since(known.at) < CONFIRMATION_EXPIRY_MS);
+        // Records below the log start need no object, so they can be deleted while the store is down.
+        let first = facts.local_start.0.max(facts.state.log_start.0);
+        let from = tracked.confirmation.map_or(first, |known| known.end.max(first));
+        if let Some(wanted) = self.queues.confirmations.admit(key, (from < wanted).then_some(wanted), now) {
+            let mut bytes = 0;
+            let last = segments_from(segments, from).iter().find(|segment| {
+                bytes += segment.bytes;
+                bytes >= CONFIRMATION_BYTES
+            });
+            let up_to = last.map_or(wanted, |segment| segment.end.min(wanted));
+            let damage_end = facts.reader.unreadable_objects_end().unwrap_or(Offset::MAX);
+            let (context, state) = (Arc::clone(&self.context), Arc::clone(&facts.state));
             self.start(async move {
-                let end = Box::pin(verify_object(&bucket, key, &state, offset)).await;
-                let end = end.inspect_err(|error| bucket.report_unreadable(error)).unwrap_or(offset);
-                Outcome::of(key, JobResult::ObjectChecked { readable: offset..end })
+                let end =
+                    Box::pin(readable_end(&context.bucket, key, &state, from..up_to, damage_end)).await.min(up_to);
+                let confirmation = Confirmation { generation, end, at: context.replicas.clock.monotonic() };
+                Outcome::of(key, JobResult::Confirmed((end > from).then_some(confirmation)))
             });
         }
+        if from >= wanted {
+            return wanted;
+        }
+        segments.iter().map(|segment| segment.end).filter(|end| *end <= from).fold(first, Offset::max)
     }
 }
 
@@ -64,20 +119,45 @@ fn local_part(offsets: Range<Offset>, facts: &TieredFacts) -> Option<Range<Offse
     (start < end).then_some(start..end)
 }
 
-/// Reads the footer of the object that contains `offset`, and its batches from there on. Returns the end of the object.
-async fn verify_object(
+/// Reads the footers of the objects with these offsets, and their batches below `damage_end`. Stops at the first failure, and
+/// reports it. Returns the end of the last readable object, or the first offset if there is none.
+async fn readable_end(
     bucket: &Bucket,
     key: TopicIdPartition,
     state: &TieredState,
-    mut offset: Offset,
-) -> Result<Offset, RemoteError> {
-    let entries = chain::entries_from(bucket, key, state, offset).await?;
-    let Some(&ObjectEntry { name, size, .. }) = entries.first() else { return Ok(offset) };
+    offsets: Range<Offset>,
+    damage_end: Offset,
+) -> Offset {
+    let (mut next, mut entries) = (offsets.start, Vec::<ObjectEntry>::new().into_iter());
+    while next < offsets.end {
+        if entries.as_slice().is_empty() {
+            let found = chain::entries_from(bucket, key, state, next).await;
+            entries = found.inspect_err(|error| bucket.report_unreadable(error)).unwrap_or_default().into_iter();
+        }
+        let Some(entry) = entries.next() else { break };
+        if let Err(error) = verify_object(bucket, key, &entry, next..damage_end).await {
+            bucket.report_unreadable(&error);
+            break;
+        }
+        next = entry.name.end;
+    }
+    next
+}
+
+/// Reads the footer of an object, and its batches within `offsets`.
+async fn verify_object(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    entry: &ObjectEntry,
+    offsets: Range<Offset>,
+) -> Result<(), RemoteError> {
+    let ObjectEntry { name, size, .. } = *entry;
     chain::read_footer(bucket, key, name, size).await?;
-    while offset < name.end {
+    let mut offset = offsets.start;
+    while offset < name.end.min(offsets.end) {
         let batches = chain::read_batches(bucket, key, name, size, offset, READ_BYTES).await?;
         let last = Batches::new(&batches).map_while(Result::ok).last();
         offset = last.map_or(name.end, |batch| batch.header.next_offset());
     }
-    Ok(name.end)
+    Ok(())
 }

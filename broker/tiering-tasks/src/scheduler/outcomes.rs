@@ -10,7 +10,7 @@ use odradek_tiering::keys::object_key;
 use odradek_tiering::upload::{MissingRecords, UploadPlan, Verdict};
 use tokio_util::sync::CancellationToken;
 
-use super::{Leadership, Scheduler};
+use super::{Confirmation, Leadership, Scheduler};
 use crate::footer_cache::footer_bytes;
 use crate::uploads::{self, BuildError};
 
@@ -47,6 +47,8 @@ pub(super) enum JobResult {
     ObjectChecked {
         readable: Range<Offset>,
     },
+    /// `None` if the job could not read its first object.
+    Confirmed(Option<Confirmation>),
     Built {
         epoch: LeaderEpoch,
         plan: UploadPlan,
@@ -101,6 +103,12 @@ impl Scheduler {
                     kept.start = readable.end;
                 }
                 self.queues.object_checks.finish(key, !readable.is_empty(), now);
+            }
+            JobResult::Confirmed(confirmation) => {
+                if let Some(tracked) = self.tracked.get_mut(&key) {
+                    tracked.confirmation = confirmation.or(tracked.confirmation);
+                }
+                self.queues.confirmations.finish(key, confirmation.is_some(), now);
             }
             JobResult::Built { epoch, plan, reserved_bytes, object } => {
                 self.release_upload(reserved_bytes);

@@ -105,6 +105,8 @@ async fn a_fetch_of_1000_tiered_partitions_serves_all_of_them_within_its_limits(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tiered_read_outlives_its_fetch_if_each_get_takes_two_seconds() {
     let mut tiered = with_remote_records(&[("remote.log.read.expiry.ms", "600000")], 2).await;
+    // The local deletion has read the footer too.
+    tiered.store.requests.lock().clear();
     tiered.store.memory.set_faults(StoreFaults { latency: Duration::from_secs(2), ..StoreFaults::default() });
     tiered.assert_readable(0, 0..2).await;
     let requests = tiered.store.requests_for_records();

@@ -100,10 +100,12 @@ async fn a_hanging_store_holds_up_no_producer_failover_or_start_of_a_tiered_part
     let [first, second, _] = brokers;
     tiered.create(&brokers, &TOPIC_SETTINGS).await;
     tiered.write(0..4).await;
-    // Reads, uploads and probes are waiting for the store from here on.
     for broker in brokers {
         tiered.until_local_start(broker, 4).await;
-        tiered.store.hang();
+    }
+    // Reads, uploads and probes are waiting for the store from here on.
+    tiered.store.hang();
+    for broker in brokers {
         let pending = tiered.fetch(broker, 0, 1).await;
         assert_eq!((pending.error_code, pending.log_start_offset, bytes_of(&pending).len()), (0, 0, 0));
     }

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What replicas keep, and how they go on, after the bucket has lost objects.
+use anyhow::ensure;
+use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
+
+use super::cluster::{SHORT_LOCAL_RETENTION, TIERED, TieredCluster};
+
+const ONE_BATCH_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "2500");
+
+async fn until_problem(tiered: &TieredCluster, broker: usize, text: &str) {
+    eventually_async(TIMEOUT, async || {
+        let problems = tiered.log_dir(broker).await.tiered_storage.problems;
+        ensure!(problems.iter().any(|problem| problem.contains(text)), "{problems:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+/// Uploads three segments as three objects, and returns their keys.
+async fn upload_three_segments(tiered: &TieredCluster, replicas: &[usize]) -> Vec<String> {
+    tiered.create(replicas, &[TIERED, ONE_BATCH_SEGMENTS]).await;
+    tiered.write(0..6).await;
+    tiered.until_tiered_end(replicas[0], 6).await;
+    tiered.store.objects().into_iter().map(|object| object.key).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_tiered_replica_finds_a_lost_object_before_it_deletes_the_local_copy() {
+    let mut tiered = TieredCluster::three_brokers(&[]).await;
+    let keys = upload_three_segments(&tiered, &[0, 1]).await;
+    let content = tiered.store.memory.remove(&keys[1]).unwrap();
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    until_problem(&tiered, 1, &keys[1]).await;
+    tiered.restart(1).await;
+    for broker in [0, 1] {
+        until_problem(&tiered, broker, &keys[1]).await;
+        tiered.until_local_start(broker, 2).await;
+    }
+
+    tiered.store.memory.insert(&keys[1], content);
+    for broker in [0, 1] {
+        tiered.until_local_start(broker, 6).await;
+    }
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_local_copy_of_a_tiered_object_with_an_intact_footer_stays_after_a_restart() {
+    let mut tiered = TieredCluster::one_broker(&[]).await;
+    let keys = upload_three_segments(&tiered, &[0]).await;
+    let content = tiered.store.memory.remove(&keys[1]).unwrap();
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    let file = tiered.cluster.configs[0].data_folder.join("t-0/unreadable-objects");
+    wait_until_async("the broker has stored its finding", || file.exists()).await;
+    tiered.shut_down(0).await;
+    let mut damaged = content.to_vec();
+    damaged[500] ^= 1;
+    tiered.store.memory.insert(&keys[1], damaged.into());
+    tiered.restart(0).await;
+    until_problem(&tiered, 0, "a block has a wrong checksum").await;
+    tiered.until_local_start(0, 2).await;
+
+    tiered.store.memory.insert(&keys[1], content);
+    tiered.until_local_start(0, 6).await;
+    tiered.cluster.kill_all().await;
+}
