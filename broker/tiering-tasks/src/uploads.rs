@@ -8,6 +8,7 @@ use odradek_log::{ProducerSnapshot, ReadError};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::{Replica, TieredFacts};
+use odradek_tiering::keys::object_key;
 use odradek_tiering::upload::{DraftError, DraftParts, ObjectDraft, UploadKind, UploadPlan};
 use odradek_tiering::{Footer, ObjectBuilder, ObjectList};
 
@@ -102,10 +103,20 @@ impl Build {
             let group_size = self.context.settings.number("remote.log.list.group.size") as usize;
             return Ok(Earlier::List(ObjectList::new(group_size)));
         };
+        let (bucket, key) = (&*self.context.bucket, self.replica.key());
         if let Some(footer) = &self.previous {
+            // The cache must not hide an emptied store. An outage is left to the PUT, which retries.
+            if self.continues_head()
+                && let Err(error @ RemoteError::Missing { .. }) =
+                    bucket.get(&object_key(key, &previous.name), 0..1).await
+            {
+                bucket.report_unreadable(&error);
+                if chain::has_vanished(bucket, key, &self.facts.state).await? {
+                    return Err(BuildError::ChainVanished);
+                }
+            }
             return Ok(Earlier::Footer(Arc::clone(footer)));
         }
-        let (bucket, key) = (&*self.context.bucket, self.replica.key());
         match chain::read_footer(bucket, key, previous.name, previous.size).await {
             Ok(footer) => return Ok(Earlier::Footer(Arc::new(footer))),
             Err(RemoteError::Unavailable(reason)) => return Err(BuildError::Transient(reason)),

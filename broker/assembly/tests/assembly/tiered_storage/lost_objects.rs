@@ -65,3 +65,26 @@ async fn the_local_copy_of_a_tiered_object_with_an_intact_footer_stays_after_a_r
     tiered.until_local_start(0, 6).await;
     tiered.cluster.kill_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_store_stops_tiered_uploads_and_local_deletion_before_and_after_a_restart() {
+    let mut tiered = TieredCluster::one_broker(&[]).await;
+    let keys = upload_three_segments(&tiered, &[0]).await;
+    let contents: Vec<_> = keys.iter().map(|key| tiered.store.memory.remove(key).unwrap()).collect();
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    tiered.write(6..8).await;
+    for restarts in [false, true] {
+        if restarts {
+            tiered.restart(0).await;
+        }
+        until_problem(&tiered, 0, "the store has none of the partition's objects").await;
+        assert!(tiered.store.objects().is_empty());
+        tiered.assert_readable(0, 0..8).await;
+    }
+
+    for (key, content) in keys.iter().zip(contents) {
+        tiered.store.memory.insert(key, content);
+    }
+    tiered.until_local_start(0, 8).await;
+    tiered.cluster.kill_all().await;
+}
