@@ -27,6 +27,9 @@ const MAX_LOST_LISTS: usize = 16;
 /// Only uploads that were never committed sort between an object and its predecessor, and they are rare. After this
 /// number of other keys, the predecessor counts as missing.
 const MAX_KEYS_AFTER_PREDECESSOR: usize = 10_000;
+/// An administrator gives an object up by storing this text under its key. A real object begins with an offset, which never
+/// gets that large, or with the magic number of the footer.
+pub(crate) const GIVEN_UP_TEXT: &str = "lost";
 
 /// Reads the whole footer of an object of `size` bytes.
 ///
@@ -41,6 +44,22 @@ pub async fn read_footer(
     let mut object = ObjectReader::new(bucket, key, name);
     let header = object.read_trailer(size).await?;
     object.decode(header.footer_range(), move |bytes| header.decode_footer(&bytes)).await
+}
+
+/// As [`read_footer`], but returns `None` if an administrator has replaced the object with [`GIVEN_UP_TEXT`].
+pub(crate) async fn read_footer_unless_given_up(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    name: ObjectName,
+    size: u64,
+) -> Result<Option<Footer>, RemoteError> {
+    match read_footer(bucket, key, name, size).await {
+        Err(error @ RemoteError::Damaged { .. }) => {
+            let start = bucket.get(&object_key(key, &name), 0..GIVEN_UP_TEXT.len() as u64).await;
+            if start.is_ok_and(|start| start == GIVEN_UP_TEXT) { Ok(None) } else { Err(error) }
+        }
+        result => result.map(Some),
+    }
 }
 
 /// The list that the next object continues. It is empty, with the largest group size, if the state has no objects.

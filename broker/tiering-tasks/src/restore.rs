@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_log::ProducerSnapshot;
-use odradek_model::{Offset, TieredObjects, TieredState, TopicIdPartition};
+use odradek_log::{AbortedTransaction, ProducerSnapshot, ReadError};
+use odradek_model::{Offset, TieredObjects, TieredState, Timestamp, TopicIdPartition};
 use odradek_partition::HeadState;
 use odradek_platform::threads::finished;
-use odradek_replication_tasks::RepairSource;
 use odradek_replication_tasks::replication::ResponseFuture;
+use odradek_replication_tasks::{RepairSource, TieredFacts};
 use odradek_tiering::keys::object_key;
 use odradek_tiering::{Footer, FooterState};
 
@@ -49,8 +49,23 @@ pub(crate) async fn from_head(
 ) -> Result<(), String> {
     let TieredObjects { head, is_adopted, .. } = objects;
     let (bucket, manager) = (Arc::clone(&context.bucket), Arc::clone(&context.replica_manager));
-    let footer =
-        chain::read_footer(&bucket, key, head.name, head.size).await.map_err(|error| report(&bucket, &error))?;
+    let footer = match chain::read_footer_unless_given_up(&bucket, key, head.name, head.size).await {
+        Ok(Some(footer)) => footer,
+        Ok(None) => {
+            let shared = Arc::clone(&context);
+            return finished(context.run_blocking(move || restore_without_head(&shared, key, &objects))).await;
+        }
+        Err(RemoteError::Unavailable(reason)) => return Err(reason),
+        Err(error) => {
+            return Err(format!(
+                "{}; restore the object, or give up its offsets {} to {} by storing the text `{}` under its key",
+                report(&bucket, &error),
+                head.name.base,
+                head.name.end - 1,
+                chain::GIVEN_UP_TEXT
+            ));
+        }
+    };
     let mut last_batch = Bytes::new();
     if is_adopted {
         match chain::read_batches(&bucket, key, head.name, head.size, head.name.end - 1, 0).await {
@@ -69,6 +84,56 @@ pub(crate) async fn from_head(
         )
     };
     finished(context.run_blocking(restore)).await
+}
+
+/// Restores a replica from its own log, after an administrator has given up the head. Only the footer knew the outcomes of the
+/// transactions whose markers are lost. They are aborted, since a commit could expose aborted records. Blocks.
+fn restore_without_head(context: &Context, key: TopicIdPartition, objects: &TieredObjects) -> Result<(), String> {
+    let Some(replica) = context.replicas.replica(key) else { return Ok(()) };
+    let Some(facts) = replica.tiered_facts() else { return Ok(()) };
+    let head = objects.head.name;
+    let mut producers =
+        local_producers(&facts, head.end, context.replicas.clock.now_ms()).map_err(|error| error.to_string())?;
+    // The log may differ from the uploader's log, so its sequence numbers must not make a batch count as a duplicate.
+    producers.forget_sequences();
+    let abort = |(producer_id, first_offset)| AbortedTransaction {
+        producer_id,
+        first_offset,
+        last_offset: head.end,
+        last_stable_offset: head.end,
+    };
+    let aborted = producers.open_transactions().map(abort).collect();
+    // The replica drops these epochs if they contradict the end epoch. Without an end epoch, nothing would confirm them.
+    let epochs = facts.epochs.entries().iter().copied();
+    let epochs = epochs.filter(|entry| objects.end_epoch >= 0 && entry.start_offset < head.end).collect();
+    tracing::warn!(
+        topic = %replica.topic, partition = replica.index, base = head.base, end = head.end,
+        "the newest object was given up; restoring the replica without it"
+    );
+    let state = HeadState { head, producers: producers.encode().into(), epochs, aborted, last_batch: Bytes::new() };
+    context.replica_manager.restore_from_head(key, &state)
+}
+
+/// The producers at `end`, as far as the local log shows them. Blocks.
+fn local_producers(facts: &TieredFacts, end: Offset, now_ms: Timestamp) -> Result<ProducerSnapshot, ReadError> {
+    let (mut producers, mut next) = (ProducerSnapshot::default(), facts.local_start.0);
+    if facts.log_end < end {
+        return Ok(producers);
+    }
+    match facts.reader.producers_at(end.max(next), now_ms) {
+        // The log has no producer snapshot, but its batches still show the transactions that have local records.
+        Err(ReadError::Disk(error)) if error.is_not_found() => {}
+        result => return result,
+    }
+    while next < end {
+        let slice = facts.reader.read(next, REPAIR_BYTES, end, true)?;
+        if slice.bytes.is_empty() {
+            break;
+        }
+        producers.apply(&slice.bytes, now_ms);
+        next = slice.next_offset;
+    }
+    Ok(producers)
 }
 
 /// Reads batches for the repair of a damaged segment. The replica manager owns it, so it must not hold the [`Context`].

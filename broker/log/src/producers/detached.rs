@@ -57,6 +57,12 @@ impl ProducerSnapshot {
         }
     }
 
+    /// The producer and the first offset of each open transaction.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
+        let open = self.0.states.iter().filter(|(_, state)| state.has_open_transaction());
+        open.map(|(id, state)| (*id, state.transaction_first_offset))
+    }
+
     /// Whether this producer has an open transaction.
     pub fn has_open_transaction(&self, producer: ProducerId) -> bool {
         self.0.states.get(&producer).is_some_and(|state| state.has_open_transaction())

@@ -6,7 +6,7 @@
 //! seen unreadable objects. Below that offset, a confirmation reads whole objects.
 //!
 //! The broker reads an unreadable object again after each back-off, which also keeps the alert raised. Local deletion continues
-//! once the object has been restored, or its records have been deleted.
+//! once the object has been restored or given up, or its records have been deleted.
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -144,7 +144,7 @@ async fn readable_end(
     next
 }
 
-/// Reads the footer of an object, and its batches within `offsets`.
+/// Reads the footer of an object, and its batches within `offsets`. An object that was given up passes.
 async fn verify_object(
     bucket: &Bucket,
     key: TopicIdPartition,
@@ -152,7 +152,9 @@ async fn verify_object(
     offsets: Range<Offset>,
 ) -> Result<(), RemoteError> {
     let ObjectEntry { name, size, .. } = *entry;
-    chain::read_footer(bucket, key, name, size).await?;
+    if chain::read_footer_unless_given_up(bucket, key, name, size).await?.is_none() {
+        return Ok(());
+    }
     let mut offset = offsets.start;
     while offset < name.end.min(offsets.end) {
         let batches = chain::read_batches(bucket, key, name, size, offset, READ_BYTES).await?;

@@ -2,6 +2,8 @@
 //! What replicas keep, and how they go on, after the bucket has lost objects.
 use anyhow::ensure;
 use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
+use odradek_wire::ErrorCode;
+use odradek_wire::messages::ElectionType;
 
 use super::cluster::{SHORT_LOCAL_RETENTION, TIERED, TieredCluster};
 
@@ -86,5 +88,51 @@ async fn an_emptied_store_stops_tiered_uploads_and_local_deletion_before_and_aft
         tiered.store.memory.insert(key, content);
     }
     tiered.until_local_start(0, 8).await;
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn giving_up_a_lost_tiered_head_lets_a_replica_lead_and_keeps_the_earlier_objects() {
+    let mut tiered = TieredCluster::three_brokers(&[]).await;
+    let [controller, old, new] = tiered.controller_first().await;
+    upload_three_segments(&tiered, &[old, new]).await;
+    tiered.shut_down(new).await;
+    tiered.cluster.partition(controller, "t", 0, |partition| partition.isr_nodes == [old as i32]).await;
+    tiered.write(6..10).await;
+    tiered.until_tiered_end(old, 10).await;
+    tiered.cluster.kill(old).await;
+    let head = tiered.store.objects().pop().unwrap().key;
+    tiered.store.memory.remove(&head).unwrap();
+    tiered.restart(new).await;
+    tiered.elect(ElectionType::Unclean, new).await;
+    until_problem(&tiered, new, "give up its offsets 8 to 9 by storing the text `lost`").await;
+
+    tiered.store.memory.insert(&head, "lost\n".into());
+    tiered.write(10..12).await;
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    tiered.until_local_start(new, 12).await;
+    tiered.assert_readable(new, 0..8).await;
+    tiered.assert_readable(new, 10..12).await;
+    eventually_async(TIMEOUT, async || {
+        ensure!(tiered.fetch(new, 8, 1).await.error_code == ErrorCode::KafkaStorageError.code());
+        Ok(())
+    })
+    .await
+    .unwrap();
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn giving_up_a_tiered_object_releases_its_local_copy() {
+    let mut tiered = TieredCluster::one_broker(&[]).await;
+    let keys = upload_three_segments(&tiered, &[0]).await;
+    tiered.store.memory.insert(&keys[1], "another text".into());
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    until_problem(&tiered, 0, &keys[1]).await;
+    tiered.until_local_start(0, 2).await;
+
+    tiered.store.memory.insert(&keys[1], "lost".into());
+    tiered.until_local_start(0, 6).await;
+    tiered.assert_readable(0, 0..2).await;
     tiered.cluster.kill_all().await;
 }
