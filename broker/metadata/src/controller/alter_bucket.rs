@@ -62,7 +62,8 @@ pub struct AdoptedPartition {
     pub generation: u32,
     /// The highest log start that the collector has found.
     pub log_start: LogStart,
-    /// A chain that is complete down to that start. It counts only if it ends above the tiered end.
+    /// A chain that is complete down to that start. It counts only if it ends above the tiered end, or at the
+    /// tiered end in a newer generation.
     pub objects: Option<TieredObjects>,
     /// The highest leader epoch that the collector has found.
     pub highest_epoch: LeaderEpoch,
@@ -134,7 +135,8 @@ fn adopt(image: &Image, adopted: &AdoptedPartition) -> Result<Vec<Record>, &'sta
     }
     let mut new = old.starting_at(adopted.log_start);
     if let Some(objects) = adopted.objects
-        && objects.head.name.end > new.tiered_end()
+        && objects.head.name.end > new.log_start.0
+        && (objects.head.name.end, objects.head.name.generation) > (new.tiered_end(), new.generation)
         && objects.head.name.generation >= new.generation
     {
         new.generation = objects.head.name.generation;

@@ -191,7 +191,14 @@ async fn search(
         objects: None,
         highest_epoch,
     };
-    for listed in finder.ending_above(state.tiered_end()) {
+    // A newer generation that the lost metadata has reached counts even without further records, because the other cluster
+    // may have deleted the objects of this cluster's generation.
+    let lost_generation = lost.and_then(|lost| lost.state(key)).map_or(0, |lost| lost.generation);
+    for listed in finder.ending_above(state.tiered_end() - 1) {
+        let replaces_chain = state.generation < listed.head.generation && listed.head.generation <= lost_generation;
+        if listed.head.end == state.tiered_end() && !replaces_chain {
+            continue;
+        }
         let footer =
             with_retries(parts, || chain::read_footer(&parts.bucket, key, listed.head, listed.head_size)).await?;
         let log_start = state.log_start.max(footer.state.log_start);

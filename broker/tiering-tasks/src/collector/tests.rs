@@ -61,6 +61,8 @@ struct Test {
     key: TopicIdPartition,
     /// Four objects with ten offsets each.
     chain: Vec<Footer>,
+    /// The generation of new objects and states.
+    generation: u32,
 }
 
 impl Test {
@@ -84,7 +86,8 @@ impl Test {
             random: platform,
         });
         let task = Box::pin(Arc::clone(&collector).run(CancellationToken::new()));
-        let mut test = Self { store, image: Image::empty(), inbox, collector, task, key, chain: Vec::new() };
+        let mut test =
+            Self { store, image: Image::empty(), inbox, collector, task, key, chain: Vec::new(), generation: 1 };
         let id = Bytes::copy_from_slice(key.topic.0.as_bytes());
         test.apply(&bootstrap(&test.image, &cluster));
         test.apply(&[
@@ -104,7 +107,8 @@ impl Test {
     fn upload(&self, previous: Option<&Footer>, end: Offset, differs_at: Option<Offset>) -> Footer {
         let before = previous.map(|footer| footer.entry.name).unwrap_or_default();
         let id = self.collector.parts.random.number();
-        let name = ObjectName { generation: 1, base: before.end, end, leader_epoch: 0, id, previous: before.id };
+        let name =
+            ObjectName { generation: self.generation, base: before.end, end, leader_epoch: 0, id, previous: before.id };
         let mut builder = ObjectBuilder::new(200, 0);
         for base_offset in name.base..end {
             let mut batch =
@@ -143,7 +147,8 @@ impl Test {
         let [oldest, head] = [log_start, end - 1].map(|offset| self.chain[offset as usize / 10].entry);
         let objects = Some(TieredObjects { head, oldest, ..TieredObjects::default() });
         let (log_start, version) = (LogStart(log_start), self.image.end_offset());
-        let state = TieredState { phase: TieredPhase::Active, generation: 1, version, log_start, objects };
+        let state =
+            TieredState { phase: TieredPhase::Active, generation: self.generation, version, log_start, objects };
         self.apply(&[TieredPartitionRecord::new(self.key, &state).into()]);
     }
 
@@ -187,6 +192,11 @@ impl Test {
     async fn lose_metadata(&mut self) -> i64 {
         let old = self.image.clone();
         self.commit(25, 40);
+        self.restore_later(old).await
+    }
+
+    /// Lets the collector work, and then restores older metadata. Returns the id of the stall.
+    async fn restore_later(&mut self, old: Image) -> i64 {
         self.run_for(2 * DELAY).await;
         self.set_controller(false);
         self.run_for(1).await;
@@ -302,6 +312,26 @@ async fn a_restored_cluster_deletes_nothing_until_it_may_adopt_the_bucket() {
     let (head, oldest) = (test.chain[3].entry, test.chain[2].entry);
     assert_eq!(state.objects, Some(TieredObjects { head, oldest, end_epoch: 0, max_timestamp: 39, is_adopted: true }));
     assert_eq!((state.log_start, test.image.tiering_stall(), test.stored_bases()), (LogStart(25), None, vec![20, 30]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_adoption_takes_a_newer_generation_with_the_same_end_only_if_it_was_committed() {
+    for is_committed in [false, true] {
+        let mut test = Test::new();
+        test.store.remove(&test.path(&test.chain[3]));
+        let old = test.image.clone();
+        test.generation = 2;
+        let replacement = test.upload(None, 30, None);
+        if is_committed {
+            test.chain = vec![replacement; 3];
+            test.commit(0, 30);
+        }
+        let stall_id = test.restore_later(old).await;
+        test.approve(stall_id);
+        test.run_for(2 * DELAY).await;
+        assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[2].entry);
+        assert!(test.image.tiering_stall().is_none() && test.is_stored(&test.chain[2]));
+    }
 }
 
 #[tokio::test(start_paused = true)]
