@@ -22,4 +22,6 @@ pub enum PlantedBug {
     CollectsByUnreadableList,
     /// The collector deletes an object outside the chain without comparing its batches with the chain's.
     CollectsUnprovenOrphan,
+    /// An approved adoption ends the stall without moving any partition to the newer objects.
+    AdoptionOnlyEndsStall,
 }

@@ -184,6 +184,11 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
         None
     }
 
+    /// Drops all future events, including the messages in flight. No process may be running.
+    pub(crate) fn drop_scheduled_events(&mut self) {
+        self.queue.clear();
+    }
+
     /// The time of the next scheduled event.
     pub(crate) fn next_event_at(&self) -> u64 {
         self.queue.first_key_value().map_or(u64::MAX, |((at, _), _)| *at)

@@ -297,6 +297,11 @@ happenings! {
         DeletedTopicCollected,
         /// The bucket was checked for a partition whose compaction had removed tombstones.
         CompactedChainChecked,
+        /// All volumes were restored from copies that are older than the bucket.
+        AllVolumesRestored,
+        /// A restored partition had to adopt a newer chain.
+        ChainAdopted,
+        RecordReadAfterRestore,
     }
     /// Counted in those histories, but never required.
     TIERED_OPTIONAL {
@@ -306,6 +311,8 @@ happenings! {
         CompactedChainExcused,
         /// An object may have arrived after the cluster had forgotten its deleted topic.
         LateObjectKept,
+        /// A restored partition was not read after the adoption, because the rules may give it another chain than the original's.
+        AdoptionExcused,
     }
     /// In the simulation of the schema registry.
     REGISTRY {

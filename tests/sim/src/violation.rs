@@ -244,6 +244,12 @@ pub enum ViolationKind {
     SnapshotIncomplete,
     /// Tiered storage stalled, although the metadata never went back.
     TieringStalled,
+    /// Tiered storage is not stalled, although all volumes were restored and no adoption was approved.
+    StallMissed,
+    /// An approved adoption does not end the stall, or does not move a partition to the chain in the bucket.
+    AdoptionIncomplete,
+    /// A restored cluster does not serve a record that the original cluster has uploaded.
+    UploadedRecordUnreadable,
     /// After the faults, stable records are not in the bucket, or a switch is not complete.
     UploadsStuck,
     /// After the faults, a replica keeps segments that it should have deleted.

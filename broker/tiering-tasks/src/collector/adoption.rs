@@ -12,9 +12,9 @@ use odradek_model::{
     TopicIdPartition, TopicOverrides, TopicSettings,
 };
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::Footer;
 use odradek_tiering::collector::{ChainFinder, Evidence, decode_snapshot, is_expired, max_snapshot_bytes};
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, snapshot_key};
+use odradek_tiering::{Footer, PlantedBug};
 use tracing::{info, warn};
 
 use super::requests::{BackOff, Listing, execute, with_retries};
@@ -46,7 +46,7 @@ pub(super) async fn run(collector: &ObjectCollector, stall_id: i64) {
             // The cache owns the sender, so this wait cannot fail.
             let _ = applied.changed().await;
         }
-        let outcome = if is_approved(RESUME_STALL_ID) {
+        let outcome = if is_approved(RESUME_STALL_ID) || collector.planted.has(PlantedBug::AdoptionOnlyEndsStall) {
             resume(parts, stall_id).await.map(|()| true)
         } else {
             take_step(parts, stall_id, &mut adoption).await

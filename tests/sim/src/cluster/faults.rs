@@ -9,7 +9,7 @@ use odradek_disk::Outage;
 use odradek_metadata::PartitionImage;
 use odradek_model::{BrokerId, TopicIdPartition, Voter};
 
-pub(super) use self::restore::Restore;
+pub(super) use self::restore::{Restore, copy_volume};
 use super::links::BYTES_PER_SECOND;
 use super::process::{Input, Process};
 use super::profile::Emphasis;

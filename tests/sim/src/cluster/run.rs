@@ -92,6 +92,7 @@ impl World {
         }
         self.finish_tiering();
         self.count_exemptions();
+        self.restore_and_adopt();
     }
 
     /// Starts the brokers, lets the administrator create the topics, and adds the other clients.

@@ -356,6 +356,9 @@ impl World {
         let process = self.sim.process(id);
         match output {
             Output::SendToMember(to, message) => self.sim.send(id, to, message),
+            Output::Respond(to, call, response) if self.tiered.adoption.has_restored => {
+                self.respond_after_restore(id, to, call, response);
+            }
             Output::Respond(to, call, response) => {
                 self.check_coordinator_response(call, &response);
                 self.check_tiered_response(id, call, &response);
@@ -393,6 +396,9 @@ impl World {
         // Fetches would be most lines of a trace.
         if !matches!(observation, ProcessObservation::FetchAccepted(_) | ProcessObservation::CaughtUp { .. }) {
             self.sim.trace(|| format!("{id} {}", observation.line()));
+        }
+        if self.tiered.adoption.has_restored {
+            return self.observe_after_restore(observation);
         }
         match observation {
             ProcessObservation::Image(image) if image.end_offset() > self.newest_image.end_offset() => {

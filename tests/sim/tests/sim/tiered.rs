@@ -7,10 +7,10 @@ use odradek_partition::PlantedBug as PartitionBug;
 use odradek_server::planted::PlantedBug as ServerBug;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
-    DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted, HeadBelowRemovalOffset, JobLost, LeaderBelowTieredEnd,
-    LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason, ObjectDeletedEarly, ProducerStateLost,
-    SnapshotIncomplete, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack, TieredTransactionOpen,
-    UnprovenOrphanDeleted, UploadsStuck, WrongQueueCounts,
+    AdoptionIncomplete, DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted, HeadBelowRemovalOffset, JobLost,
+    LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason, ObjectDeletedEarly,
+    ProducerStateLost, SnapshotIncomplete, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack,
+    TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck, WrongQueueCounts,
 };
 use odradek_sim::cluster::Emphasis::{Calm, Churn, Elections};
 use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
@@ -29,7 +29,8 @@ const SEEDS: u64 = 14;
 const MANY_SEEDS: usize = 1_000;
 
 /// Each exemption, the check that it replaces, and its highest share of both in per cent.
-const EXEMPTIONS: [(Happening, Happening, u64); 5] = [
+const EXEMPTIONS: [(Happening, Happening, u64); 6] = [
+    (Happening::AdoptionExcused, Happening::ChainAdopted, 25),
     (Happening::OrphanKept, Happening::LiveObjectAtEnd, 10),
     (Happening::LateObjectKept, Happening::DeletedTopicCollected, 20),
     (Happening::CompactedChainExcused, Happening::CompactedChainChecked, 75),
@@ -64,6 +65,12 @@ fn the_same_seed_gives_the_same_history() {
         assert_eq!(difference, None, "seed {seed}");
         assert_eq!(first, second, "seed {seed}");
     }
+}
+
+#[test]
+fn a_cluster_on_restored_volumes_stalls_and_then_adopts_the_uploaded_records() {
+    let expected = [Happening::ChainAdopted, Happening::RecordReadAfterRestore];
+    check_all(("ODRADEK_ADOPTION_SEEDS", 1), with_restored_volumes, run, &[&expected]);
 }
 
 /// A history in which only the network and the store fail, and nothing deletes records. `adjust` adds what a bug needs.
@@ -143,6 +150,11 @@ fn with_lost_markers(seed: u64) -> Profile {
     with_power_losses(seed, Transactions)
 }
 
+fn with_restored_volumes(seed: u64) -> Profile {
+    let adjust = |tiered| TieredProfile { copies_volumes_after_ms: Some(1_500), ..tiered };
+    Profile { faults_ms: 3_000, ..quiet(seed, Records, Calm, adjust) }
+}
+
 fn with_delayed_jobs(seed: u64) -> Profile {
     let profile = quiet(seed, Queue, Calm, |tiered| tiered);
     let adjust = |queue| QueueProfile { has_delays: true, resets: false, diverges: false, ..queue };
@@ -170,6 +182,11 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::CollectsByLiveMetadata), with_retention, &[ObjectDeletedEarly, SnapshotIncomplete]),
     (Tiering(TieringBug::CollectsByUnreadableList), with_deposed_leaders, &[LiveObjectDeleted]),
     (Tiering(TieringBug::CollectsUnprovenOrphan), with_lost_records, &[UnprovenOrphanDeleted]),
+    (
+        Tiering(TieringBug::AdoptionOnlyEndsStall),
+        with_restored_volumes,
+        &[UploadedRecordUnreadable, AdoptionIncomplete],
+    ),
     // A lost job is first missing from the counts, unless the checker knows only a range for them.
     (Server(ServerBug::PendingTakenForEmpty), with_delayed_jobs, &[JobLost, WrongQueueCounts]),
 ];

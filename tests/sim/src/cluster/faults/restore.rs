@@ -47,9 +47,7 @@ impl World {
         if machine.has_left || machine.disk.is_crashed() || self.has_any_unreported_damage(id) {
             return self.plan_snapshot();
         }
-        let snapshot = SimulatedDisk::new(self.sim.random.number());
-        copy_dir(&machine.disk, &snapshot, Path::new(DATA));
-        snapshot.sync_dir(Path::new("/")).expect("synced");
+        let snapshot = copy_volume(&machine.disk, self.sim.random.number());
         self.restore = Restore::Planned { id, voter: machine.voter, snapshot };
         self.sim.trace(|| format!("a snapshot of the volume of {id}"));
         self.schedule_fault(AGE_MS, Fault::Restore(ATTEMPTS));
@@ -191,6 +189,14 @@ impl World {
     pub(in crate::cluster) fn is_restoring(&self) -> bool {
         matches!(self.restore, Restore::Stopping { .. } | Restore::Done { .. }) && !self.sim.is_healed()
     }
+}
+
+/// Copies the data directory to a new disk with this seed.
+pub(in crate::cluster) fn copy_volume(disk: &SimulatedDisk, seed: u64) -> SimulatedDisk {
+    let copy = SimulatedDisk::new(seed);
+    copy_dir(disk, &copy, Path::new(DATA));
+    copy.sync_dir(Path::new("/")).expect("synced");
+    copy
 }
 
 /// Copies a directory as the running kernel sees it, like a snapshot of a frozen file system.

@@ -155,12 +155,19 @@ impl World {
         value.is_some_and(|value| value == "true")
     }
 
-    /// Sends the settings to the active controller, if there is one. No client waits for the response.
     pub(in crate::cluster) fn alter_tiered_topic(&mut self, settings: Vec<(String, Option<String>)>) {
+        self.alter_settings(SettingsResource::Topic(TieredProfile::TOPIC.to_owned()), settings);
+    }
+
+    /// Sends the settings to the active controller, if there is one. No client waits for the response.
+    pub(in crate::cluster) fn alter_settings(
+        &mut self,
+        resource: SettingsResource,
+        settings: Vec<(String, Option<String>)>,
+    ) {
         let Some(controller) = self.controller() else { return };
-        self.sim.trace(|| format!("tiered: {} is to get {settings:?}", TieredProfile::TOPIC));
+        self.sim.trace(|| format!("tiered: {resource:?} is to get {settings:?}"));
         let changes = settings.into_iter().map(|(name, value)| (name, SettingOperation::Set(value))).collect();
-        let resource = SettingsResource::Topic(TieredProfile::TOPIC.to_owned());
         let resources = vec![ResourceChanges { resource, changes, replace_all: false }];
         let command = ControllerCommand::AlterSettings(AlterSettings { resources, validate_only: false });
         let input = Input::Requested(Endpoint::Client(0), u64::MAX, Request::Admin(command));

@@ -297,6 +297,10 @@ impl TieredPartition {
         self.chain.iter().map(|id| &self.objects[id]).map(|object| (object.key.as_str(), &object.content)).collect()
     }
 
+    pub(in crate::cluster) fn is_live(&self, object_id: u64) -> bool {
+        self.chain.contains(&object_id)
+    }
+
     /// The live batches. The first one may begin below the log start.
     pub(in crate::cluster) fn batches(&self) -> impl Iterator<Item = Batch<'_>> {
         let start = self.state.map_or(0, |state| state.log_start.0);

@@ -69,6 +69,8 @@ pub struct TieredProfile {
     pub loses_all_power: bool,
     /// Whether the topic allows unclean elections, and its two replicas run in turns.
     pub diverges: bool,
+    /// If set, all volumes are copied this long after the faults begin. The run ends with their restore and an adoption.
+    pub copies_volumes_after_ms: Option<u64>,
 }
 
 impl TieredProfile {
@@ -181,6 +183,7 @@ impl TieredProfile {
             repeated_proposals: 100,
             loses_all_power: random.per_mille(if workload == Queue { 100 } else { 250 }),
             diverges: workload == Records && random.per_mille(300),
+            copies_volumes_after_ms: None,
         }
     }
 }
@@ -196,7 +199,15 @@ impl Profile {
         use TieredWorkload::{Compacted, Queue, Records, Switches, Transactions};
         let workloads = [Records, Transactions, Switches, Compacted, Queue, Records, Transactions];
         let emphases = [Churn, Calm, Elections, Restarts, Network, Disks];
-        Self::with_tiering(seed, workloads[seed as usize % workloads.len()], emphases[seed as usize % emphases.len()])
+        let profile = Self::with_tiering(
+            seed,
+            workloads[seed as usize % workloads.len()],
+            emphases[seed as usize % emphases.len()],
+        );
+        // These numbers have their own sequence, so that the history before the restore does not depend on them.
+        let mut random = Random::new(seed ^ 0xad09);
+        let copies_volumes_after_ms = random.per_mille(125).then(|| random.between(200, profile.faults_ms));
+        Self { tiered: profile.tiered.map(|tiered| TieredProfile { copies_volumes_after_ms, ..tiered }), ..profile }
     }
 
     /// The profile of a seed with that workload and emphasis.

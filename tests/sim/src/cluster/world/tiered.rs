@@ -3,8 +3,9 @@
 //! docs/design/testing.md lists the properties under "Simulation of tiered storage".
 //!
 //! `fetches` checks the responses to consumers, `logs` joins the bucket and a local log for the checkers of ordinary partitions,
-//! and `ending` checks the state that the cluster reaches after the faults.
+//! and `ending` checks the state that the cluster reaches after the faults. `adoption` then restores all volumes in some runs.
 
+mod adoption;
 mod ending;
 mod fetches;
 mod logs;
@@ -19,6 +20,7 @@ use odradek_objects::MemoryStore;
 use odradek_replication_tasks::TieredFacts;
 use odradek_tiering::keys::ParsedKey;
 
+use self::adoption::Adoption;
 use self::fetches::{OpenFetch, OpenSearch};
 use super::eligible::changed_partitions;
 use super::{Event, World};
@@ -41,6 +43,7 @@ pub(in crate::cluster) struct TieredRun {
     pub(super) first_final_reader: Option<usize>,
     /// The offsets and numbers of the records that the first of them has got from formerly compacted partitions.
     final_records: BTreeMap<TopicIdPartition, Vec<(Offset, u64)>>,
+    pub(super) adoption: Adoption,
     fetches: BTreeMap<CallId, OpenFetch>,
     searches: BTreeMap<CallId, OpenSearch>,
     /// The last line about each replica in the trace.
@@ -54,6 +57,7 @@ impl TieredRun {
             damaged_object: None,
             first_final_reader: None,
             final_records: BTreeMap::new(),
+            adoption: Adoption::default(),
             fetches: BTreeMap::new(),
             searches: BTreeMap::new(),
             traced: BTreeMap::new(),
@@ -218,6 +222,7 @@ impl World {
     pub(in crate::cluster) fn watch_tiered_replicas(&mut self) {
         let Some(tiered) = self.profile.tiered else { return };
         self.sim.schedule(WATCH_INTERVAL_MS, Event::WatchTieredReplicas);
+        self.copy_volumes_if_due(&tiered);
         if self.sim.is_healed() && self.awaits_last_switch() && !self.has_leader_above_tiered_end() {
             self.alter_tiered_topic(tiered.topic_settings(true));
         }

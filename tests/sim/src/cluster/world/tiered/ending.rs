@@ -19,7 +19,7 @@ use crate::cluster::world::World;
 use crate::{Happening, Tally, Violation, ViolationKind};
 
 /// The time for each step. The longest wait is 5 s, for a lost proposal.
-const STEP_TIMEOUT_MS: u64 = 20_000;
+pub(super) const STEP_TIMEOUT_MS: u64 = 20_000;
 
 impl World {
     pub(in crate::cluster) fn finish_tiering(&mut self) {
@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    fn run_until_passed(&mut self, check: impl Fn(&Self, &mut Tally) -> Result<(), Violation>) {
+    pub(super) fn run_until_passed(&mut self, check: impl Fn(&Self, &mut Tally) -> Result<(), Violation>) {
         let deadline = self.sim.now + STEP_TIMEOUT_MS;
         while self.sim.violation.is_none() {
             let mut tally = Tally::default();
