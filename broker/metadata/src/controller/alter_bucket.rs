@@ -65,6 +65,8 @@ pub struct AdoptedPartition {
     /// A chain that is complete down to that start. It counts only if it ends above the tiered end, or at the
     /// tiered end in a newer generation.
     pub objects: Option<TieredObjects>,
+    /// Whether the other cluster has deleted this cluster's chain. The partition then starts over from its leader's log.
+    pub is_chain_deleted: bool,
     /// The highest leader epoch that the collector has found.
     pub highest_epoch: LeaderEpoch,
 }
@@ -141,6 +143,11 @@ fn adopt(image: &Image, adopted: &AdoptedPartition) -> Result<Vec<Record>, &'sta
     {
         new.generation = objects.head.name.generation;
         new.objects = Some(TieredObjects { is_adopted: true, ..objects });
+    } else if adopted.is_chain_deleted {
+        // As after a switch, the leader settles the log start, and uploads its local records again.
+        new.generation = new.generation.checked_add(2).ok_or("the partition's generation is too high")?;
+        new.phase = TieredPhase::Starting;
+        new.objects = None;
     }
     if new == **old {
         return Ok(Vec::new());

@@ -8,8 +8,8 @@
 //! instead: it ends the stall without changing any partition.
 use odradek_metadata::{AdoptedPartition, AlterBucket, Image};
 use odradek_model::{
-    ADOPT_STALL_ID, LogStart, Offset, RESUME_STALL_ID, TieredObjects, TieredPhase, TieredState, TopicDefaults,
-    TopicIdPartition, TopicOverrides, TopicSettings,
+    ADOPT_STALL_ID, LogStart, ObjectName, Offset, RESUME_STALL_ID, TieredObjects, TieredPhase, TieredState,
+    TopicDefaults, TopicIdPartition, TopicOverrides, TopicSettings,
 };
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::collector::{ChainFinder, Evidence, decode_snapshot, is_expired, max_snapshot_bytes};
@@ -17,6 +17,7 @@ use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, 
 use odradek_tiering::{Footer, PlantedBug};
 use tracing::{info, warn};
 
+use super::orphans::{LiveChain, Verdict};
 use super::requests::{BackOff, Listing, execute, with_retries};
 use super::snapshots::list_and_check;
 use super::{CollectorError, CollectorParts, ObjectCollector};
@@ -49,7 +50,7 @@ pub(super) async fn run(collector: &ObjectCollector, stall_id: i64) {
         let outcome = if is_approved(RESUME_STALL_ID) || collector.planted.has(PlantedBug::AdoptionOnlyEndsStall) {
             resume(parts, stall_id).await.map(|()| true)
         } else {
-            take_step(parts, stall_id, &mut adoption).await
+            take_step(collector, stall_id, &mut adoption).await
         };
         let outcome = outcome.map_err(|error| match error {
             CollectorError::Remote(damage @ RemoteError::Damaged { .. }) => {
@@ -73,10 +74,11 @@ async fn resume(parts: &CollectorParts, stall_id: i64) -> Result<(), CollectorEr
 
 /// Begins the adoption, adopts one partition, or ends the stall. Returns whether the stall has ended.
 async fn take_step(
-    parts: &CollectorParts,
+    collector: &ObjectCollector,
     stall_id: i64,
     progress: &mut Option<Adoption>,
 ) -> Result<bool, CollectorError> {
+    let parts = &collector.parts;
     let Some(adoption) = progress.as_mut() else {
         *progress = Some(begin(parts).await?);
         info!(stall_id, "adoption of the bucket was approved; searching for newer records");
@@ -88,8 +90,8 @@ async fn take_step(
     };
     let state = parts.metadata.image().tiered(key).filter(|state| state.phase == TieredPhase::Active).cloned();
     if let Some(state) = state {
-        let found = search(parts, key, &state, adoption.lost.as_ref()).await?;
-        if found.objects.is_some() || found.log_start > state.log_start {
+        let found = search(collector, key, &state, adoption.lost.as_ref()).await?;
+        if found.objects.is_some() || found.is_chain_deleted || found.log_start > state.log_start {
             let (log_start, tiered_end) = (found.log_start.0, found.objects.map(|objects| objects.head.name.end));
             let outcome = execute(parts, AlterBucket::Adopt { stall_id, partition: Box::new(found) }).await;
             outcome.map_err(|error| CollectorError::Other(format!("{}: {error}", partition_prefix(key))))?;
@@ -165,13 +167,20 @@ fn retention_limits(overrides: &TopicOverrides, defaults: &TopicDefaults) -> [(&
 
 /// Finds the log start and the best chain of a partition.
 async fn search(
-    parts: &CollectorParts,
+    collector: &ObjectCollector,
     key: TopicIdPartition,
     state: &TieredState,
     lost: Option<&Evidence>,
 ) -> Result<AdoptedPartition, CollectorError> {
+    let parts = &collector.parts;
+    // A stalled cluster may have been restored itself, so its commits prove nothing against other chains.
+    let trusted = lost.filter(|lost| !lost.is_stalled);
+    let is_superseded = |name: &ObjectName| trusted.is_some_and(|lost| lost.is_superseded(key, name));
     let state = lost.and_then(|lost| lost.state(key)).map_or(*state, |lost| state.starting_at(lost.log_start));
     let mut highest_epoch = lost.and_then(|lost| lost.leader_epoch(key)).unwrap_or(0);
+    let own_head = state.objects.map(|objects| objects.head.name);
+    let mut is_chain_deleted =
+        lost.zip(own_head).is_some_and(|(lost, head)| lost.is_expired(&ParsedKey::Object(key, head)));
     let mut finder = ChainFinder::default();
     let prefix = partition_prefix(key);
     let mut listing = Listing::new(parts, &prefix);
@@ -179,7 +188,13 @@ async fn search(
         for listed in page {
             let ParsedKey::Object(_, name) = parse_key(&listed.key) else { continue };
             highest_epoch = highest_epoch.max(name.leader_epoch);
-            if !is_expired(&state, &name) {
+            if is_expired(&state, &name) {
+                continue;
+            }
+            if own_head == Some(name) || name.generation > state.generation {
+                is_chain_deleted = false;
+            }
+            if !is_superseded(&name) {
                 finder.visit(name, listed.size).map_err(|error| CollectorError::Other(format!("{prefix}: {error}")))?;
             }
         }
@@ -189,11 +204,14 @@ async fn search(
         generation: state.generation,
         log_start: state.log_start,
         objects: None,
+        is_chain_deleted: false,
         highest_epoch,
     };
     // A newer generation that the lost metadata has reached counts even without further records, because the other cluster
     // may have deleted the objects of this cluster's generation.
     let lost_generation = lost.and_then(|lost| lost.state(key)).map_or(0, |lost| lost.generation);
+    // If the other cluster has deleted the topic or left the generation, a hole in this cluster's chain is no accident.
+    let is_given_up = trusted.is_some_and(|lost| lost.state(key).is_none() || lost_generation > state.generation);
     for listed in finder.ending_above(state.tiered_end() - 1) {
         let replaces_chain = state.generation < listed.head.generation && listed.head.generation <= lost_generation;
         if listed.head.end == state.tiered_end() && !replaces_chain {
@@ -203,17 +221,62 @@ async fn search(
             with_retries(parts, || chain::read_footer(&parts.bucket, key, listed.head, listed.head_size)).await?;
         let log_start = state.log_start.max(footer.state.log_start);
         let mut connects = listed.base <= log_start.0;
-        for committed in [Some(&state), lost.and_then(|lost| lost.state(key))].into_iter().flatten() {
+        for committed in [(!is_given_up).then_some(&state), lost.and_then(|lost| lost.state(key))].into_iter().flatten()
+        {
             connects = connects || continues_committed(parts, key, listed.base, &footer, committed).await?;
         }
         if connects && log_start.0 < listed.head.end {
             let objects = Some(summarize(parts, key, &footer, log_start).await?);
+            if listed.head.leader_epoch < highest_epoch {
+                // A trusted snapshot decides up to its tiered end, and the approval gives up this cluster's own uploads.
+                let decided = trusted
+                    .and_then(|lost| lost.state(key))
+                    .map_or(0, |lost| lost.tiered_end().max(state.tiered_end()));
+                let chosen = TieredState { generation: listed.head.generation, log_start, objects, ..state };
+                let live = LiveChain { collector, key, state: &chosen };
+                check_later_uploads(&live, listed.head, decided, trusted).await?;
+            }
             return Ok(AdoptedPartition { log_start, objects, ..without_chain });
         }
         let (from, to) = (listed.base, listed.head.end);
         warn!(%prefix, from, to, "objects do not connect to the log start; keeping them without adopting them");
     }
-    Ok(without_chain)
+    Ok(AdoptedPartition { is_chain_deleted, ..without_chain })
+}
+
+/// Fails if a later leader has uploaded other records than the chosen chain contains above the offset `decided`. Either that
+/// leader belonged to a restored cluster, or the chain was never committed, and the bucket does not show which is true.
+async fn check_later_uploads(
+    chosen: &LiveChain<'_>,
+    head: ObjectName,
+    decided: Offset,
+    trusted: Option<&Evidence>,
+) -> Result<(), CollectorError> {
+    let (parts, key) = (&chosen.collector.parts, chosen.key);
+    let prefix = partition_prefix(key);
+    let mut listing = Listing::new(parts, &prefix);
+    while let Some(page) = listing.next_page().await? {
+        for listed in page {
+            let ParsedKey::Object(_, name) = parse_key(&listed.key) else { continue };
+            let is_later = name.generation == head.generation && name.leader_epoch > head.leader_epoch;
+            let overlaps = decided.max(chosen.state.log_start.0) < name.end && name.end <= head.end;
+            if !is_later || !overlaps || trusted.is_some_and(|lost| lost.is_superseded(key, &name)) {
+                continue;
+            }
+            match chosen.examine(name, listed.size).await? {
+                Verdict::Live { .. } | Verdict::Duplicate | Verdict::Gone => {}
+                Verdict::ChainUnreadable(_, error) => return Err(error.into()),
+                Verdict::Unproven => {
+                    let [later, longer] = [name, head].map(|name| parts.bucket.full_key(&object_key(key, &name)));
+                    return Err(CollectorError::Other(format!(
+                        "object {later} from a later leader differs from the chain that ends with {longer}; move the \
+                         object whose records you give up out of the bucket"
+                    )));
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether the objects from `base` to `footer` belong to the chain of a committed state, although an earlier object is

@@ -63,6 +63,8 @@ struct Test {
     chain: Vec<Footer>,
     /// The generation of new objects and states.
     generation: u32,
+    /// The leader epoch in the names of new objects.
+    leader_epoch: i32,
 }
 
 impl Test {
@@ -86,8 +88,17 @@ impl Test {
             random: platform,
         });
         let task = Box::pin(Arc::clone(&collector).run(CancellationToken::new()));
-        let mut test =
-            Self { store, image: Image::empty(), inbox, collector, task, key, chain: Vec::new(), generation: 1 };
+        let mut test = Self {
+            store,
+            image: Image::empty(),
+            inbox,
+            collector,
+            task,
+            key,
+            chain: Vec::new(),
+            generation: 1,
+            leader_epoch: 0,
+        };
         let id = Bytes::copy_from_slice(key.topic.0.as_bytes());
         test.apply(&bootstrap(&test.image, &cluster));
         test.apply(&[
@@ -107,8 +118,14 @@ impl Test {
     fn upload(&self, previous: Option<&Footer>, end: Offset, differs_at: Option<Offset>) -> Footer {
         let before = previous.map(|footer| footer.entry.name).unwrap_or_default();
         let id = self.collector.parts.random.number();
-        let name =
-            ObjectName { generation: self.generation, base: before.end, end, leader_epoch: 0, id, previous: before.id };
+        let name = ObjectName {
+            generation: self.generation,
+            base: before.end,
+            end,
+            leader_epoch: self.leader_epoch,
+            id,
+            previous: before.id,
+        };
         let mut builder = ObjectBuilder::new(200, 0);
         for base_offset in name.base..end {
             let mut batch =
@@ -413,4 +430,62 @@ async fn an_adoption_waits_while_the_retention_is_shorter_than_in_the_lost_metad
     }
     test.run_for(DELAY).await;
     assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_adoption_prefers_the_committed_head_to_longer_orphans() {
+    let mut test = Test::new();
+    let orphan = test.upload(Some(&test.chain[2]), 45, Some(35));
+    test.upload(Some(&orphan), 50, None);
+    let stall_id = test.lose_metadata().await;
+    test.approve(stall_id);
+    test.run_for(DELAY).await;
+    assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
+    assert!(test.image.tiering_stall().is_none() && test.is_stored(&orphan));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_second_restore_a_person_chooses_between_chains_that_differ() {
+    for differs_at in [None, Some(32)] {
+        let mut test = Test::new();
+        let (old, longer) = (test.image.clone(), test.chain[3].entry);
+        test.lose_metadata().await;
+        test.leader_epoch = 1;
+        test.chain[3] = test.upload(Some(&test.chain[2]), 35, differs_at);
+        test.commit(25, 35);
+        let stall_id = test.restore_later(old).await;
+        test.approve(stall_id);
+        test.run_for(DELAY).await;
+        assert_eq!(test.image.tiering_stall().is_some(), differs_at.is_some());
+        if differs_at.is_some() {
+            let path = test.path(&test.chain[3]);
+            assert!(test.collector.status().problems.iter().any(|problem| problem.contains(&path)));
+            test.store.remove(&path);
+            test.run_for(DELAY).await;
+        }
+        assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, longer);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_whose_chain_the_original_has_deleted_starts_over_despite_a_late_object() {
+    for deletes_topic in [false, true] {
+        let mut test = Test::new();
+        let old = test.image.clone();
+        if deletes_topic {
+            test.decide(&DeleteTopics { topics: vec![TopicReference::Id(test.key.topic)] }.into());
+        } else {
+            let (phase, version) = (TieredPhase::Disabled, test.image.end_offset());
+            let state = TieredState { phase, generation: 3, version, log_start: LogStart(5), objects: None };
+            test.apply(&[TieredPartitionRecord::new(test.key, &state).into()]);
+        }
+        let stall_id = test.restore_later(old).await;
+        assert!(test.stored_bases().is_empty());
+        test.upload(Some(&test.chain[2]), 40, None);
+        test.approve(stall_id);
+        test.run_for(DELAY).await;
+        let state = test.image.tiered(test.key).unwrap();
+        assert_eq!((test.image.tiering_stall(), state.phase, state.objects), (None, TieredPhase::Starting, None));
+        assert_eq!(state.log_start, LogStart(if deletes_topic { 0 } else { 5 }));
+    }
 }

@@ -15,6 +15,8 @@ use crate::keys::ParsedKey;
 pub struct Evidence {
     /// The name of the snapshot.
     pub snapshot: SnapshotName,
+    /// Whether the snapshot's cluster was stalled. Its metadata may then lack commits itself.
+    pub is_stalled: bool,
     pub(super) partitions: BTreeMap<TopicIdPartition, (Arc<TieredState>, LeaderEpoch)>,
     /// The time of each deletion.
     pub(super) deleted_topics: BTreeMap<TopicId, Timestamp>,
@@ -35,7 +37,7 @@ impl Evidence {
             }
         }
         let deleted_topics = image.deleted_tiered_topics().map(|(id, topic)| (id, topic.deleted_ms)).collect();
-        Self { snapshot, partitions, deleted_topics }
+        Self { snapshot, is_stalled: image.tiering_stall().is_some(), partitions, deleted_topics }
     }
 
     /// The state of a partition in the snapshot.
@@ -46,6 +48,14 @@ impl Evidence {
     /// The leader epoch of a tiered partition in the snapshot.
     pub fn leader_epoch(&self, key: TopicIdPartition) -> Option<LeaderEpoch> {
         self.partitions.get(&key).map(|(_, leader_epoch)| *leader_epoch)
+    }
+
+    /// Whether the object competes with the snapshot's head for the last offset, and cannot have replaced that head later.
+    pub fn is_superseded(&self, key: TopicIdPartition, name: &ObjectName) -> bool {
+        let Some(objects) = self.state(key).and_then(|state| state.objects) else { return false };
+        let head = objects.head.name;
+        let may_be_replacement = name.generation > head.generation && name.leader_epoch >= head.leader_epoch;
+        *name != head && (name.base..name.end).contains(&(head.end - 1)) && !may_be_replacement
     }
 
     /// Whether the key alone proves that an object or a snapshot may be deleted.

@@ -266,7 +266,14 @@ fn an_adoption_skips_the_lost_leader_epochs_once() {
     let (key, objects) = (cluster.key("t", 0), cluster.uploaded_to(20).objects);
     let adopt = |stall_id, generation, highest_epoch| AlterBucket::Adopt {
         stall_id,
-        partition: Box::new(AdoptedPartition { key, generation, log_start: LogStart(4), objects, highest_epoch }),
+        partition: Box::new(AdoptedPartition {
+            key,
+            generation,
+            log_start: LogStart(4),
+            objects,
+            is_chain_deleted: false,
+            highest_epoch,
+        }),
     };
     assert!(!cluster.takes_effect(cluster.tiered_command(TieredChange::Stall { id: 0 })));
     assert!(cluster.takes_effect(cluster.tiered_command(TieredChange::Stall { id: 7 })));

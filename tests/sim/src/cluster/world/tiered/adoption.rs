@@ -87,9 +87,7 @@ impl World {
 
     /// Runs after all other checks, if the run has copied its volumes.
     pub(in crate::cluster) fn restore_and_adopt(&mut self) {
-        // The late object of a deleted topic lacks its predecessors, and may block the adoption until a person removes it.
-        let has_late_object = self.sim.tally.count(Happening::LateObjectKept) > 0;
-        if self.sim.violation.is_some() || !self.has_usable_copies() || has_late_object {
+        if self.sim.violation.is_some() || !self.has_usable_copies() {
             return;
         }
         // The original uploads a snapshot whose name is certainly not in the copies.
@@ -239,10 +237,10 @@ impl World {
         for (key, restored) in self.tiered_states() {
             let original = self.oracle.tiered.partitions.get(&key).and_then(|partition| partition.state);
             let Some(original) = original.filter(|original| original.objects.is_some()) else { continue };
-            // The highest end wins, even if it belongs to an upload that the original has never committed.
+            // No snapshot shows that the original has not committed a replacement chain afterwards.
             let has_other_chain = stored.keys().any(|full_key| {
                 matches!(parse_full_key(full_key), ParsedKey::Object(owner, name)
-                    if owner == key && name.end >= original.tiered_end() && !self.was_live(key, name.id))
+                    if owner == key && name.end >= original.tiered_end() && name.generation > original.generation)
             });
             let is_newer = position(&original) > position(&restored) && original.generation >= restored.generation;
             let is_same_chain = restored.objects.is_some_and(|objects| self.was_live(key, objects.head.name.id));
