@@ -55,11 +55,35 @@ pub(crate) async fn read_footer_unless_given_up(
 ) -> Result<Option<Footer>, RemoteError> {
     match read_footer(bucket, key, name, size).await {
         Err(error @ RemoteError::Damaged { .. }) => {
-            let start = bucket.get(&object_key(key, &name), 0..GIVEN_UP_TEXT.len() as u64).await;
-            if start.is_ok_and(|start| start == GIVEN_UP_TEXT) { Ok(None) } else { Err(error) }
+            if is_given_up(bucket, key, &name).await {
+                Ok(None)
+            } else {
+                Err(error)
+            }
         }
         result => result.map(Some),
     }
+}
+
+async fn is_given_up(bucket: &Bucket, key: TopicIdPartition, name: &ObjectName) -> bool {
+    let start = bucket.get(&object_key(key, name), 0..GIVEN_UP_TEXT.len() as u64).await;
+    start.is_ok_and(|start| start == GIVEN_UP_TEXT)
+}
+
+/// Takes the error of [`entries_from`], and returns the end of the object that it names, if that object and all its
+/// predecessors down to `offset` were given up. Their lists are gone, so only their keys still connect them.
+pub(crate) async fn given_up_end(bucket: &Bucket, error: &RemoteError, offset: Offset) -> Option<Offset> {
+    let RemoteError::Damaged { key: full_key, .. } = error else { return None };
+    let prefix = bucket.full_key("");
+    let ParsedKey::Object(key, mut name) = parse_key(full_key.strip_prefix(&prefix)?) else { return None };
+    let end = name.end;
+    while offset < end && is_given_up(bucket, key, &name).await {
+        if name.base <= offset {
+            return Some(end);
+        }
+        name = find_predecessor(bucket, key, &name).await.ok()??.0;
+    }
+    None
 }
 
 /// The list that the next object continues. It is empty, with the largest group size, if the state has no objects.

@@ -132,6 +132,12 @@ async fn readable_end(
     while next < offsets.end {
         if entries.as_slice().is_empty() {
             let found = chain::entries_from(bucket, key, state, next).await;
+            if let Err(error) = &found
+                && let Some(end) = chain::given_up_end(bucket, error, next).await
+            {
+                next = end;
+                continue;
+            }
             entries = found.inspect_err(|error| bucket.report_unreadable(error)).unwrap_or_default().into_iter();
         }
         let Some(entry) = entries.next() else { break };

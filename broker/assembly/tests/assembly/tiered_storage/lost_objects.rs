@@ -136,3 +136,19 @@ async fn giving_up_a_tiered_object_releases_its_local_copy() {
     tiered.assert_readable(0, 0..2).await;
     tiered.cluster.kill_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn giving_up_the_two_newest_tiered_objects_releases_their_local_copies() {
+    let mut tiered = TieredCluster::one_broker(&[]).await;
+    let keys = upload_three_segments(&tiered, &[0]).await;
+    tiered.store.memory.insert(&keys[1], "another text".into());
+    tiered.store.memory.insert(&keys[2], "lost".into());
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    until_problem(&tiered, 0, &keys[1]).await;
+    tiered.until_local_start(0, 2).await;
+
+    // No readable list names this object.
+    tiered.store.memory.insert(&keys[1], "lost".into());
+    tiered.until_local_start(0, 6).await;
+    tiered.cluster.kill_all().await;
+}
