@@ -79,7 +79,7 @@ struct Found {
 }
 
 /// Searches for uncommitted objects that overlap these offsets. Gaps alone do not count: an earlier leader may have
-/// uploaded one and failed before its commit.
+/// uploaded one and failed before its commit. An object that was given up counts as a gap.
 async fn search_bucket(
     bucket: &Bucket,
     key: TopicIdPartition,
@@ -120,7 +120,8 @@ async fn search_after(
                     reached = reached.max(name.end);
                 }
                 if first_id.is_none()
-                    && chain::read_footer(bucket, key, name, listed.size).await?.entry.record_bytes > 0
+                    && let Some(footer) = chain::read_footer_unless_given_up(bucket, key, name, listed.size).await?
+                    && footer.entry.record_bytes > 0
                 {
                     first_id = Some(name.id);
                 }
@@ -202,6 +203,16 @@ mod tests {
             ([(1, 0..10, true), (2, 10..30, true)], Some(false)),
         ] {
             assert_eq!(search(MemoryStore::new(0), &objects).await.unwrap(), expected, "{objects:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_damaged_object_fails_the_search_until_it_is_given_up() {
+        let name = ObjectName { generation: 2, end: 20, id: 1, ..ObjectName::default() };
+        for (text, expected) in [("another text", None), ("lost", Some(None))] {
+            let store = MemoryStore::new(0);
+            store.insert(&format!("cluster/{}", object_key(KEY, &name)), text.into());
+            assert_eq!(search(store, &[]).await.ok(), expected, "{text}");
         }
     }
 
