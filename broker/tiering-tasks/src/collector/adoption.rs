@@ -39,11 +39,23 @@ pub(super) async fn run(collector: &ObjectCollector, stall_id: i64) {
     let mut applied = parts.metadata.applied();
     let mut back_off = BackOff::new(&parts.settings);
     let mut adoption = None;
+    let mut needs_snapshot = true;
     let is_approved =
         |name: &'static str| parts.settings.current_number(&parts.metadata.image(), parts.id, name) == stall_id;
     loop {
         while !is_approved(ADOPT_STALL_ID) && !is_approved(RESUME_STALL_ID) {
             adoption = None;
+            if needs_snapshot {
+                // Clients need unused ids during the stall. The adoption reads the snapshot again, and reports its errors.
+                needs_snapshot = matches!(
+                    Box::pin(read_unknown_snapshot(parts)).await,
+                    Err(CollectorError::Remote(RemoteError::Unavailable(_)))
+                );
+                if needs_snapshot {
+                    back_off.wait().await;
+                }
+                continue;
+            }
             // The cache owns the sender, so this wait cannot fail.
             let _ = applied.changed().await;
         }

@@ -489,3 +489,17 @@ async fn a_partition_whose_chain_the_original_has_deleted_starts_over_despite_a_
         assert_eq!(state.log_start, LogStart(if deletes_topic { 0 } else { 5 }));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_producer_ids_of_the_unknown_snapshot_are_skipped_before_an_approval() {
+    let mut test = Test::new();
+    let old = test.image.clone();
+    for _ in 0..2 {
+        let jump = test.image.skip_lost_producer_ids();
+        test.apply(&[jump]);
+    }
+    let used = test.image.next_producer_id();
+    test.restore_later(old).await;
+    test.run_for(DELAY).await;
+    assert!(test.image.tiering_stall().is_some() && test.image.has_skipped_producer_id(used));
+}
