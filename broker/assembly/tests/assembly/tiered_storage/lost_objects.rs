@@ -152,3 +152,29 @@ async fn giving_up_the_two_newest_tiered_objects_releases_their_local_copies() {
     tiered.until_local_start(0, 6).await;
     tiered.cluster.kill_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn giving_up_a_tiered_head_aborts_the_transaction_whose_marker_is_lost() {
+    let mut tiered = TieredCluster::three_brokers(&[("remote.log.object.bytes", "5000")]).await;
+    let [controller, old, new] = tiered.controller_first().await;
+    tiered.create(&[old, new], &[TIERED]).await;
+    let transaction = tiered.init_transaction("aborted").await;
+    tiered.write(0..6).await;
+    tiered.write_in(&transaction, 6).await;
+    tiered.write(8..10).await;
+    tiered.shut_down(new).await;
+    tiered.cluster.partition(controller, "t", 0, |partition| partition.isr_nodes == [old as i32]).await;
+    // Two batches fill an object, so only the old leader stores the marker.
+    tiered.end_transaction(&transaction, false).await;
+    tiered.until_tiered_end(old, 8).await;
+    tiered.cluster.kill(old).await;
+    let head = tiered.store.objects().pop().unwrap().key;
+    tiered.store.memory.insert(&head, "lost".into());
+    tiered.restart(new).await;
+    tiered.elect(ElectionType::Unclean, new).await;
+
+    // The new leader keeps its log, and its own marker takes offset 10.
+    tiered.write(11..13).await;
+    assert_eq!(tiered.consume(new, 0..13).await, [0, 1, 2, 3, 4, 5, 8, 9, 11, 12]);
+    tiered.cluster.kill_all().await;
+}
