@@ -34,7 +34,7 @@ pub(crate) async fn run(context: &Context, key: TopicIdPartition, state: &Tiered
         Ok(Some(found)) => {
             let image = context.replicas.image();
             // The id survives a change of the leader, but not a stall, so an approval causes only one adoption.
-            let id = TieringStall::id_from(found.object_id ^ image.producer_id_jumps() as u64);
+            let id = TieringStall::proposed_id(found.object_id, &image);
             let approved_id = context.settings.current_number(&image, context.replicas.id, ADOPT_STALL_ID);
             inquiry.judge_uncommitted_objects(found.covers_all, id, approved_id)
         }

@@ -53,7 +53,7 @@ pub enum TieredChange {
     HandOver(BrokerId),
     /// Stalls tiered storage with [`StallReason::BucketAhead`], unless it is stalled already.
     Stall {
-        /// A random id, as from [`TieringStall::id_from`].
+        /// The id from [`TieringStall::proposed_id`]. An id from before the last stall is ignored, since its approval is used up.
         id: i64,
     },
 }
@@ -77,7 +77,7 @@ pub(super) fn decide(image: &Image, settings: &ControllerSettings, command: &Alt
                 }
             },
             TieredChange::HandOver(to) => hand_over(image, settings, key, *to),
-            TieredChange::Stall { id } if *id > 0 && !is_stalled => {
+            TieredChange::Stall { id } if *id == TieringStall::proposed_id(*id as u64, image) && !is_stalled => {
                 is_stalled = true;
                 records.push(image.skip_lost_producer_ids());
                 let mut bucket = image.bucket().clone();

@@ -33,6 +33,12 @@ impl TieringStall {
     pub fn id_from(random: u64) -> i64 {
         ((random % (1 << 53)) as i64).max(1)
     }
+
+    /// The id with which a leader proposes a stall, also below 2^53. Its upper bits change whenever a stall begins or ends, so
+    /// the controller recognises an outdated proposal.
+    pub fn proposed_id(random: u64, image: &Image) -> i64 {
+        ((image.producer_id_jumps() % (1 << 13)) << 40) | Self::id_from(random % (1 << 40))
+    }
 }
 
 /// Why the metadata may be older than the bucket. It is displayed as a sentence for people.

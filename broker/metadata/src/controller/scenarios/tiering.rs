@@ -301,3 +301,17 @@ fn each_exclusion_of_voters_stalls_a_cluster_with_tiered_topics() {
     assert_eq!(first.reason, StallReason::VotersExcluded);
     assert_ne!(exclude(&mut cluster, "b").expect("stalled").id, first.id);
 }
+
+#[test]
+fn a_leader_cannot_repeat_a_stall_that_has_ended() {
+    let mut cluster = with_object();
+    let propose = |cluster: &Cluster| {
+        cluster.tiered_command(TieredChange::Stall { id: TieringStall::proposed_id(7, &cluster.image) })
+    };
+    let late = propose(&cluster);
+    assert!(cluster.takes_effect(propose(&cluster)));
+    let stall_id = cluster.image.tiering_stall().unwrap().id;
+    assert!(cluster.takes_effect(AlterBucket::EndStall { stall_id, adopted_through: 0 }));
+    assert!(!cluster.takes_effect(late));
+    assert!(cluster.takes_effect(propose(&cluster)));
+}
