@@ -65,6 +65,24 @@ pub(crate) async fn read_footer_unless_given_up(
     }
 }
 
+/// The footer of the nearest object before `name` that has records and was not given up. Returns `None` if the keys in the
+/// bucket lead to no such object.
+pub(crate) async fn read_earlier_footer(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    mut name: ObjectName,
+) -> Result<Option<Footer>, RemoteError> {
+    while name.previous != 0 {
+        let Some((previous, size)) = find_predecessor(bucket, key, &name).await? else { break };
+        let footer = read_footer_unless_given_up(bucket, key, previous, size).await?;
+        if footer.as_ref().is_some_and(|footer| footer.entry.record_bytes > 0) {
+            return Ok(footer);
+        }
+        name = previous;
+    }
+    Ok(None)
+}
+
 async fn is_given_up(bucket: &Bucket, key: TopicIdPartition, name: &ObjectName) -> bool {
     let start = bucket.get(&object_key(key, name), 0..GIVEN_UP_TEXT.len() as u64).await;
     start.is_ok_and(|start| start == GIVEN_UP_TEXT)

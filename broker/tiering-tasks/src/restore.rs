@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Supplies replicas with what their logs lack from the bucket: the state at the tiered end, and batches for a repair.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_log::{AbortedTransaction, ProducerSnapshot, ReadError};
-use odradek_model::{Offset, TieredObjects, TieredState, Timestamp, TopicIdPartition};
+use odradek_model::{ObjectName, Offset, ProducerId, TieredObjects, TieredState, Timestamp, TopicIdPartition};
 use odradek_partition::HeadState;
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::replication::ResponseFuture;
@@ -52,8 +53,10 @@ pub(crate) async fn from_head(
     let footer = match chain::read_footer_unless_given_up(&bucket, key, head.name, head.size).await {
         Ok(Some(footer)) => footer,
         Ok(None) => {
+            let committed = committed_before(&bucket, key, head.name).await;
             let shared = Arc::clone(&context);
-            return finished(context.run_blocking(move || restore_without_head(&shared, key, &objects))).await;
+            return finished(context.run_blocking(move || restore_without_head(&shared, key, &objects, committed)))
+                .await;
         }
         Err(RemoteError::Unavailable(reason)) => return Err(reason),
         Err(error) => {
@@ -86,9 +89,39 @@ pub(crate) async fn from_head(
     finished(context.run_blocking(restore)).await
 }
 
-/// Restores a replica from its own log, after an administrator has given up the head. Only the footer knew the outcomes of the
-/// transactions whose markers are lost. They are aborted, since a commit could expose aborted records. Blocks.
-fn restore_without_head(context: &Context, key: TopicIdPartition, objects: &TieredObjects) -> Result<(), String> {
+/// Transactions by their producers and first offsets.
+type Transactions = BTreeSet<(ProducerId, Offset)>;
+
+/// The transactions that are open in the nearest footer before `head`, and that it shows as committed.
+async fn committed_before(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    head: ObjectName,
+) -> Result<Transactions, RemoteError> {
+    let Some(footer) = chain::read_earlier_footer(bucket, key, head).await? else { return Ok(Transactions::new()) };
+    let producers = producers_of(bucket, key, &footer, false)?;
+    Ok(committed_at(footer.entry.name.end, producers.open_transactions(), &footer.state.aborted))
+}
+
+/// Only decided transactions are uploaded, so one that is open at an object's end is committed unless an abort follows.
+fn committed_at(
+    end: Offset,
+    open: impl Iterator<Item = (ProducerId, Offset)>,
+    aborted: &[AbortedTransaction],
+) -> Transactions {
+    let aborting: BTreeSet<_> =
+        aborted.iter().filter(|abort| abort.last_offset >= end).map(|abort| abort.producer_id).collect();
+    open.filter(|(producer_id, _)| !aborting.contains(producer_id)).collect()
+}
+
+/// Restores a replica from its own log, after an administrator has given up the head. The transactions whose markers are lost
+/// are aborted unless they are in `committed`, since a commit could expose aborted records. Blocks.
+fn restore_without_head(
+    context: &Context,
+    key: TopicIdPartition,
+    objects: &TieredObjects,
+    committed: Result<Transactions, RemoteError>,
+) -> Result<(), String> {
     let Some(replica) = context.replicas.replica(key) else { return Ok(()) };
     let Some(facts) = replica.tiered_facts() else { return Ok(()) };
     let head = objects.head.name;
@@ -102,7 +135,16 @@ fn restore_without_head(context: &Context, key: TopicIdPartition, objects: &Tier
         last_offset: head.end,
         last_stable_offset: head.end,
     };
-    let aborted = producers.open_transactions().map(abort).collect();
+    // An unreadable earlier footer only matters to the transactions that began before the head.
+    let committed = if producers.open_transactions().any(|(_, first_offset)| first_offset < head.base) {
+        committed.map_err(|error| match error {
+            RemoteError::Unavailable(reason) => reason,
+            error => format!("{}; restore this object, or give it up too", report(&context.bucket, &error)),
+        })?
+    } else {
+        Transactions::new()
+    };
+    let aborted = producers.open_transactions().filter(|open| !committed.contains(open)).map(abort).collect();
     // The replica drops these epochs if they contradict the end epoch. Without an end epoch, nothing would confirm them.
     let epochs = facts.epochs.entries().iter().copied();
     let epochs = epochs.filter(|entry| objects.end_epoch >= 0 && entry.start_offset < head.end).collect();
@@ -169,4 +211,21 @@ async fn read_batches(
         }
     }
     Ok(Bytes::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_open_transaction_is_committed_unless_its_abort_follows_the_object() {
+        let abort = |producer_id, last_offset| AbortedTransaction {
+            producer_id,
+            first_offset: producer_id,
+            last_offset,
+            last_stable_offset: 0,
+        };
+        let committed = committed_at(10, [(1, 1), (2, 6), (3, 7)].into_iter(), &[abort(2, 5), abort(1, 10)]);
+        assert_eq!(committed, Transactions::from([(2, 6), (3, 7)]));
+    }
 }

@@ -189,3 +189,13 @@ async fn a_chain_has_vanished_only_if_it_had_several_objects_and_none_is_listed(
     chain.store.set_outage(Some(StoreErrorKind::Unavailable));
     assert!(matches!(has_vanished(&chain.bucket, KEY, &chain.state(0)).await, Err(RemoteError::Unavailable(_))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_search_for_an_earlier_footer_passes_a_damaged_object_once_it_is_given_up() {
+    let chain = Chain::new(3);
+    let earlier = || read_earlier_footer(&chain.bucket, KEY, chain.entries[2].name);
+    chain.store.insert(&chain.key(1), Bytes::from_static(b"damaged"));
+    assert!(matches!(earlier().await, Err(RemoteError::Damaged { .. })));
+    chain.store.insert(&chain.key(1), GIVEN_UP_TEXT.into());
+    assert_eq!(earlier().await.unwrap().unwrap().entry, chain.entries[0]);
+}
