@@ -104,6 +104,22 @@ pub(crate) async fn given_up_end(bucket: &Bucket, error: &RemoteError, offset: O
     None
 }
 
+/// As [`entries_from`], but passes objects that were given up and that no list names any more. Also returns the offset from
+/// which the entries were found.
+pub(crate) async fn entries_past_given_up(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &TieredState,
+    mut offset: Offset,
+) -> Result<(Offset, Vec<ObjectEntry>), RemoteError> {
+    loop {
+        match entries_from(bucket, key, state, offset).await {
+            Ok(entries) => return Ok((offset, entries)),
+            Err(error) => offset = given_up_end(bucket, &error, offset).await.ok_or(error)?,
+        }
+    }
+}
+
 /// The list that the next object continues. It is empty, with the largest group size, if the state has no objects.
 ///
 /// If the head's list is unreadable, it is rebuilt from the predecessor's list. If that fails too, the result names only

@@ -6,6 +6,7 @@
 //! remove local copies of uploaded records, so each replica decides about those itself. This module deletes nothing.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use odradek_log::SegmentSpan;
 use odradek_model::{ObjectEntry, Offset, TieredObjects, TieredState, Timestamp, TopicIdPartition, TopicSettings};
@@ -165,6 +166,8 @@ pub struct Retention {
     start: Offset,
     /// Committed objects from `start` on.
     entries: Vec<ObjectEntry>,
+    /// The generation and the offsets of objects that were given up and have no entries.
+    given_up: (u32, Range<Offset>),
 }
 
 impl Retention {
@@ -183,6 +186,11 @@ impl Retention {
         });
         self.entries = entries;
         self.entry_at(objects, offset).is_some()
+    }
+
+    /// Reports objects that were given up and that no list names. Their ages are unknown, so they expire with the next object.
+    pub fn mark_given_up(&mut self, generation: u32, offsets: Range<Offset>) {
+        self.given_up = (generation, offsets);
     }
 
     pub(crate) fn start(&self) -> Offset {
@@ -217,7 +225,10 @@ impl Retention {
                 self.raise_start(objects.head.name.end);
             }
             while self.start < objects.head.name.end {
-                let Some(entry) = self.entry_at(objects, self.start) else {
+                let (generation, given_up) = &self.given_up;
+                let is_given_up = *generation == log.state.generation && given_up.contains(&self.start);
+                let offset = if is_given_up { given_up.end } else { self.start };
+                let Some(entry) = self.entry_at(objects, offset) else {
                     outcome.needs_entries_from = Some(self.start);
                     outcome.due_ms = limits.due_ms(objects.max_timestamp);
                     break;
@@ -283,6 +294,18 @@ mod tests {
         let (state, segments) = (ten_objects(), [80, 90, 100, 110].map(segment));
         let log = RetainedLog { state: &state, segments: &segments, high_watermark: 115, pending_bytes: 2_000 };
         retention.apply(&log, settings, now_ms)
+    }
+
+    #[test]
+    fn objects_that_were_given_up_expire_with_the_next_object() {
+        let (mut retention, settings) = (Retention::default(), settings(Some(100), None));
+        assert!(retention.add_entries(&ten_objects(), 30, (3..10).map(entry).collect()));
+        retention.mark_given_up(0, 10..30);
+        assert_eq!(apply(&mut retention, &settings, 141).needs_entries_from, Some(10));
+        retention.mark_given_up(1, 10..30);
+        let waiting = RetentionOutcome { due_ms: Some(141), ..RetentionOutcome::default() };
+        assert_eq!(apply(&mut retention, &settings, 140), waiting);
+        assert_eq!(apply(&mut retention, &settings, 141).expired_below, Some(40));
     }
 
     #[test]

@@ -199,3 +199,15 @@ async fn the_search_for_an_earlier_footer_passes_a_damaged_object_once_it_is_giv
     chain.store.insert(&chain.key(1), GIVEN_UP_TEXT.into());
     assert_eq!(earlier().await.unwrap().unwrap().entry, chain.entries[0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn retention_finds_the_entry_after_objects_that_were_given_up() {
+    let chain = Chain::new(5);
+    let state = chain.state(0);
+    for (text, expected) in [("damaged", None), (GIVEN_UP_TEXT, Some((4000, vec![chain.entries[4]])))] {
+        for object in 2..5 {
+            chain.store.insert(&chain.key(object), text.into());
+        }
+        assert_eq!(entries_past_given_up(&chain.bucket, KEY, &state, 2000).await.ok(), expected);
+    }
+}

@@ -37,7 +37,8 @@ pub(super) enum JobResult {
         epoch: LeaderEpoch,
         state: Arc<TieredState>,
         offset: Offset,
-        entries: Option<Vec<ObjectEntry>>,
+        /// The entries begin at this offset. The objects between `offset` and it were given up.
+        entries: Option<(Offset, Vec<ObjectEntry>)>,
     },
     Inquired {
         epoch: LeaderEpoch,
@@ -86,8 +87,10 @@ impl Scheduler {
             }
             JobResult::ListRead { epoch, state, offset, entries } => {
                 let found = self.leadership(key, epoch).zip(entries);
-                let is_added =
-                    found.is_some_and(|(known, entries)| known.leader.retention.add_entries(&state, offset, entries));
+                let is_added = found.is_some_and(|(known, (from, entries))| {
+                    known.leader.retention.mark_given_up(state.generation, offset..from);
+                    known.leader.retention.add_entries(&state, from, entries)
+                });
                 self.queues.list_reads.finish(key, is_added, now);
             }
             JobResult::Inquired { epoch, missing, verdict } => {
