@@ -246,7 +246,7 @@ async fn search(
                     .map_or(0, |lost| lost.tiered_end().max(state.tiered_end()));
                 let chosen = TieredState { generation: listed.head.generation, log_start, objects, ..state };
                 let live = LiveChain { collector, key, state: &chosen };
-                check_later_uploads(&live, listed.head, decided, trusted).await?;
+                check_later_uploads(&live, listed.head, decided, state.generation, trusted).await?;
             }
             return Ok(AdoptedPartition { log_start, objects, ..without_chain });
         }
@@ -262,15 +262,19 @@ async fn check_later_uploads(
     chosen: &LiveChain<'_>,
     head: ObjectName,
     decided: Offset,
+    own_generation: u32,
     trusted: Option<&Evidence>,
 ) -> Result<(), CollectorError> {
     let (parts, key) = (&chosen.collector.parts, chosen.key);
+    // A generation that no metadata has reached may never have been committed, so the earlier ones still compete with it.
+    let reached = trusted.and_then(|lost| lost.state(key)).map_or(0, |lost| lost.generation).max(own_generation);
+    let generations = reached.min(head.generation)..=head.generation;
     let prefix = partition_prefix(key);
     let mut listing = Listing::new(parts, &prefix);
     while let Some(page) = listing.next_page().await? {
         for listed in page {
             let ParsedKey::Object(_, name) = parse_key(&listed.key) else { continue };
-            let is_later = name.generation == head.generation && name.leader_epoch > head.leader_epoch;
+            let is_later = generations.contains(&name.generation) && name.leader_epoch > head.leader_epoch;
             let overlaps = decided.max(chosen.state.log_start.0) < name.end && name.end <= head.end;
             if !is_later || !overlaps || trusted.is_some_and(|lost| lost.is_superseded(key, &name)) {
                 continue;

@@ -503,3 +503,23 @@ async fn the_producer_ids_of_the_unknown_snapshot_are_skipped_before_an_approval
     test.run_for(DELAY).await;
     assert!(test.image.tiering_stall().is_some() && test.image.has_skipped_producer_id(used));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unproven_replacement_waits_for_a_person_if_a_later_leader_has_uploaded_other_records() {
+    for differs_at in [None, Some(42)] {
+        let mut test = Test::new();
+        let stall_id = test.lose_metadata().await;
+        test.generation = 2;
+        let replacement = test.upload(None, 50, None);
+        (test.generation, test.leader_epoch) = (1, 1);
+        let later = test.upload(Some(&test.chain[3]), 45, differs_at);
+        test.approve(stall_id);
+        test.run_for(DELAY).await;
+        assert_eq!(test.image.tiering_stall().is_some(), differs_at.is_some());
+        if differs_at.is_some() {
+            test.store.remove(&test.path(&replacement));
+            test.run_for(DELAY).await;
+            assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, later.entry);
+        }
+    }
+}
