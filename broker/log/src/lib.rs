@@ -109,6 +109,7 @@ pub use producers::{ProducerDescription, ProducerSnapshot, UnstableTransactions}
 pub use reader::{HOT_BYTES, LogReader, LogSlice, TimestampAndOffset};
 pub use recovery_report::{LogRecoveryReport, RecoveryProgress};
 pub use repair::{RewriteProgress, SegmentRepair};
+pub use seals::read_stored_log_start;
 pub use settings::{CompactionSettings, LogSettings};
 pub use start_space::{DELETED_SUFFIX, prepare_space_for_start};
 pub use tiered_reads::SegmentSpan;

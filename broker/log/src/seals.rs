@@ -136,6 +136,15 @@ fn decode_header(header: &[u8]) -> Option<Offset> {
     (version == VERSION && log_start >= 0).then_some(log_start)
 }
 
+/// The log start offset in the seals of the log in `dir`, which may be ahead of the checkpoint. `None` if the file is missing
+/// or its header is corrupt.
+///
+/// # Errors
+/// Fails if the file cannot be read.
+pub fn read_stored_log_start(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, DiskError> {
+    Ok(StoredSeals::load(disk, dir)?.log_start)
+}
+
 /// The valid content of the file.
 #[derive(Debug, Default)]
 pub(crate) struct StoredSeals {

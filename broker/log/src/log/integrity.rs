@@ -61,7 +61,8 @@ impl Log {
         self.shared.damage.hold_file();
         self.shared.record_damage(&(0..0), damage, || Ok(()))?;
         let mut verified_end = 0;
-        for offset in suspected.range(self.local_start().0..).copied() {
+        // An offset below the log start counts too: recovery has not validated the later batches of its segment.
+        for offset in suspected {
             let segment = self.segments.iter().rfind(|segment| segment.base_offset <= offset);
             let Some(base) = segment.map(|segment| segment.base_offset).filter(|_| offset >= verified_end) else {
                 continue;

@@ -275,3 +275,36 @@ fn a_log_start_that_recovery_has_lowered_does_not_rise_again_with_a_power_loss()
         }
     }
 }
+
+/// Corrupts the batches at these offsets of the first segment, and recovers the log. It starts at offset 1, but the
+/// checkpoint still has 0.
+fn recover_with_corrupt_batches(offsets: &[u64]) -> Log {
+    const BATCH_BYTES: u64 = 270;
+    let (disk, mut log) = new_log(small_settings());
+    for _ in 0..12 {
+        append(&mut log, batch(NOW_MS, &[b'x'; 200]));
+    }
+    assert_eq!(log.advance_log_start(1).expect("advanced").count, 0);
+    drop(log);
+    assert_eq!(odradek_log::read_stored_log_start(&disk, Path::new(DIR)).expect("readable"), Some(1));
+    for offset in offsets {
+        disk.corrupt(&path(0, "log"), offset * BATCH_BYTES + 128, 0x10);
+    }
+    let (log, report) = reopen(&disk, false, 0, 0);
+    assert_eq!((log.local_start().0, log.log_end_offset(), report.damage), (1, 12, None));
+    log
+}
+
+#[test]
+fn a_corrupt_batch_below_the_log_start_does_not_hide_later_damage_in_its_segment() {
+    let damage = recover_with_corrupt_batches(&[0, 2]).reader().damage();
+    let ranges: Vec<_> = damage.iter().map(|damage| (damage.offsets.start, damage.offsets.end)).collect();
+    assert_eq!(ranges, [(2, 3)]);
+}
+
+#[test]
+fn a_corrupt_batch_below_the_log_start_of_the_seals_is_no_damage() {
+    let log = recover_with_corrupt_batches(&[0]);
+    assert!(!log.reader().is_damaged());
+    assert_eq!(read_all(&log.reader()).len(), 11);
+}
