@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk};
 use odradek_log::{
-    HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, read_offset_checkpoint, read_topic_id,
+    HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, read_offset_checkpoint,
+    read_stored_log_start, read_topic_id,
 };
 use odradek_model::{BrokerId, Offset, TopicIdPartition, TopicPartition};
 use odradek_records::{Batches, HEADER_BYTES};
@@ -202,7 +203,9 @@ impl Target {
         };
         match harm {
             Harm::FlippedBit => {
-                let from = self.recovery_point.max(self.log_start);
+                // The checkpoint may lag behind the seals, and a corrupt batch of deleted records is no damage.
+                let stored_start = read_stored_log_start(disk, &dir).expect("it can be read").unwrap_or(0);
+                let from = self.recovery_point.max(self.log_start).max(stored_start);
                 let may_be_hit = |batch: &BatchPosition| self.is_repairable || batch.segment + 1 == self.segments.len();
                 let Some(batch) = pick(random, &|batch| batch.next_offset > from && may_be_hit(batch)) else {
                     return false;
