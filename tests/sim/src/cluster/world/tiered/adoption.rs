@@ -72,6 +72,10 @@ impl World {
     }
 
     /// Whether the workload's topic is tiered, and each tiered partition would get a leader if all brokers were killed now.
+    ///
+    /// All brokers return after the restore, so only a lost log of the last leader prevents an election (replication.md, "Lost
+    /// and damaged logs"). Any replica can become the last leader, through the ISR, the ELR or an uncommitted change of the ISR.
+    /// The controller must therefore already know of every lost data directory and of every damaged log.
     fn may_copy_volumes(&self) -> bool {
         let image = &self.newest_image;
         let is_active =
@@ -79,14 +83,11 @@ impl World {
         let has_leader = |key: TopicIdPartition| {
             image.partition(key).and_then(|partition| partition.leader).is_some_and(|id| self.is_as_registered(id))
         };
-        // Any member of the ISR can become the last leader after the restore. If its log is lost, only an unclean election helps.
-        let has_lost_member = |key: TopicIdPartition| {
-            let isr = image.partition(key).into_iter().flat_map(|partition| partition.isr.iter());
-            isr.filter_map(|id| image.broker(*id))
-                .any(|broker| broker.directory_id != self.machines[broker.id.0 as usize].voter.directory_id)
-        };
+        let has_registered_directories =
+            image.brokers().all(|broker| broker.directory_id == self.machines[broker.id.0 as usize].voter.directory_id);
         self.partitions_of(&[TieredProfile::TOPIC, TRANSACTIONAL, JOBS]).into_iter().any(is_active)
-            && self.tiered_states().into_iter().all(|(key, _)| has_leader(key) && !has_lost_member(key))
+            && self.tiered_states().into_iter().all(|(key, _)| has_leader(key))
+            && has_registered_directories
             && self.members().all(|(id, machine)| !machine.disk.is_crashed() && !self.has_any_unreported_damage(id))
             && !self.has_unrepaired_log()
     }
