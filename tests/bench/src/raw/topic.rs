@@ -41,7 +41,7 @@ impl Topic {
     }
 
     /// Creates the topic (CreateTopicsRequest.json, version 2), and waits until the leader serves all partitions.
-    /// `ids` are the brokers with a replica, and must begin with 0.
+    /// `ids` are the brokers with a replica, of which the first one leads.
     pub(crate) fn create_on(
         brokers: &BrokerProcesses,
         ids: &[i32],
@@ -49,7 +49,7 @@ impl Topic {
         partitions: i32,
         settings: &[(&str, &str)],
     ) -> Result<Self> {
-        let topic = Self { name, partitions, leader: brokers.host(0)?.client };
+        let topic = Self { name, partitions, leader: brokers.host(ids[0])?.client };
         // The assignments replace the numbers of partitions and replicas.
         let request = FrameWriter::request(19, 2).topic(&topic.name).int32(-1).int16(-1);
         let request = request

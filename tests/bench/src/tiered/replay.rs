@@ -44,17 +44,23 @@ struct Run {
 
 pub(super) fn measure(plan: TieredPlan) -> Result<(Vec<String>, Vec<Measure>)> {
     let segment = Segment::new(plan, RECORDS_PER_BATCH, VALUE_BYTES)?;
-    let runs = Servers::run(3, Route::ThroughProxy, &[], |servers| measure_runs(plan, servers, &segment))?;
+    let with_producer_on = |replicas: [i32; 3]| {
+        Servers::run(4, Route::ThroughProxy, &[], |servers| measure_runs(plan, servers, &segment, &replicas))
+    };
+    // Broker 0 serves the replay. A producer that does not use it shows what the competition for the processors costs.
+    let (runs, elsewhere) = (with_producer_on([0, 1, 2])?, with_producer_on([1, 2, 3])?);
     let settings = format!(
         "librdkafka with fetch.queue.backoff.ms=10 reads {} MB in batches of {RECORDS_PER_BATCH} × {VALUE_BYTES} B from a partition \
          that was never read before; a proxy delays each request to MinIO by {STORE_DELAY:?}; the floor reads a local topic; a \
-         producer writes 1,000 records a second to the same broker, with three replicas and acks=all; three brokers, MinIO, \
-         the proxy and both clients share all processors",
+         producer writes 1,000 records a second to the same broker, with three replicas and acks=all, and for its floor to the \
+         three other brokers; four brokers, MinIO, the proxy and both clients share all processors",
         FAST_SEGMENTS as u64 * segment.bytes() / 1_000_000
     );
     let measure = |name: &str, unit, figure: fn(&Run) -> f64| {
         Measure::new(format!("replay from tiered storage: {name}"), unit).of(&runs, &[], figure)
     };
+    let latency =
+        |name: &str, unit, figure: fn(&Run) -> f64| measure(name, unit, figure).with_floor(&elsewhere, figure);
     let measures = vec![
         measure("throughput", "MB/s", |run| run.fast.megabytes_per_second)
             .with_floor(&runs, |run| run.local.megabytes_per_second)
@@ -62,20 +68,20 @@ pub(super) fn measure(plan: TieredPlan) -> Result<(Vec<String>, Vec<Measure>)> {
         measure("first record", "s", |run| run.fast.first_record_seconds)
             .with_floor(&runs, |run| run.local.first_record_seconds)
             .with_goal(Goal::MedianAtMost(0.5)),
-        measure("producer's 99th percentile before it", "ms", |run| run.quiet_p99_milliseconds),
-        measure("producer's 99th percentile during it", "ms", |run| run.fast.p99_milliseconds),
-        measure("producer's 99th percentile, relative to before", "×", |run| {
+        latency("producer's 99th percentile before it", "ms", |run| run.quiet_p99_milliseconds),
+        latency("producer's 99th percentile during it", "ms", |run| run.fast.p99_milliseconds),
+        latency("producer's 99th percentile, relative to before", "×", |run| {
             run.fast.p99_milliseconds / run.quiet_p99_milliseconds
         })
         .with_goal(Goal::MedianAtMost(1.25)),
-        measure("the same if the consumer takes at most 100 MB/s", "×", |run| {
+        latency("the same if the consumer takes at most 100 MB/s", "×", |run| {
             run.paced.p99_milliseconds / run.quiet_p99_milliseconds
         }),
     ];
     Ok((vec![settings], measures))
 }
 
-fn measure_runs(plan: TieredPlan, servers: &Servers, segment: &Segment) -> Result<Vec<Run>> {
+fn measure_runs(plan: TieredPlan, servers: &Servers, segment: &Segment, producer_replicas: &[i32]) -> Result<Vec<Run>> {
     let (brokers, bootstrap) = (&servers.brokers, servers.brokers.bootstrap());
     let mut local = SegmentWriter::create(brokers, &[0], "local", segment, &[])?;
     local.write_batches(2 * segment.batches)?;
@@ -90,7 +96,7 @@ fn measure_runs(plan: TieredPlan, servers: &Servers, segment: &Segment) -> Resul
     topics.iter().try_for_each(|topic| wait_until_remote(topic, end))?;
     servers.delay_store();
 
-    let topic = Topic::create(brokers, "latency".to_owned(), 1, &TOPIC_SETTINGS)?.name;
+    let topic = Topic::create_on(brokers, producer_replicas, "latency".to_owned(), 1, &TOPIC_SETTINGS)?.name;
     let load = SteadyLoad { topic, partitions: 1, interval: Duration::from_millis(1), value_bytes: load::VALUE_BYTES };
     let producer = SteadyProducer::start(&bootstrap, load)?;
     let read_local = || replay(&bootstrap, &local.topic.name, 0..local.end(), None, &producer);
