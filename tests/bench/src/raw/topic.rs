@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A topic whose partitions all have broker 0 as their leader, so that one request can write to all of them.
+//! A topic whose partitions all have the same leader, so that one request can write to all of them.
 
 use super::batch::Batch;
 use super::messages::{FrameReader, FrameWriter, TIMEOUT};
