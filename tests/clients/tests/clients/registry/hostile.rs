@@ -41,7 +41,9 @@ fn small_requests_that_grow_when_parsed_do_not_pile_up() -> Result<()> {
         let response = http::read(request)?;
         ensure!(matches!(response.status, 404 | 429), "{}", response.body);
     }
-    let peak = registry.process.usage()?.peak_resident_bytes;
-    ensure!(peak < MAX_RESIDENT_BYTES / 2, "the registry has used {peak} bytes");
+    // The mapped code of a debug build takes more than the requests do, and its size depends on the page cache.
+    let usage = registry.process.usage()?;
+    let peak = usage.peak_resident_bytes - (usage.resident_bytes - usage.private_bytes);
+    ensure!(peak < MAX_RESIDENT_BYTES / 3, "the registry has used {peak} bytes without its code");
     Ok(())
 }
