@@ -13,6 +13,7 @@ use odradek_disk::{Outage, SimulatedDisk};
 use odradek_metadata::{BrokerSettingsScope, Image, SettingsResource};
 use odradek_model::{ADOPT_STALL_ID, Offset, PARTITION_EPOCH_JUMP, TieredPhase, TieredState, TopicIdPartition, Voter};
 use odradek_partition::Isolation;
+use odradek_records::Batches;
 use odradek_tiering::keys::ParsedKey;
 
 use super::ending::STEP_TIMEOUT_MS;
@@ -24,6 +25,7 @@ use crate::cluster::oracle::tiered::describe_state;
 use crate::cluster::oracle::{Entry, entries};
 use crate::cluster::process::{Input, Process};
 use crate::cluster::profile::{RETENTION, TieredProfile};
+use crate::cluster::record::{is_marker, key_of};
 use crate::cluster::store::{StoreEvent, describe_key, describe_partition, parse_full_key};
 use crate::cluster::workload::TRANSACTIONAL;
 use crate::cluster::workload::queue::JOBS;
@@ -176,7 +178,7 @@ impl World {
             let log_start = self.newest_image.tiered(key).map_or(0, |state| state.log_start.0);
             let from = self.complete_from(key).max(log_start).max(position);
             let next = self.oracle.tiered.partitions[&key].entries_from(from).next();
-            let Some(Entry { offset, .. }) = next.filter(|next| next.offset < end) else { return Ok(()) };
+            let Some(wanted @ Entry { offset, .. }) = next.filter(|next| next.offset < end) else { return Ok(()) };
             let response = self.fetch_from_leader(key, offset);
             let mut found = match &response {
                 Some(Response::ConsumerFetch(Ok(fetched))) => entries(&fetched.records),
@@ -189,6 +191,9 @@ impl World {
                 self.compare_with_original(key, &found, (offset, position))
                     .map_err(|violation| self.with_partition(key, violation))?;
                 self.sim.tally.add(Happening::RecordReadAfterRestore, found.len() as u64);
+            } else if self.sim.now > deadline && self.is_removed_by_compaction(key, wanted, response.as_ref()) {
+                // Until the deadline, local retention could still have made the leader read the record from the bucket.
+                (position, deadline) = (offset + 1, self.sim.now + STEP_TIMEOUT_MS);
             } else if self.sim.now > deadline {
                 let facts = self.leader_id(key).and_then(|id| self.tiered_facts(id, key));
                 let leader = facts.as_ref().map(describe_replica);
@@ -287,6 +292,19 @@ impl World {
         };
         let reason = format!("{problem}: {}; the original: {}", describe_state(state), describe_state(original));
         Err(self.with_partition(key, Violation::new(kind, reason)))
+    }
+
+    /// Whether compaction explains a response without the uploaded record `wanted`. The leader may have compacted further than
+    /// the uploader. It must still return the record's batch, so that a consumer advances, and the key must have a newer record.
+    fn is_removed_by_compaction(&self, key: TopicIdPartition, wanted: Entry, response: Option<&Response>) -> bool {
+        let Some(Response::ConsumerFetch(Ok(fetched))) = response else { return false };
+        let has_batch = Batches::new(&fetched.records).map_while(Result::ok).any(|batch| {
+            batch.verify().is_ok() && (batch.header.base_offset..batch.header.next_offset()).contains(&wanted.offset)
+        });
+        let has_newer_record = self.oracle.tiered.partitions[&key]
+            .visible_records()
+            .any(|(offset, value)| offset > wanted.offset && key_of(value) == key_of(wanted.value));
+        self.oracle.records.is_compacted(key) && !is_marker(wanted.value) && has_batch && has_newer_record
     }
 
     /// Checks the records that a fetch has returned for the offsets `from..to`.
