@@ -123,7 +123,7 @@ pub fn missing_headings(files: &[SourceFile]) -> Vec<String> {
     let pages: Vec<(&str, BTreeSet<&str>)> = files
         .iter()
         .filter_map(|file| {
-            let headings = file.text.lines().filter_map(|line| line.strip_prefix("## "));
+            let headings = file.text.lines().filter_map(|line| line.strip_prefix("## ").or(line.strip_prefix("### ")));
             Some((file.path.strip_prefix(PROTOCOL_PAGES)?, headings.collect()))
         })
         .collect();
