@@ -247,8 +247,8 @@ impl World {
         }
     }
 
-    /// Acts as the person who gives up records that the leader lacks, and that an earlier leader has uploaded but never
-    /// committed. The leader commits no gap while such objects exist.
+    /// Removes the uncommitted objects that contain records which the leader lacks, as an administrator would. The leader
+    /// commits no gap while such objects exist.
     fn remove_blocking_orphans(&mut self, key: TopicIdPartition, state: &TieredState) {
         let Some(facts) = self.leader_id(key).and_then(|id| self.tiered_facts(id, key)) else { return };
         let missing = state.tiered_end()..facts.local_start.0;
