@@ -357,6 +357,7 @@ impl BrokerLifecycle {
             wants_fence,
             wants_shutdown,
             leaderless_logs: Vec::new(),
+            load: None,
         }));
     }
 }

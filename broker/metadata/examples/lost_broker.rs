@@ -115,6 +115,7 @@ fn drive(image: Image, settings: ControllerSettings) {
         wants_fence: false,
         wants_shutdown: false,
         leaderless_logs: vec![],
+        load: None,
     };
     let begun = Instant::now();
     for correlation_id in 0..1000 {

@@ -22,6 +22,7 @@ mod alter_partition;
 mod alter_scram_credentials;
 mod alter_settings;
 mod alter_tiered;
+mod broker_loads;
 mod broker_state;
 mod capacity;
 mod cluster_restore;
@@ -77,6 +78,7 @@ pub use alter_partition::{
 pub use alter_scram_credentials::{AlterScramCredentials, AlterScramCredentialsError, ScramCredentialChange};
 pub use alter_settings::{AlterSettings, AlterSettingsError, ResourceChanges, SettingOperation, SettingsResource};
 pub use alter_tiered::{AlterTiered, MAX_TIERED_PROPOSALS, TieredChange, TieredProposal};
+pub use broker_loads::PlacementLoads;
 pub use broker_state::{BrokerState, BrokerStateError, ChangeBrokerState, UnregisterBroker};
 pub use capacity::{CapacityError, MAX_METADATA_BYTES};
 pub use cluster_restore::RestoreRecords;
@@ -85,7 +87,7 @@ pub use create_topics::{CreateTopicError, CreateTopics, CreatedTopic, NewTopic, 
 pub use delete_topics::{DeleteTopicError, DeleteTopics, DeletedTopic, TopicReference};
 pub use elect_leaders::{ElectLeaders, ElectLeadersError, ElectionKind};
 pub use feature_level::{UpdateFeatureLevel, UpdateFeatureLevelError};
-pub use heartbeat::{Heartbeat, LeaderlessLog, ReplicaLog, ReplicaLogEnd};
+pub use heartbeat::{Heartbeat, HeartbeatLoad, LeaderlessLog, ReplicaLog, ReplicaLogEnd};
 pub use log_reports::leaderless_logs;
 pub use may_stop::{AffectedPartition, AffectedPartitions, MayStop, StopReason, StopVerdict, may_stop};
 pub use min_isr::{default_min_isr, default_min_isr_for_replicas, effective_min_isr};
@@ -129,6 +131,8 @@ pub struct ControllerSettings {
     pub configured: Arc<BTreeMap<String, String>>,
     /// `unclean.recovery.timeout.ms`: how long to wait for all replicas of a partition after a loss of power.
     pub unclean_recovery_timeout_ms: i64,
+    /// The brokers' loads. [`ActiveController`] fills them in for each command that creates partitions.
+    pub loads: PlacementLoads,
     /// The planted bug, which only tests can switch on.
     pub planted: Planted,
 }
@@ -148,6 +152,7 @@ impl Default for ControllerSettings {
             topic_defaults: TopicDefaults { overrides: TopicOverrides::new() },
             configured: Arc::default(),
             unclean_recovery_timeout_ms: UNCLEAN_RECOVERY_TIMEOUT_MS,
+            loads: PlacementLoads::default(),
             planted: Planted::default(),
         }
     }

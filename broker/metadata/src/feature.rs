@@ -2,7 +2,7 @@
 //! What each feature level adds. At level 1 a cluster has one broker, which registers unfenced and has no session.
 
 /// The highest feature level that this version supports.
-pub const SUPPORTED_FEATURE_LEVEL: u32 = Feature::Backup.level();
+pub const SUPPORTED_FEATURE_LEVEL: u32 = Feature::Placement.level();
 
 /// A capability that a cluster uses only once all its brokers have it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,6 +33,9 @@ pub enum Feature {
     /// Backups, restores, and deleted topics that are kept for a restore. An older broker could not read their metadata
     /// records, and its collector would delete the objects of a kept topic.
     Backup = 10,
+    /// The topic settings `placement.leader.rack` and `placement.pinned`. An older controller would reject every change to
+    /// the settings of a topic that has one of them.
+    Placement = 11,
 }
 
 impl Feature {

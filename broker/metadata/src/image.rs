@@ -37,8 +37,9 @@ pub(crate) use file_defaults::FILE_PREFIX;
 use indexes::Indexes;
 pub use kept_topic::KeptTopic;
 use odradek_model::{
-    Account, BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LeaderEpoch, LogPosition, Offset,
-    PartitionEpoch, ProducerId, TieredState, TopicDefaults, TopicId, TopicIdPartition, TopicName, TopicOverrides,
+    Account, BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LEADER_RACK, LeaderEpoch, LogPosition,
+    Offset, PINNED, PartitionEpoch, ProducerId, TieredState, TopicDefaults, TopicId, TopicIdPartition, TopicName,
+    TopicOverrides,
 };
 use odradek_security::acl::AclIndex;
 use odradek_security::quota::QuotaIndex;
@@ -258,6 +259,23 @@ pub struct TopicImage {
     tiered: Option<VectorSync<Arc<TieredState>>>,
     /// Encoded fields that this version does not know.
     unknown: Bytes,
+}
+
+impl TopicImage {
+    /// The rack in which the topic's leaders should be (`placement.leader.rack`).
+    pub fn leader_rack(&self) -> Option<&str> {
+        leader_rack(&self.overrides)
+    }
+
+    /// Whether the topic is excluded from balancing (`placement.pinned`).
+    pub fn is_pinned(&self) -> bool {
+        self.overrides.get(PINNED).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    }
+}
+
+/// The preferred rack in a topic's settings, whose values are stored with their surrounding spaces.
+pub(crate) fn leader_rack(overrides: &TopicOverrides) -> Option<&str> {
+    overrides.get(LEADER_RACK).map(|rack| rack.trim()).filter(|rack| !rack.is_empty())
 }
 
 /// The scope of dynamic broker settings.

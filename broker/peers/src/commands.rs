@@ -10,15 +10,17 @@ mod alter_tiered;
 use odradek_metadata::{
     AffectedPartition, AffectedPartitions, AllocateProducerIds, AllocateProducerIdsError, AlterPartition,
     AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition, BrokerCapacity, Endpoint,
-    Heartbeat, HeartbeatReply, LeaderlessLog, MayStop, ProducerIdBlock, ProposedPartition, ProposedReplica,
-    RegisterBroker, RegisterBrokerError, ReplicaLog, ReplicaLogEnd, StaleHeartbeat, StopReason, StopVerdict,
+    Heartbeat, HeartbeatLoad, HeartbeatReply, LeaderlessLog, MayStop, ProducerIdBlock, ProposedPartition,
+    ProposedReplica, RegisterBroker, RegisterBrokerError, ReplicaLog, ReplicaLogEnd, StaleHeartbeat, StopReason,
+    StopVerdict,
 };
 use odradek_model::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, LogPosition, TopicId, TopicIdPartition, TopicName};
 use odradek_wire::private::{
     AffectedPartitionState, AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
     AlterPartitionResponse, AlteredPartitionState, BrokerEndpoint, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
-    ControllerResponseHeader, DamagedLog, EarlierEpoch, LeaderlessLogState, MayStopRequest, MayStopResponse,
-    ProposedMember, ProposedPartitionState, RegisterBrokerRequest, RegisterBrokerResponse,
+    CausedLoadState, ControllerResponseHeader, DamagedLog, EarlierEpoch, HeartbeatLoadState, LeaderlessLogState,
+    MayStopRequest, MayStopResponse, ProposedMember, ProposedPartitionState, RegisterBrokerRequest,
+    RegisterBrokerResponse,
 };
 
 pub(crate) use self::alter_tiered::alter_tiered_request;
@@ -164,7 +166,32 @@ pub(crate) fn heartbeat_request(heartbeat: &Heartbeat) -> BrokerHeartbeatRequest
         wants_fence: heartbeat.wants_fence,
         wants_shutdown: heartbeat.wants_shutdown,
         leaderless_logs: heartbeat.leaderless_logs.iter().map(log).collect(),
+        load: heartbeat.load.as_ref().map(encode_load).unwrap_or_default(),
     }
+}
+
+fn encode_load(report: &HeartbeatLoad) -> HeartbeatLoadState {
+    let signed = |load: u64| i64::try_from(load).unwrap_or(i64::MAX);
+    let caused = report.caused.iter().map(|(id, load)| CausedLoadState { broker_id: id.0, load: signed(*load) });
+    HeartbeatLoadState {
+        is_reported: true,
+        caused: caused.collect(),
+        min_load: signed(report.min_load),
+        is_volume_full: report.is_volume_full,
+    }
+}
+
+/// An invalid report counts as missing, because rejecting its heartbeat would fence the broker.
+fn decode_load(report: &HeartbeatLoadState) -> Option<HeartbeatLoad> {
+    if !report.is_reported || report.caused.len() > HeartbeatLoad::MAX_BROKERS {
+        return None;
+    }
+    let caused = report.caused.iter().map(|one| Some((BrokerId(one.broker_id), u64::try_from(one.load).ok()?)));
+    Some(HeartbeatLoad {
+        caused: caused.collect::<Option<_>>()?,
+        min_load: u64::try_from(report.min_load).ok()?,
+        is_volume_full: report.is_volume_full,
+    })
 }
 
 pub fn decode_heartbeat_request(request: &BrokerHeartbeatRequest) -> Heartbeat {
@@ -186,6 +213,7 @@ pub fn decode_heartbeat_request(request: &BrokerHeartbeatRequest) -> Heartbeat {
         wants_fence: request.wants_fence,
         wants_shutdown: request.wants_shutdown,
         leaderless_logs: request.leaderless_logs.iter().map(log).collect(),
+        load: decode_load(&request.load),
     }
 }
 

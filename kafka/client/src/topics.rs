@@ -312,7 +312,11 @@ impl Client {
     /// broker or there is no move to cancel.
     pub async fn reassign(&mut self, partition: &TopicPartition, replicas: Option<&[i32]>) -> Result<(), Error> {
         let replicas = replicas.map(<[i32]>::to_vec);
-        let partitions = vec![ReassignablePartition { partition_index: partition.partition, replicas }];
+        let partitions = vec![ReassignablePartition {
+            partition_index: partition.partition,
+            replicas,
+            expected_replicas: Vec::new(),
+        }];
         let request = AlterPartitionReassignmentsRequest {
             timeout_ms: CHANGE_TIMEOUT_MS,
             topics: vec![ReassignableTopic { name: partition.topic.as_str().into(), partitions }],

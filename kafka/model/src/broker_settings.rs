@@ -2,6 +2,7 @@
 //! The table of broker settings, under Kafka's names. The broker settings that provide the defaults of topic settings
 //! are listed in [`TopicSettings::descriptions`], and Kafka's remaining settings in [`UnusedSetting::all`].
 
+mod balancing;
 mod client_metrics;
 mod general;
 mod groups;
@@ -14,6 +15,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::LazyLock;
 
+pub use self::balancing::{BALANCE_MIN_LOAD, BALANCE_TIME_DIVISOR};
 pub use self::general::CORDONED_LOG_DIRS;
 pub use self::groups::{GROUP_SETTINGS, check_group_settings};
 pub use self::setting::{BrokerSetting, DynamicScope, GroupSetting};
@@ -67,6 +69,7 @@ pub fn check_broker_settings(settings: &BTreeMap<String, String>) -> Result<(), 
 /// both.
 pub static BROKER_SETTINGS: LazyLock<Vec<BrokerSetting>> = LazyLock::new(|| {
     let mut settings: Vec<_> = general::SETTINGS.iter().copied().chain(groups::broker_settings()).collect();
+    settings.extend_from_slice(balancing::SETTINGS);
     settings.extend_from_slice(client_metrics::SETTINGS);
     settings.extend_from_slice(tiering::SETTINGS);
     settings.sort_unstable_by_key(|setting| setting.name);

@@ -26,10 +26,10 @@ mod topic_settings;
 
 pub use account::Account;
 pub use broker_settings::{
-    ADOPT_STALL_ID, BACKUP_ENABLE, BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC,
-    DELETED_TOPIC_RETENTION, DynamicScope, GROUP_SETTINGS, GroupSetting, PURGE_TOPIC, RESTORE_TOPIC, RESUME_STALL_ID,
-    SettingNotice, ShareGroupConfig, TIERED_STORAGE_ENABLE, Treatment, UnusedSetting, check_broker_settings,
-    check_group_settings, dynamic_broker_setting,
+    ADOPT_STALL_ID, BACKUP_ENABLE, BALANCE_MIN_LOAD, BALANCE_TIME_DIVISOR, BROKER_SETTINGS, BrokerSetting,
+    CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DELETED_TOPIC_RETENTION, DynamicScope, GROUP_SETTINGS, GroupSetting,
+    PURGE_TOPIC, RESTORE_TOPIC, RESUME_STALL_ID, SettingNotice, ShareGroupConfig, TIERED_STORAGE_ENABLE, Treatment,
+    UnusedSetting, check_broker_settings, check_group_settings, dynamic_broker_setting,
 };
 pub use coordinator_kind::{
     CoordinatorKind, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
@@ -56,8 +56,8 @@ pub use tiered::{
 pub use time::MonotonicTime;
 pub use topic_name::{MAX_TOPIC_NAME_LENGTH, METADATA_TOPIC, TopicName, TopicNameError};
 pub use topic_settings::{
-    BrokerSynonym, CleanupPolicy, SettingDescription, SettingError, StoredCompression, TieringSettings, TimestampType,
-    TopicDefaults, TopicOverrides, TopicSettings,
+    BrokerSynonym, CleanupPolicy, LEADER_RACK, PINNED, SettingDescription, SettingError, StoredCompression,
+    TieringSettings, TimestampType, TopicDefaults, TopicOverrides, TopicSettings,
 };
 
 /// Offset of a record in a partition, starting at 0.

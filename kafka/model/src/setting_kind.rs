@@ -6,6 +6,8 @@ use crate::{OffsetReset, Principal, ThrottledReplicas};
 
 /// Of [`SettingKind::Names`]. Kafka Streams allows five client tags, with keys of 20 characters.
 const MAX_NAMES_BYTES: usize = 256;
+/// Maximum length of a [`SettingKind::ShortText`].
+const MAX_SHORT_TEXT_BYTES: usize = 255;
 
 /// The type and the valid values of a setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,6 +36,8 @@ pub enum SettingKind {
     Rate,
     /// Any text.
     Text,
+    /// Any text of at most 255 bytes.
+    ShortText,
     /// One of these strings.
     OneOf(&'static [&'static str]),
     /// One of these lower-case strings, in any case.
@@ -143,7 +147,10 @@ impl SettingKind {
             Self::OffsetReset => Err("must be earliest, latest, or a duration such as by_duration:PT1H".to_owned()),
             Self::HttpUrl if value.is_empty() || is_http_url(value) => Ok(value.to_owned()),
             Self::HttpUrl => Err("must be a URL such as http://host:4318, without a user or a password".to_owned()),
-            Self::Text => Ok(value.to_owned()),
+            Self::ShortText if value.len() > MAX_SHORT_TEXT_BYTES => {
+                Err(format!("must have at most {MAX_SHORT_TEXT_BYTES} bytes"))
+            }
+            Self::Text | Self::ShortText => Ok(value.to_owned()),
             Self::OneOf(choices) if choices.contains(&value) => Ok(value.to_owned()),
             Self::OneOf(["", choices @ ..]) => Err(format!("must be empty or {}", choices.join(", "))),
             Self::OneOf(choices) => Err(format!("must be one of {}", choices.join(", "))),

@@ -12,7 +12,7 @@ mod descriptions;
 mod tiering;
 
 use descriptions::DESCRIPTIONS;
-pub use descriptions::{BrokerSynonym, SettingDescription};
+pub use descriptions::{BrokerSynonym, LEADER_RACK, PINNED, SettingDescription};
 pub use tiering::TieringSettings;
 
 /// Settings of one topic, by Kafka's name.
@@ -392,7 +392,7 @@ impl TopicSettings {
             "segment.jitter.ms" => self.segment_jitter_ms = long(),
             "segment.ms" => self.segment_ms = long(),
             "unclean.leader.election.enable" => self.unclean_leader_election = is_true(),
-            // All others have no effect.
+            // The controller and the operator read `placement.*` from the overrides. All others have no effect.
             _ => {}
         }
         Ok(())
@@ -439,7 +439,8 @@ mod tests {
                 });
             // A level needs its codec.
             let is_level = name.rsplit('.').next() == Some("level");
-            assert_eq!(changed, description.support == SettingSupport::Obeyed && !is_level, "{name}");
+            let has_field = !is_level && !description.is_for_placement();
+            assert_eq!(changed, description.support == SettingSupport::Obeyed && has_field, "{name}");
         }
     }
 
@@ -465,6 +466,13 @@ mod tests {
         let error = settings.set("retention.msec", "1").expect_err("unknown").to_string();
         assert!(error.contains("retention.msec") && error.contains("retention.ms,"), "{error}");
         assert_eq!(settings, TopicSettings::default());
+    }
+
+    #[test]
+    fn the_leader_rack_is_bounded_and_listed_only_where_it_is_set() {
+        let setting = TopicSettings::description(LEADER_RACK).expect("in the table");
+        assert!(setting.normalize(&"z".repeat(255)).is_ok() && setting.normalize(&"z".repeat(256)).is_err());
+        assert!(setting.is_listed(&one(LEADER_RACK, "z")) && !setting.is_listed(&one(PINNED, "true")));
     }
 
     #[test]

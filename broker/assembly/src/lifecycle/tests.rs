@@ -17,6 +17,7 @@ fn heartbeat(metadata_end: Offset, wants_fence: bool, wants_shutdown: bool) -> L
         wants_fence,
         wants_shutdown,
         leaderless_logs: Vec::new(),
+        load: None,
     })
 }
 

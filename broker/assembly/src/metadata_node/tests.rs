@@ -300,6 +300,7 @@ impl Cluster {
             wants_fence: false,
             wants_shutdown: false,
             leaderless_logs: Vec::new(),
+            load: None,
         };
         self.deliver(to, NodeInput::Heartbeat(correlation_id, heartbeat));
         self.until("a reply", |cluster| cluster.heartbeats.contains_key(&correlation_id));

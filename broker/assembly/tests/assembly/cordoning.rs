@@ -23,7 +23,7 @@ async fn set_cordoned_log_dirs(client: &mut Connection, broker: usize, value: &s
 
 /// The path of the broker's log directory, and whether it is cordoned.
 async fn log_dir(client: &mut Connection) -> (String, bool) {
-    let result = client.call(DescribeLogDirsRequest { topics: None }).await.unwrap().results.remove(0);
+    let result = client.call(DescribeLogDirsRequest { topics: None, load_detail: 0 }).await.unwrap().results.remove(0);
     (result.log_dir.to_string(), result.is_cordoned)
 }
 

@@ -264,7 +264,8 @@ async fn a_throttled_reassignment_reports_its_remaining_bytes() {
     };
     let mut client = cluster.client(0).await;
     assert!(client.call(throttle("1")).await.unwrap().responses.iter().all(|response| response.error_code == 0));
-    let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(vec![0, 1]) }];
+    let partitions =
+        vec![ReassignablePartition { partition_index: 0, replicas: Some(vec![0, 1]), expected_replicas: Vec::new() }];
     let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
     let request = AlterPartitionReassignmentsRequest { topics, ..AlterPartitionReassignmentsRequest::default() };
     assert_eq!(client.call(request).await.unwrap().responses[0].partitions[0].error_code, 0);

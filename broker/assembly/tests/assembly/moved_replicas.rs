@@ -14,7 +14,11 @@ use crate::support::cluster::{Cluster, get};
 const TOPICS: [&str; 3] = ["corrupt", "restored", "unharmed"];
 
 async fn reassign(cluster: &Cluster, topic: &str, replicas: &[i32]) {
-    let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) }];
+    let partitions = vec![ReassignablePartition {
+        partition_index: 0,
+        replicas: Some(replicas.to_vec()),
+        expected_replicas: Vec::new(),
+    }];
     let request = AlterPartitionReassignmentsRequest {
         topics: vec![ReassignableTopic { name: topic.into(), partitions }],
         ..AlterPartitionReassignmentsRequest::default()

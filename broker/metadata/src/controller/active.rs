@@ -25,6 +25,7 @@ use std::collections::VecDeque;
 
 use odradek_model::{BrokerId, ControllerEpoch, Offset, ProbeOutcome, Timestamp};
 
+use super::broker_loads::BrokerLoads;
 use super::log_reports::LogReports;
 use super::register_broker::logs_after_restart;
 use super::sessions::{BrokerSessions, BrokerStateChange, HeartbeatReply, Probe, StaleHeartbeat};
@@ -32,7 +33,7 @@ use super::transition::{BrokerBefore, TransitionCause};
 use super::unclean_recovery::{self, RecoveredPartition};
 use super::{
     AlterBackup, AlterPartitionRefusal, BrokerState, ChangeBrokerState, CommandProgress, ControllerCommand,
-    ControllerReply, ControllerSettings, Decision, Heartbeat, MonotonicMs, RegisterBrokerError, decide,
+    ControllerReply, ControllerSettings, Decision, Heartbeat, MonotonicMs, PlantedBug, RegisterBrokerError, decide,
     internal_topics, unclean_elections,
 };
 use crate::{Image, Record};
@@ -67,7 +68,6 @@ pub type CorrelationId = u64;
 
 /// Input of the active controller.
 #[derive(Clone, PartialEq, Debug)]
-#[expect(clippy::large_enum_variant, reason = "events are handled one at a time, and never stored")]
 pub enum ControllerEvent {
     /// A command from a client or broker. `RegisterBroker` is first checked against the existing sessions.
     Command(CorrelationId, ControllerCommand),
@@ -127,6 +127,7 @@ pub struct ActiveController {
     settings: ControllerSettings,
     sessions: BrokerSessions,
     log_reports: LogReports,
+    loads: BrokerLoads,
     committed: Offset,
     /// In the order of `end`.
     pending_replies: VecDeque<PendingReply>,
@@ -161,6 +162,7 @@ impl ActiveController {
             settings,
             sessions,
             log_reports: LogReports::default(),
+            loads: BrokerLoads::new(now),
             committed,
             pending_replies: VecDeque::new(),
             maintenance_at,
@@ -233,6 +235,7 @@ impl ActiveController {
                     outcome.reply
                 });
                 if reply.is_ok() {
+                    self.loads.update(&heartbeat);
                     self.recover_partitions(&heartbeat, now, &mut effects);
                 }
                 self.reply_when_committed(ControllerEffect::HeartbeatReply(correlation_id, reply));
@@ -309,7 +312,7 @@ impl ActiveController {
         }
         let mut batches = 0;
         let reply = loop {
-            let Decision { records, reply } = decide(&self.image, &self.settings, command, wall_ms);
+            let Decision { records, reply } = self.decide_with_loads(command, now, wall_ms);
             let is_incomplete = matches!(
                 reply,
                 ControllerReply::BrokerState(Ok(CommandProgress::Incomplete))
@@ -327,6 +330,7 @@ impl ActiveController {
         };
         if matches!(command, ControllerCommand::RegisterBroker(_) | ControllerCommand::UnregisterBroker(_)) {
             self.sessions.update(&self.image, now);
+            self.loads.forget_unregistered(&self.image);
         }
         match command.without_account() {
             // The broker may become leader where it is the preferred one, and take replicas of internal topics.
@@ -344,6 +348,26 @@ impl ActiveController {
             _ => {}
         }
         reply
+    }
+
+    /// Decides a command. Summing the loads visits each pair of brokers, so only commands that create partitions get them.
+    fn decide_with_loads(
+        &mut self,
+        command: &ControllerCommand,
+        now: MonotonicMs,
+        wall_ms: Timestamp,
+    ) -> Decision<ControllerReply> {
+        let inner = command.without_account();
+        if !matches!(inner, ControllerCommand::CreateTopics(_) | ControllerCommand::CreatePartitions(_)) {
+            return decide(&self.image, &self.settings, command, wall_ms);
+        }
+        let settings =
+            ControllerSettings { loads: self.loads.for_placement(&self.image, now), ..self.settings.clone() };
+        let decision = decide(&self.image, &settings, command, wall_ms);
+        if !settings.planted.has(PlantedBug::RecentPlacementsIgnored) {
+            self.loads.add_created(&decision.records);
+        }
+        decision
     }
 
     /// Elects leaders for partitions without a replica that is known to be complete, once enough of them have reported their logs.

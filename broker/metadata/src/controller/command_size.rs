@@ -40,9 +40,9 @@ impl ControllerCommand {
             Self::AlterClientQuotas(command) => list(&command.changes, |change| {
                 change.entity.parts().filter_map(|(_, name)| name.name()).map(str::len).sum()
             }),
-            Self::AlterReassignments(command) => {
-                list(&command.reassignments, |one| one.topic.len() + one.replicas.as_ref().map_or(0, brokers))
-            }
+            Self::AlterReassignments(command) => list(&command.reassignments, |one| {
+                one.topic.len() + one.replicas.iter().chain(&one.expected_replicas).map(brokers).sum::<usize>()
+            }),
             Self::RegisterBroker(_)
             | Self::AllocateProducerIds(_)
             | Self::ChangeBrokerState(_)

@@ -83,7 +83,7 @@ pub(super) fn decide(
         let outcome = if counts[topic.topic.as_str()] > 1 {
             Err(CreatePartitionsError::Duplicate)
         } else {
-            add_partitions(image, &mut placer, topic, placed).and_then(|mut new| {
+            add_partitions(image, settings, &mut placer, topic, placed).and_then(|mut new| {
                 let count = new.len();
                 placed += count;
                 if let Some(tiered) = image.topic(&topic.topic).filter(|topic| topic.is_tiering_enabled()) {
@@ -105,6 +105,7 @@ pub(super) fn decide(
 
 fn add_partitions(
     image: &Image,
+    settings: &ControllerSettings,
     placer: &mut Placer<'_>,
     request: &NewPartitions,
     placed_before: usize,
@@ -135,9 +136,11 @@ fn add_partitions(
     let replication_factor = topic.partitions.first().map_or(1, |partition| partition.original_replicas().count());
     let assignments = match &request.assignments {
         Some(assignments) => check_assignments(image, assignments, more, replication_factor)?,
-        None => placer.place(more, replication_factor).map_err(|error| {
-            CreatePartitionsError::InvalidReplicationFactor(placement_message(image, replication_factor, error))
-        })?,
+        None => {
+            placer.place_by_load(more, replication_factor, &settings.loads, topic.leader_rack()).map_err(|error| {
+                CreatePartitionsError::InvalidReplicationFactor(placement_message(image, replication_factor, error))
+            })?
+        }
     };
     let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
     assignments

@@ -20,7 +20,7 @@ use super::{
     ControllerSettings, Decision, MAX_PARTITIONS_PER_REQUEST, MAX_RECORDS_BYTES, PlantedBug, manual_assignment,
     tiering_switch,
 };
-use crate::image::{FLUSH_EACH, FLUSH_MESSAGES};
+use crate::image::{FLUSH_EACH, FLUSH_MESSAGES, leader_rack};
 use crate::records::{TopicRecord, TopicSettingRecord};
 use crate::{Feature, Image, Record};
 
@@ -203,8 +203,11 @@ impl Request<'_> {
         let form = name.collision_form();
         self.check_collisions(&name, &form)?;
         let (overrides, mut settings) = self.overrides(&name, topic)?;
-        let replicas =
-            if topic.assignments.is_empty() { self.place(&name, topic)? } else { self.check_assignments(topic)? };
+        let replicas = if topic.assignments.is_empty() {
+            self.place(&name, topic, leader_rack(&overrides))?
+        } else {
+            self.check_assignments(topic)?
+        };
         let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
         let mut records: Vec<Record> = Vec::with_capacity(1 + overrides.len() + replicas.len());
         let always_flushed = overrides.get(FLUSH_MESSAGES).is_some_and(|value| value == FLUSH_EACH);
@@ -295,7 +298,12 @@ impl Request<'_> {
         Ok((overrides, settings))
     }
 
-    fn place(&mut self, name: &TopicName, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {
+    fn place(
+        &mut self,
+        name: &TopicName,
+        topic: &NewTopic,
+        rack: Option<&str>,
+    ) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {
         if topic.replication_factor < -1 || topic.replication_factor == 0 {
             let reason = "replication factor must be larger than 0, or -1 to use the default value";
             return Err(CreateTopicError::InvalidReplicationFactor(reason.to_owned()));
@@ -321,7 +329,12 @@ impl Request<'_> {
             (-1, None) => default_replication_factor(self.image),
             (given, _) => given,
         };
-        self.placer.place(partitions as usize, factor as usize).map_err(|error| {
+        let placed = if name.is_internal() {
+            self.placer.place(partitions as usize, factor as usize)
+        } else {
+            self.placer.place_by_load(partitions as usize, factor as usize, &self.settings.loads, rack)
+        };
+        placed.map_err(|error| {
             CreateTopicError::InvalidReplicationFactor(placement_message(self.image, factor as usize, error))
         })
     }

@@ -18,6 +18,25 @@ pub struct Heartbeat {
     pub wants_shutdown: bool,
     /// The broker's logs of the partitions without a leader for whose election it is a candidate.
     pub leaderless_logs: Vec<LeaderlessLog>,
+    /// The totals of the broker's load report; `None` if it has no current ones.
+    pub load: Option<HeartbeatLoad>,
+}
+
+/// What the controller needs from a broker's load report to place new partitions.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct HeartbeatLoad {
+    /// The hourly load that the partitions which the sender leads cause on each broker. The sender's own entry includes the
+    /// reads that it serves within its rack. The list has at most [`Self::MAX_BROKERS`] entries.
+    pub caused: Vec<(BrokerId, u64)>,
+    /// The sender's `balance.min.load`.
+    pub min_load: u64,
+    /// Whether new replicas should avoid the sender's volume.
+    pub is_volume_full: bool,
+}
+
+impl HeartbeatLoad {
+    /// Maximum length of `caused`. It limits the controller's copy to 16 KB for each registered broker.
+    pub const MAX_BROKERS: usize = 1000;
 }
 
 /// A broker's log of a partition without a leader.

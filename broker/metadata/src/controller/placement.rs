@@ -6,16 +6,18 @@
 //! constraints, the goals are, in order of priority:
 //! 1. The replicas of each partition are spread evenly over the racks.
 //! 2. Brokers with free capacity are preferred to full ones, and then unfenced brokers to fenced ones.
-//! 3. The leaders, then the replicas, of one request are spread evenly over the brokers.
-//! 4. The followers of one leader are spread evenly over the other brokers, so that its load spreads when it fails.
+//! 3. The leader is in the topic's preferred rack, and then full volumes are avoided.
+//! 4. The leaders, then the replicas, of one request are spread evenly over the brokers.
+//! 5. The followers of one leader are spread evenly over the other brokers, so that its load spreads when it fails.
 //!
-//! The seed breaks ties. The cost is proportional to partitions × replicas × brokers. The replicas of existing topics
-//! matter only for deciding whether a broker has free capacity.
+//! The lowest load breaks ties, and then the seed. The cost is proportional to partitions × replicas × brokers. The number
+//! of a broker's existing replicas matters only for deciding whether a broker has free capacity.
 
 use std::collections::BTreeMap;
 
 use odradek_model::BrokerId;
 
+use super::broker_loads::PlacementLoads;
 use crate::Image;
 
 /// A broker that can get new replicas.
@@ -41,6 +43,13 @@ pub(super) fn placeable(image: &Image) -> Vec<PlaceableBroker<'_>> {
     usable
         .map(|broker| PlaceableBroker { id: broker.id, rack: broker.rack.as_deref(), fenced: broker.fenced })
         .collect()
+}
+
+/// What speaks against a broker for the partitions of one topic.
+struct Drawbacks {
+    is_outside_leader_rack: bool,
+    is_volume_full: bool,
+    load: u64,
 }
 
 /// Places partitions one after another and counts the replicas on each broker.
@@ -89,19 +98,41 @@ impl<'a> Placer<'a> {
 
     /// Returns the replicas of each new partition, the leader first.
     pub(super) fn place(&mut self, partitions: usize, replicas: usize) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
+        self.place_by_load(partitions, replicas, &PlacementLoads::default(), None)
+    }
+
+    /// Like [`Self::place`], but also considers the brokers' loads and volumes, and the topic's preferred rack.
+    pub(super) fn place_by_load(
+        &mut self,
+        partitions: usize,
+        replicas: usize,
+        loads: &PlacementLoads,
+        leader_rack: Option<&str>,
+    ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
         if replicas > self.brokers.len() {
             return Err(PlacementError::TooFewBrokers(self.brokers.len()));
         }
         if self.brokers.iter().all(|broker| broker.fenced) {
             return Err(PlacementError::AllFenced);
         }
-        Ok((0..partitions).map(|_| self.place_one(replicas)).collect())
+        // If every broker gets a replica, avoiding a full volume would only make the leaders uneven.
+        let has_choice = replicas < self.brokers.len();
+        let drawbacks = self.brokers.iter().map(|broker| Drawbacks {
+            is_outside_leader_rack: leader_rack.is_some() && broker.rack != leader_rack,
+            is_volume_full: has_choice && loads.full_volumes.contains(&broker.id),
+            load: loads.by_broker.get(&broker.id).copied().unwrap_or(0),
+        });
+        let drawbacks: Vec<Drawbacks> = drawbacks.collect();
+        Ok((0..partitions).map(|_| self.place_one(replicas, &drawbacks)).collect())
     }
 
-    fn place_one(&mut self, count: usize) -> Vec<BrokerId> {
+    fn place_one(&mut self, count: usize, drawbacks: &[Drawbacks]) -> Vec<BrokerId> {
         let leader = (0..self.brokers.len())
             .filter(|at| !self.brokers[*at].fenced)
-            .min_by_key(|at| (self.is_full(*at), self.leaders[*at], self.replicas[*at]))
+            .min_by_key(|at| {
+                let Drawbacks { is_outside_leader_rack, is_volume_full, load } = drawbacks[*at];
+                (self.is_full(*at), is_outside_leader_rack, is_volume_full, self.leaders[*at], self.replicas[*at], load)
+            })
             .expect("a broker is unfenced");
         let mut chosen = vec![leader];
         let mut in_rack = vec![0; self.rack_count];
@@ -111,7 +142,9 @@ impl<'a> Placer<'a> {
                 .filter(|at| !chosen.contains(at))
                 .min_by_key(|at| {
                     let pairs = self.pairs.get(&(leader, *at)).copied().unwrap_or(0);
-                    (in_rack[self.racks[*at]], self.is_full(*at), self.brokers[*at].fenced, self.replicas[*at], pairs)
+                    let Drawbacks { is_volume_full, load, .. } = drawbacks[*at];
+                    let (is_full, fenced) = (self.is_full(*at), self.brokers[*at].fenced);
+                    (in_rack[self.racks[*at]], is_full, fenced, is_volume_full, self.replicas[*at], pairs, load)
                 })
                 .expect("there are as many brokers as replicas");
             in_rack[self.racks[follower]] += 1;

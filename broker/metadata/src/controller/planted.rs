@@ -42,6 +42,10 @@ pub enum PlantedBug {
     RestoreKeepsEpochs,
     /// A restored partition goes into service as soon as one replica has downloaded its backup.
     DownloadedByOneReplica,
+    /// A conditional reassignment is applied although the partition has changed.
+    ExpectedReplicasIgnored,
+    /// New replicas add no assumed load, so that all new topics choose the same broker.
+    RecentPlacementsIgnored,
 }
 
 impl PlantedBug {
@@ -57,7 +61,8 @@ impl PlantedBug {
     /// The planted bugs that only a restore from the bucket shows.
     pub const OF_BACKUPS: [Self; 2] = [Self::RestoreKeepsEpochs, Self::DownloadedByOneReplica];
 
-    /// All other planted bugs. Histories with failures of brokers find them.
+    /// All other planted bugs, except for the two of balancing, which have their own tests. Histories with failures of
+    /// brokers find them.
     pub const ALL: [Self; 10] = [
         Self::ElrKeepsUnprovenReplicas,
         Self::StopProofNotChecked,

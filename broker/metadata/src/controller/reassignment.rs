@@ -15,7 +15,7 @@ use thiserror::Error;
 use super::capacity::{CapacityError, Headroom};
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
-use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, manual_assignment};
+use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, PlantedBug, manual_assignment};
 use crate::{Image, PartitionImage, Record, TopicImage};
 
 /// The requested reassignment of one partition.
@@ -27,6 +27,9 @@ pub struct Reassignment {
     pub partition: i32,
     /// The target replicas, the preferred leader first; `None` cancels the reassignment in progress.
     pub replicas: Option<Vec<i32>>,
+    /// Makes the change conditional, so that an outdated plan cannot replace a newer assignment: the partition must have
+    /// exactly these replicas in this order, all of them in sync, and no reassignment in progress.
+    pub expected_replicas: Option<Vec<i32>>,
 }
 
 /// Reassignments to start, change or cancel.
@@ -112,6 +115,11 @@ fn alter(
     let topic = image.topic(&request.topic).ok_or(ReassignmentError::UnknownPartition)?;
     let key = TopicIdPartition { topic: topic.id, partition: request.partition };
     let partition = image.partition(key).ok_or(ReassignmentError::UnknownPartition)?;
+    let expected = request.expected_replicas.as_deref();
+    let expected = expected.filter(|_| !settings.planted.has(PlantedBug::ExpectedReplicasIgnored));
+    if let Some(expected) = expected {
+        check_unchanged(partition, expected)?;
+    }
     let Some(target) = &request.replicas else {
         return cancel(image, settings, topic, key, partition);
     };
@@ -123,6 +131,20 @@ fn alter(
         return Err(ReassignmentError::ReplicationFactorChanged { present, wanted });
     }
     start(image, settings, topic, key, partition, &target)
+}
+
+/// Checks the condition of [`Reassignment::expected_replicas`].
+fn check_unchanged(partition: &PartitionImage, expected: &[i32]) -> Result<(), ReassignmentError> {
+    let reason = if partition.is_reassigning() {
+        "another reassignment of the partition is in progress"
+    } else if !partition.replicas.iter().map(|broker| broker.0).eq(expected.iter().copied()) {
+        "the partition's replicas have changed"
+    } else if !partition.replicas.iter().all(|broker| partition.isr.contains(broker)) {
+        "a replica of the partition is out of sync"
+    } else {
+        return Ok(());
+    };
+    Err(ReassignmentError::InvalidAssignment(format!("{reason}; plan the move again")))
 }
 
 /// Returns the record that starts a reassignment to the target, or changes the one in progress; `None` if nothing

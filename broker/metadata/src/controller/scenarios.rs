@@ -4,6 +4,7 @@
 
 mod acls;
 mod alter_partition;
+mod balancing;
 mod capacity;
 mod cordoning;
 mod elections;
@@ -230,7 +231,12 @@ impl Cluster {
 
     /// Starts a reassignment of a topic's first partition; `None` cancels it.
     pub(super) fn reassign(&mut self, topic: &str, replicas: Option<&[i32]>) -> Result<(), ReassignmentError> {
-        let reassignment = Reassignment { topic: topic.into(), partition: 0, replicas: replicas.map(<[i32]>::to_vec) };
+        let reassignment = Reassignment {
+            topic: topic.into(),
+            partition: 0,
+            replicas: replicas.map(<[i32]>::to_vec),
+            expected_replicas: None,
+        };
         let command = AlterReassignments { reassignments: vec![reassignment], allow_replication_factor_change: true };
         match self.decide(&ControllerCommand::AlterReassignments(command)) {
             ControllerReply::AlterReassignments(mut reply) => reply.pop().expect("one answer"),

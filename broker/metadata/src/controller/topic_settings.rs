@@ -63,6 +63,9 @@ fn needs_level_8(setting: &SettingDescription) -> bool {
 pub fn is_topic_setting_supported(image: &Image, name: &str) -> bool {
     let level = image.feature_level();
     let description = TopicSettings::description(name);
+    if description.is_some_and(SettingDescription::is_for_placement) {
+        return level >= Feature::Placement.level();
+    }
     if description.is_some_and(needs_level_8) {
         return level >= Feature::Administration.level();
     }
@@ -90,7 +93,9 @@ fn check_feature_level(image: &Image, name: &str, value: &str) -> Result<(), Set
         && (!needs_tiering || level >= Feature::TieredStorage.level());
     match TopicSettings::description(name) {
         Some(description) if !is_supported => {
-            let reason = if needs_tiering {
+            let reason = if description.is_for_placement() {
+                "it needs feature level 11"
+            } else if needs_tiering {
                 "it needs feature level 9"
             } else if needs_level_8(description) {
                 "it needs feature level 8"
@@ -152,6 +157,8 @@ mod tests {
             ("internal.segment.bytes", "200", Feature::Administration.level()),
             ("remote.storage.enable", "false", Feature::Compaction.level()),
             ("remote.storage.enable", " TRUE", Feature::TieredStorage.level()),
+            ("placement.leader.rack", "a", Feature::Placement.level()),
+            ("placement.pinned", "false", Feature::Placement.level()),
             ("cleanup.policy", "", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "false", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "TRUE", Feature::ShareGroups.level()),

@@ -91,8 +91,14 @@ fn heartbeats_and_replies_survive_a_round_trip() {
                 earlier_epochs: vec![ReplicaLogEnd { last_epoch: 2, offset: 8 }],
             },
         }],
+        load: Some(HeartbeatLoad { caused: vec![(BrokerId(2), 7)], min_load: 5, is_volume_full: true }),
     };
     assert_eq!(decode_heartbeat_request(&heartbeat_request(&command)), command);
+    let without_load = Heartbeat { load: None, ..command.clone() };
+    assert_eq!(decode_heartbeat_request(&heartbeat_request(&without_load)), without_load);
+    let mut negative = heartbeat_request(&command);
+    negative.load.caused[0].load = -1;
+    assert_eq!(decode_heartbeat_request(&negative), without_load);
     let replies = [
         Ok(HeartbeatReply { caught_up: true, fenced: false, may_stop: false }),
         Ok(HeartbeatReply { caught_up: false, fenced: true, may_stop: false }),

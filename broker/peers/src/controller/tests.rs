@@ -14,6 +14,7 @@ fn heartbeat() -> Heartbeat {
         wants_fence: false,
         wants_shutdown: false,
         leaderless_logs: Vec::new(),
+        load: None,
     }
 }
 

@@ -125,7 +125,12 @@ impl Commands {
         let first = self.below(3);
         let replicas = (0..self.amount(3)).map(|at| 1 + ((first + at) % 3) as i32).collect();
         let (topic, partition) = (self.existing_topic(image), self.amount(400) as i32 - 1);
-        Reassignment { topic, partition, replicas: Some(replicas).filter(|_| self.below(8) > 0) }
+        Reassignment {
+            topic,
+            partition,
+            replicas: Some(replicas).filter(|_| self.below(8) > 0),
+            expected_replicas: None,
+        }
     }
 
     /// The number of kinds of commands.

@@ -44,6 +44,7 @@ pub(crate) fn handle(
             topic: topic.name.to_string(),
             partition: partition.partition_index,
             replicas: partition.replicas.clone(),
+            expected_replicas: Some(partition.expected_replicas.clone()).filter(|replicas| !replicas.is_empty()),
         })
     });
     let command = AlterReassignments {

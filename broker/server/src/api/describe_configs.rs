@@ -278,6 +278,7 @@ fn config_type(kind: SettingKind) -> i8 {
         | SettingKind::OneOf(_)
         | SettingKind::OneOfAnyCase(_)
         | SettingKind::HttpUrl
+        | SettingKind::ShortText
         | SettingKind::Principals
         | SettingKind::OffsetReset => STRING,
         SettingKind::ListOf(_) | SettingKind::Names | SettingKind::Replicas | SettingKind::LogDirs => LIST,

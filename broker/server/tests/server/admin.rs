@@ -131,7 +131,11 @@ async fn the_feature_level_is_a_feature_that_cannot_be_lowered() {
 fn reassignments(partitions: &[(&str, i32, Option<&[i32]>)]) -> AlterPartitionReassignmentsRequest {
     let topic = |(name, index, replicas): &(&str, i32, Option<&[i32]>)| ReassignableTopic {
         name: (*name).into(),
-        partitions: vec![ReassignablePartition { partition_index: *index, replicas: replicas.map(<[i32]>::to_vec) }],
+        partitions: vec![ReassignablePartition {
+            partition_index: *index,
+            replicas: replicas.map(<[i32]>::to_vec),
+            expected_replicas: Vec::new(),
+        }],
     };
     AlterPartitionReassignmentsRequest {
         topics: partitions.iter().map(topic).collect(),

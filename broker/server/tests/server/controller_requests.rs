@@ -350,6 +350,7 @@ async fn requests_follow_hints_to_the_controller_and_stale_responses_are_discard
         wants_fence: false,
         wants_shutdown: false,
         leaderless_logs: Vec::new(),
+        load: None,
     };
     // Broker 2 is the last known controller, and names broker 3.
     let (heard, reply) = client.heartbeat(&heartbeat(7), TIMEOUT).await.unwrap();
@@ -398,6 +399,7 @@ async fn the_controller_sends_no_requests_to_other_brokers() {
         wants_fence: true,
         wants_shutdown: true,
         leaderless_logs: Vec::new(),
+        load: None,
     };
     let (epoch, reply) = one.broker.cluster.controller_client.heartbeat(&heartbeat, TIMEOUT).await.unwrap();
     assert_eq!((epoch, reply), (2, Ok(HeartbeatReply { caught_up: true, fenced: true, may_stop: true })));

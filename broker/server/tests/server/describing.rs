@@ -134,7 +134,7 @@ async fn replicas_are_described_with_their_sizes() {
     add_topic(&broker, "t", vec![Some(replica), None]);
     let expected = [format!("t-0 {size} 0")];
     for version in 1..=5 {
-        let all = later(&broker, &DescribeLogDirsRequest { topics: None }, version).await;
+        let all = later(&broker, &DescribeLogDirsRequest { topics: None, load_detail: 0 }, version).await;
         assert_eq!(replicas(&all), expected);
         let [result] = &all.results[..] else { panic!("{all:?}") };
         assert_eq!((all.error_code, result.error_code, &*result.log_dir), (0, 0, "/data"));
@@ -144,11 +144,15 @@ async fn replicas_are_described_with_their_sizes() {
     }
     let wanted = |topic: &str, partitions: &[i32]| DescribeLogDirsRequest {
         topics: Some(vec![DescribableLogDirTopic { topic: topic.into(), partitions: partitions.to_vec() }]),
+        load_detail: 0,
     };
     assert_eq!(replicas(&later(&broker, &wanted("t", &[1, 0]), 4).await), expected);
     assert_eq!(replicas(&later(&broker, &wanted("t", &[1, 5]), 4).await), [""; 0]);
     assert_eq!(replicas(&later(&broker, &wanted("u", &[0]), 4).await), [""; 0]);
-    assert_eq!(replicas(&later(&broker, &DescribeLogDirsRequest { topics: Some(Vec::new()) }, 4).await), [""; 0]);
+    assert_eq!(
+        replicas(&later(&broker, &DescribeLogDirsRequest { topics: Some(Vec::new()), load_detail: 0 }, 4).await),
+        [""; 0]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

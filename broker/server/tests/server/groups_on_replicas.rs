@@ -149,7 +149,12 @@ async fn a_rebalance_goes_on_when_the_journal_loses_a_follower() {
     let joining = tokio::spawn(broker.groups.coordinators.start("g", join).wait());
     let journal = TopicIdPartition { topic: TopicId(Uuid::from_u128(78)), partition: 0 };
     let epoch = broker.replicas.replica(journal).unwrap().known_leader_epoch();
-    let reassignments = vec![Reassignment { topic: OFFSETS_TOPIC.into(), partition: 0, replicas: Some(vec![0, 1]) }];
+    let reassignments = vec![Reassignment {
+        topic: OFFSETS_TOPIC.into(),
+        partition: 0,
+        replicas: Some(vec![0, 1]),
+        expected_replicas: None,
+    }];
     let allow_replication_factor_change = true;
     let command = AlterReassignments { reassignments, allow_replication_factor_change };
     cluster.shared.decide(&ControllerCommand::AlterReassignments(command));

@@ -260,7 +260,12 @@ async fn a_reassignment_moves_all_records() {
     let not_here = cluster.consume(2, 0, "").await;
     assert_eq!((not_here.error_code, not_here.current_leader.leader_id), (6, 0));
     let moved = AlterReassignments {
-        reassignments: vec![Reassignment { topic: "t".to_owned(), partition: 0, replicas: Some(vec![1, 2]) }],
+        reassignments: vec![Reassignment {
+            topic: "t".to_owned(),
+            partition: 0,
+            replicas: Some(vec![1, 2]),
+            expected_replicas: None,
+        }],
         allow_replication_factor_change: true,
     };
     let reply = cluster.shared.decide(&ControllerCommand::AlterReassignments(moved));

@@ -338,7 +338,9 @@ async fn create_topics_and_describe_configs_return_the_same_settings() {
     let created = cluster.ask(&request, 7).await.topics.remove(0);
     let created: BTreeMap<_, _> =
         created.configs.unwrap().into_iter().map(|c| (c.name, (c.value, c.config_source))).collect();
-    let public = TopicSettings::descriptions().iter().filter(|one| !one.is_for_schemas() && !one.is_internal());
+    let public = TopicSettings::descriptions()
+        .iter()
+        .filter(|one| !one.is_for_schemas() && !one.is_for_placement() && !one.is_internal());
     assert_eq!(created.len(), public.count());
     for (name, value) in &created {
         let shown = described(&cluster, TOPIC, "t", name).await.unwrap();

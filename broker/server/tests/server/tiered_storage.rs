@@ -144,7 +144,8 @@ async fn searches_cover_the_store_and_time_out_while_it_is_down() {
     }
     assert_eq!(list_offset(&queue, start_ms, 20).await, (ErrorCode::RequestTimedOut.code(), -1));
 
-    let described = later(&queue.broker, &DescribeLogDirsRequest { topics: None }, 4).await.results.remove(0);
+    let described =
+        later(&queue.broker, &DescribeLogDirsRequest { topics: None, load_detail: 0 }, 4).await.results.remove(0);
     let tiered = &described.topics.iter().find(|topic| &*topic.name == "t").unwrap().partitions[0].tiered;
     assert!(described.tiered_storage.is_configured && tiered.is_tiered && tiered.remote_bytes > 0, "{described:?}");
     assert_eq!((tiered.local_start, tiered.tiered_end), (3, 3));

@@ -70,8 +70,10 @@ impl Survey<'_> {
     /// Returns the active controller's report. It asks all brokers, since clients cannot tell which is the controller.
     pub(crate) async fn backup_report(&mut self) -> Result<BackupReport, Error> {
         let layout = self.layout(Some(Vec::new())).await?;
-        let requests =
-            layout.brokers.iter().map(|one| (one.node_id, DescribeLogDirsRequest { topics: Some(Vec::new()) }));
+        let requests = layout
+            .brokers
+            .iter()
+            .map(|one| (one.node_id, DescribeLogDirsRequest { topics: Some(Vec::new()), load_detail: 0 }));
         let requests: BTreeMap<_, _> = requests.collect();
         let directories = self.log_directories(requests).await;
         reports(directories).next().ok_or_else(|| {

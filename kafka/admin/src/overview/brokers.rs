@@ -132,7 +132,7 @@ impl Survey<'_> {
         let layout = self.layout(None).await?;
         let brokers = self.registered_brokers(&layout).await;
         let Some(mut broker) = brokers.into_iter().find(|broker| broker.id == id) else { return Ok(None) };
-        let request = BTreeMap::from([(id, DescribeLogDirsRequest { topics: None })]);
+        let request = BTreeMap::from([(id, DescribeLogDirsRequest { topics: None, load_detail: 0 })]);
         let directories = self.log_directories(request).await.remove(&id);
         self.complete(&mut broker, directories.as_deref());
         let mut sizes: HashMap<&str, i64> = HashMap::new();
@@ -171,7 +171,9 @@ impl Survey<'_> {
     /// All brokers with their volumes, ordered by id, and the state of the backup from the same responses.
     pub(super) async fn brokers(&mut self, layout: &MetadataResponse) -> (Vec<Broker>, Option<Backup>) {
         let mut brokers = self.registered_brokers(layout).await;
-        let requests = brokers.iter().map(|broker| (broker.id, DescribeLogDirsRequest { topics: Some(Vec::new()) }));
+        let requests = brokers
+            .iter()
+            .map(|broker| (broker.id, DescribeLogDirsRequest { topics: Some(Vec::new()), load_detail: 0 }));
         let directories = self.log_directories(requests.collect()).await;
         for broker in &mut brokers {
             self.complete(broker, directories.get(&broker.id).map(Vec::as_slice));

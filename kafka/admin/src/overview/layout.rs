@@ -167,7 +167,9 @@ impl Survey<'_> {
                 }
             }
         }
-        let requests = wanted.into_iter().map(|(id, topics)| (id, DescribeLogDirsRequest { topics: Some(topics) }));
+        let requests = wanted
+            .into_iter()
+            .map(|(id, topics)| (id, DescribeLogDirsRequest { topics: Some(topics), load_detail: 0 }));
         let mut sizes = Sizes::new();
         for (broker, directories) in self.log_directories(requests.collect()).await {
             for topic in directories.iter().flat_map(|directory| &directory.topics) {

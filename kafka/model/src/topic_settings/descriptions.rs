@@ -1,9 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The table of topic settings of Kafka 4.4 (`LogConfig`), with the broker settings that are their defaults
-//! (`ServerTopicConfigSynonyms`), and Confluent's settings for the validation of schemas.
+//! (`ServerTopicConfigSynonyms`), Confluent's settings for the validation of schemas, and our own for placement.
 
 use super::{SettingError, TopicOverrides};
 use crate::{SettingKind, SettingSupport};
+
+/// The topic setting that names the rack in which the topic's leaders should be.
+pub const LEADER_RACK: &str = "placement.leader.rack";
+/// The topic setting that excludes a topic from balancing.
+pub const PINNED: &str = "placement.pinned";
 
 /// Describes a topic setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +61,11 @@ impl SettingDescription {
         self.name.starts_with("confluent.")
     }
 
+    /// Whether it is one of the settings for the placement of leaders and replicas, which Kafka does not have.
+    pub fn is_for_placement(&self) -> bool {
+        self.name.starts_with("placement.")
+    }
+
     /// Whether it is meant only for tests. Kafka hides such a setting unless it is set.
     pub fn is_internal(&self) -> bool {
         self.name.starts_with("internal.")
@@ -63,7 +73,7 @@ impl SettingDescription {
 
     /// Whether responses list it for a topic. Tools copy these lists to Kafka, which refuses names that it does not know.
     pub fn is_listed(&self, overrides: &TopicOverrides) -> bool {
-        !(self.is_for_schemas() || self.is_internal()) || overrides.contains_key(self.name)
+        !(self.is_for_schemas() || self.is_for_placement() || self.is_internal()) || overrides.contains_key(self.name)
     }
 
     /// Documentation, with the reason if the setting has no effect.
@@ -109,7 +119,7 @@ const RETENTION_MS: SettingKind = SettingKind::OrNegative(&SettingKind::Long { m
 const RETENTION: SettingKind = SettingKind::OrNegative(&SettingKind::Int { min: 1, max: i32::MAX });
 
 /// All topic settings, ordered by name.
-pub(super) const DESCRIPTIONS: [SettingDescription; 42] = [
+pub(super) const DESCRIPTIONS: [SettingDescription; 44] = [
     SettingDescription {
         name: "cleanup.policy",
         broker_settings: &[same("log.cleanup.policy", "delete")],
@@ -349,6 +359,24 @@ pub(super) const DESCRIPTIONS: [SettingDescription; 42] = [
         default: "1",
         support: SettingSupport::Obeyed,
         meaning: "Minimum number of in-sync replicas for writes with acks=all.",
+    },
+    SettingDescription {
+        name: LEADER_RACK,
+        broker_settings: &[],
+        kind: SettingKind::ShortText,
+        default: "",
+        support: SettingSupport::Obeyed,
+        meaning: "The rack (zone) whose brokers should lead the topic's partitions. A failover ignores it. Not in \
+         Kafka.",
+    },
+    SettingDescription {
+        name: PINNED,
+        broker_settings: &[],
+        kind: SettingKind::Boolean,
+        default: "false",
+        support: SettingSupport::Obeyed,
+        meaning: "Whether balancing leaves the topic's leaders and replicas where they are. Removing a broker or \
+         changing the replication factor still moves them. Not in Kafka.",
     },
     SettingDescription {
         name: "preallocate",

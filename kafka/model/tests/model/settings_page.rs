@@ -28,7 +28,7 @@ of all brokers, then from `config` in their configuration (`spec.config` of a `C
 feature level 2 need [level 3](../guides/operating.md#versions-and-the-feature-level).
 Kafka lacks the settings `confluent.*`, which [validate schemas](../guides/schema-validation.md). They need level 7, and are
 shown only for topics that set them. `max.decompressed.message.bytes` and `internal.segment.bytes` need level 8.
-`remote.storage.enable=true` needs level 9.
+`remote.storage.enable=true` needs level 9. The settings `placement.*` need level 11, and are also shown only where they are set.
 ";
 
 const BROKERS: &str = "

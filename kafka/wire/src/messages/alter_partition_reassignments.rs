@@ -33,6 +33,10 @@ pub struct ReassignablePartition {
     /// New replicas, with the preferred leader first; null cancels the reassignment.
     #[wire(nullable = "0+", default = None)]
     pub replicas: Option<Vec<i32>>,
+    /// Only for Odradek. Unless the list is empty, the partition changes only if it has exactly these replicas in this
+    /// order, all of them are in sync, and no reassignment is in progress.
+    #[wire(tag = 10000, tagged = "0+", ignorable)]
+    pub expected_replicas: Vec<i32>,
 }
 
 /// Results by partition.

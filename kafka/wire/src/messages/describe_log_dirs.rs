@@ -4,6 +4,7 @@
 use odradek_wire_derive::Wire;
 use uuid::Uuid;
 
+use super::load_report::LoadReport;
 use crate::text::Text;
 
 /// Requests the log directories of one broker.
@@ -13,6 +14,9 @@ pub struct DescribeLogDirsRequest {
     /// Topics and partitions; null requests all.
     #[wire(nullable = "0+")]
     pub topics: Option<Vec<DescribableLogDirTopic>>,
+    /// Only for Odradek: [`LoadReport::TOTALS`], [`LoadReport::BUSIEST`] or [`LoadReport::ALL`]; 0 requests no report.
+    #[wire(versions = "2+", tag = 10000, tagged = "2+", ignorable)]
+    pub load_detail: i8,
 }
 
 /// One topic.
@@ -63,6 +67,9 @@ pub struct DescribeLogDirsResult {
     /// Only from Odradek's active controller, and only if it has an object store.
     #[wire(versions = "2+", tag = 10002, tagged = "2+", ignorable)]
     pub backup: BackupReport,
+    /// Only from Odradek, and only if the request sets `load_detail`. Does not depend on the partitions in the request.
+    #[wire(versions = "2+", tag = 10003, tagged = "2+", ignorable)]
+    pub load: LoadReport,
 }
 
 /// What a restore from the bucket would bring back.

@@ -10,6 +10,7 @@
 
 mod config_resource_type;
 mod endpoints;
+mod load_report;
 mod protocol_enum;
 
 use crate::decode::{DecodeError, Decoder};
@@ -18,6 +19,10 @@ use crate::message::Message;
 
 pub use config_resource_type::ConfigResourceType;
 pub use endpoints::{LeaderIdAndEpoch, NodeEndpoint};
+pub use load_report::{
+    CausedLoad, CurrentTraffic, LoadAverages, LoadReport, MovedPartition, PartitionLoadReport, TopicLoadReport,
+    TrafficRates,
+};
 
 /// A request, with its key and response type.
 pub trait Request: Message {

@@ -21,6 +21,31 @@ pub struct BrokerHeartbeatRequest {
     /// Logs of partitions without a leader.
     #[wire(tag = 0, tagged = "0+")]
     pub leaderless_logs: Vec<LeaderlessLogState>,
+    /// The totals of the broker's load report, for the placement of new partitions.
+    #[wire(tag = 1, tagged = "0+")]
+    pub load: HeartbeatLoadState,
+}
+
+/// The totals of a broker's load report.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct HeartbeatLoadState {
+    /// Whether the broker has current totals. If it has not, the other fields have no meaning.
+    pub is_reported: bool,
+    /// The load that the sender's partitions cause on each broker.
+    pub caused: Vec<CausedLoadState>,
+    /// The sender's `balance.min.load`.
+    pub min_load: i64,
+    /// Whether new replicas should avoid the sender's volume.
+    pub is_volume_full: bool,
+}
+
+/// The load that the sender of a heartbeat causes on one broker.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct CausedLoadState {
+    /// The broker that bears the load.
+    pub broker_id: i32,
+    /// The hourly average.
+    pub load: i64,
 }
 
 /// The broker's log of a partition without a leader.

@@ -12,7 +12,7 @@ use super::ObservedCluster;
 use crate::failure::ValidationError;
 
 /// The highest feature level that brokers support, by the first minor version that has it.
-const FEATURE_LEVELS: [([u64; 2], i32); 1] = [([0, 1], 10)];
+const FEATURE_LEVELS: [([u64; 2], i32); 1] = [([0, 1], 11)];
 
 /// The feature level from which a cluster can be backed up and restored.
 pub(super) const BACKUP_LEVEL: i32 = 10;

@@ -145,7 +145,7 @@ impl WireKafka {
     async fn sizes(&self, cluster: &ClusterKey, broker: i32, topics: Option<Vec<DescribableLogDirTopic>>) -> Sizes {
         let answer = async {
             let mut connection = self.connect_to(cluster, broker).await.ok()?;
-            connection.call(DescribeLogDirsRequest { topics }).await.ok()
+            connection.call(DescribeLogDirsRequest { topics, load_detail: 0 }).await.ok()
         };
         let answer = tokio::time::timeout(SIZES_TIMEOUT, answer).await.ok().flatten();
         answer.map(sizes_of).unwrap_or_default()
@@ -160,8 +160,11 @@ impl WireKafka {
     ) -> Result<Vec<String>, KafkaError> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for next in moves {
-            let partition =
-                ReassignablePartition { partition_index: next.index, replicas: Some(next.replicas.clone()) };
+            let partition = ReassignablePartition {
+                partition_index: next.index,
+                replicas: Some(next.replicas.clone()),
+                expected_replicas: Vec::new(),
+            };
             topics.entry(&next.topic).or_default().push(partition);
         }
         let request = AlterPartitionReassignmentsRequest {

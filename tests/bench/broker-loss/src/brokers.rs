@@ -231,6 +231,7 @@ impl Brokers {
             wants_fence: false,
             wants_shutdown: false,
             leaderless_logs: Vec::new(),
+            load: None,
         };
         self.process(ControllerEvent::Heartbeat(self.correlation_id, heartbeat))?;
         ensure!(

@@ -35,6 +35,7 @@ pub(crate) fn measure(brokers: &mut Brokers, count: i32) -> Result<RoutineCosts>
             wants_fence: false,
             wants_shutdown: false,
             leaderless_logs: Vec::new(),
+            load: None,
         };
         brokers.handle(ControllerEvent::MetadataReceived(broker.id, Some(image.end_offset())));
         let effects = brokers.handle(ControllerEvent::Heartbeat(0, heartbeat));

@@ -223,7 +223,7 @@ pub(super) fn alter_replica_log_dirs() -> Vec<Content> {
 
 pub(super) fn describe_log_dirs() -> Vec<Content> {
     fn request(topics: Option<Vec<DescribableLogDirTopic>>) -> DescribeLogDirsRequest {
-        DescribeLogDirsRequest { topics }
+        DescribeLogDirsRequest { topics, load_detail: 0 }
     }
     vec![
         short("all topics", 5, || request(None)),
@@ -263,7 +263,7 @@ pub(super) fn alter_partition_reassignments() -> Vec<Content> {
         }
     }
     fn partition(partition_index: i32) -> ReassignablePartition {
-        ReassignablePartition { partition_index, replicas: None }
+        ReassignablePartition { partition_index, replicas: None, expected_replicas: Vec::new() }
     }
     vec![
         sized("partitions", 1, |space| {

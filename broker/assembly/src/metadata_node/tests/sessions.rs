@@ -15,6 +15,7 @@ impl Cluster {
                 wants_fence: false,
                 wants_shutdown: false,
                 leaderless_logs: Vec::new(),
+                load: None,
             };
             self.deliver(controller, NodeInput::Heartbeat(self.next_correlation_id, heartbeat));
         }

@@ -206,7 +206,8 @@ impl TieredCluster {
     /// Reassigns the partition, and waits until all replicas are in sync and the first one is elected.
     pub(super) async fn move_to(&self, replicas: &[usize]) {
         let ids = replicas.iter().map(|id| *id as i32).collect();
-        let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(ids) }];
+        let partitions =
+            vec![ReassignablePartition { partition_index: 0, replicas: Some(ids), expected_replicas: Vec::new() }];
         let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
         let request = AlterPartitionReassignmentsRequest { topics, ..AlterPartitionReassignmentsRequest::default() };
         let response = self.cluster.client(replicas[0]).await.call(request).await.unwrap();
@@ -358,7 +359,14 @@ impl TieredCluster {
     }
 
     pub(super) async fn log_dir(&self, broker: usize) -> DescribeLogDirsResult {
-        self.cluster.client(broker).await.call(DescribeLogDirsRequest { topics: None }).await.unwrap().results.remove(0)
+        self.cluster
+            .client(broker)
+            .await
+            .call(DescribeLogDirsRequest { topics: None, load_detail: 0 })
+            .await
+            .unwrap()
+            .results
+            .remove(0)
     }
 
     /// Waits until all of a broker's replicas of the topic have the wanted state.

@@ -64,6 +64,7 @@ impl TestController {
             wants_fence: false,
             wants_shutdown: false,
             leaderless_logs: vec![],
+            load: None,
         }
     }
 
@@ -211,7 +212,12 @@ fn maintenance_elects_preferred_leaders_and_adds_replicas_to_internal_topics() {
 #[test]
 fn an_internal_partition_gets_its_replicas_soon_after_another_reassignment() {
     let reassign = |replicas| {
-        let reassignments = vec![Reassignment { topic: odradek_model::OFFSETS_TOPIC.into(), partition: 0, replicas }];
+        let reassignments = vec![Reassignment {
+            topic: odradek_model::OFFSETS_TOPIC.into(),
+            partition: 0,
+            replicas,
+            expected_replicas: None,
+        }];
         let command = AlterReassignments { reassignments, allow_replication_factor_change: false };
         ControllerEvent::Command(1, ControllerCommand::AlterReassignments(command))
     };
@@ -244,7 +250,8 @@ fn a_change_of_settings_elects_for_leaderless_partitions_and_moves_no_leader() {
     let mut test = TestController::new(&cluster);
     test.tick_after_join();
     // The preferred leader becomes 3, while 2 remains leader until a preferred election is requested.
-    let reassignment = Reassignment { topic: "placed".into(), partition: 0, replicas: Some(vec![3, 2]) };
+    let reassignment =
+        Reassignment { topic: "placed".into(), partition: 0, replicas: Some(vec![3, 2]), expected_replicas: None };
     let command = AlterReassignments { reassignments: vec![reassignment], allow_replication_factor_change: false };
     test.handle(ControllerEvent::Command(1, ControllerCommand::AlterReassignments(command)));
     let leader = |test: &TestController, key| test.replayed.partition(key).expect("exists").leader;

@@ -164,7 +164,9 @@ impl RandomHistory {
                 let mut brokers: Vec<i32> = (1..=BROKERS).collect();
                 self.random.shuffle(&mut brokers);
                 brokers.truncate(1 + self.random.below(3) as usize);
-                self.reassign(name, Some(brokers))?;
+                if !self.reassign_if_unchanged(id, partition, &brokers)? {
+                    self.reassign(name, Some(brokers))?;
+                }
             }
             96 => self.reassign(name, None)?,
             97 if !self.process(id).up => self.damage_machine(id, partition),
@@ -178,9 +180,28 @@ impl RandomHistory {
     }
 
     fn reassign(&mut self, topic: &str, replicas: Option<Vec<i32>>) -> Result<(), String> {
-        let reassignments = vec![Reassignment { topic: topic.into(), partition: 0, replicas }];
+        let reassignments = vec![Reassignment { topic: topic.into(), partition: 0, replicas, expected_replicas: None }];
         let command = AlterReassignments { reassignments, allow_replication_factor_change: true };
         self.decide(&ControllerCommand::AlterReassignments(command), &[])
+    }
+
+    /// Requests a move that was planned from a broker's image, which may be outdated. Returns whether it was accepted.
+    fn reassign_if_unchanged(&mut self, id: i32, index: usize, target: &[i32]) -> Result<bool, String> {
+        let name = name_of(index);
+        let Some(seen) = self.process(id).partition(name) else { return Ok(false) };
+        let old = self.partition(index).clone();
+        let expected_replicas = Some(seen.replicas.iter().map(|broker| broker.0).collect());
+        let reassignments =
+            vec![Reassignment { topic: name.into(), partition: 0, replicas: Some(target.to_vec()), expected_replicas }];
+        let command = AlterReassignments { reassignments, allow_replication_factor_change: true };
+        let reply = self.decide_reply(&ControllerCommand::AlterReassignments(command), &[])?;
+        let is_accepted = reply == ControllerReply::AlterReassignments(vec![Ok(())]);
+        let is_unchanged =
+            old.replicas == seen.replicas && old.isr.len() == old.replicas.len() && !old.is_reassigning();
+        if !is_unchanged && (is_accepted || *self.partition(index) != old) {
+            return Err(format!("{name}: a move that expected {} was applied to {}", show(&seen), show(&old)));
+        }
+        Ok(is_accepted)
     }
 
     /// A leader, possibly an outdated one, appends records.
@@ -439,6 +460,7 @@ impl RandomHistory {
             wants_fence: false,
             wants_shutdown: false,
             leaderless_logs: leaderless_logs(&process.image, BrokerId(id), log_end),
+            load: None,
         };
         let timeout_ms = if gives_up_waiting { 0 } else { UNCLEAN_RECOVERY_TIMEOUT_MS };
         let image = &self.cluster.image;
@@ -677,7 +699,7 @@ fn the_same_seed_gives_the_same_history() {
 
 #[test]
 fn every_planted_bug_is_detected() {
-    for bug in PlantedBug::ALL {
+    for bug in PlantedBug::ALL.into_iter().chain([PlantedBug::ExpectedReplicasIgnored]) {
         let found = (0..2000).find(|seed| RandomHistory::new(*seed, Some(bug)).run().is_err());
         assert!(found.is_some(), "{bug:?} was not detected within 2000 seeds");
     }

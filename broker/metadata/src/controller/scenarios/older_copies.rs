@@ -49,6 +49,7 @@ impl Outage {
             wants_fence: false,
             wants_shutdown: false,
             leaderless_logs: leaderless_logs(image, BrokerId(id), |_| Some(log.clone())),
+            load: None,
         };
         let reported = self.reports.add(image, &heartbeat, UNCLEAN_RECOVERY_TIMEOUT_MS, self.now);
         let (records, _) = decide(image, &self.cluster.settings, &reported);

@@ -70,6 +70,7 @@ impl PowerLoss {
             wants_fence: false,
             wants_shutdown: false,
             leaderless_logs: leaderless_logs(&self.cluster.image, BrokerId(id), |_| Some(end.into())),
+            load: None,
         };
         self.handle(&heartbeat)
     }
@@ -254,6 +255,7 @@ fn reports_count_only_for_their_registration_and_leader_epoch() {
         .into_iter()
         .map(|log| LeaderlessLog { leader_epoch: log.leader_epoch - 1, ..log })
         .collect(),
+        load: None,
     };
     assert_eq!(test.handle(&outdated), None);
     assert_eq!(test.report(1, 0, 70), Some(vec![]));
@@ -306,6 +308,7 @@ fn a_log_that_its_broker_cannot_open_is_not_waited_for_but_keeps_its_records() {
             wants_fence: false,
             wants_shutdown: false,
             leaderless_logs: Vec::new(),
+            load: None,
         });
         assert_eq!(test.report(2, 0, 50), missing);
     }

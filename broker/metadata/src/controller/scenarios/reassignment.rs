@@ -96,7 +96,8 @@ fn a_change_of_the_replication_factor_can_be_redirected() {
     let mut cluster = cluster();
     cluster.reassign("t", Some(&[1, 2, 3, 4])).expect("started");
     let redirect = |replicas: Vec<i32>| {
-        let reassignments = vec![Reassignment { topic: "t".into(), partition: 0, replicas: Some(replicas) }];
+        let reassignments =
+            vec![Reassignment { topic: "t".into(), partition: 0, replicas: Some(replicas), expected_replicas: None }];
         let allow_replication_factor_change = false;
         ControllerCommand::AlterReassignments(AlterReassignments { reassignments, allow_replication_factor_change })
     };
@@ -134,7 +135,12 @@ fn invalid_targets_are_refused() {
     assert!(refuse(&[1, 1]).contains("twice"));
     assert!(refuse(&[1, 9]).contains("not registered"));
     let command = |allow_replication_factor_change| {
-        let request = |topic: &str| Reassignment { topic: topic.into(), partition: 0, replicas: Some(vec![1, 2]) };
+        let request = |topic: &str| Reassignment {
+            topic: topic.into(),
+            partition: 0,
+            replicas: Some(vec![1, 2]),
+            expected_replicas: None,
+        };
         let reassignments = vec![request("t"), request("none"), request("t")];
         ControllerCommand::AlterReassignments(AlterReassignments { reassignments, allow_replication_factor_change })
     };

@@ -20,6 +20,7 @@ fn heartbeat(cluster: &Cluster, id: i32) -> Heartbeat {
         wants_fence: false,
         wants_shutdown: false,
         leaderless_logs: vec![],
+        load: None,
     }
 }
 

@@ -283,6 +283,7 @@ impl Cluster {
                 topic: "t".to_owned(),
                 partition: 0,
                 replicas: Some(replicas.to_vec()),
+                expected_replicas: None,
             }],
             allow_replication_factor_change: true,
         };

@@ -45,7 +45,8 @@ fn the_records_of_an_earlier_version_move_to_a_bucket_that_is_added_after_the_up
     let (mut tools, mut brokers) = (JavaTools::start()?, start_earlier_version()?);
     let bootstrap = brokers.bootstrap();
     let had_tiered_storage = has_feature(&mut tools, &bootstrap, "odradek.level", 9)?
-        || has_feature(&mut tools, &bootstrap, "odradek.level", 10)?;
+        || has_feature(&mut tools, &bootstrap, "odradek.level", 10)?
+        || has_feature(&mut tools, &bootstrap, "odradek.level", 11)?;
     native::create_replicated_topic(&bootstrap, TOPIC, PARTITIONS, 3, &[MIN_ISR])?;
     under_load(&bootstrap, TOPIC, || {
         upgrade(&mut brokers)?;

@@ -398,7 +398,7 @@ impl Administrator {
 }
 
 pub(super) fn reassign(topic: &str, partition: i32, replicas: Option<Vec<i32>>) -> ControllerCommand {
-    let reassignments = vec![Reassignment { topic: topic.to_owned(), partition, replicas }];
+    let reassignments = vec![Reassignment { topic: topic.to_owned(), partition, replicas, expected_replicas: None }];
     ControllerCommand::AlterReassignments(AlterReassignments { reassignments, allow_replication_factor_change: true })
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The bucket of a cluster at feature level 9 restores its tiered topics. At level 10 it also restores the other topics,
-//! including the records that an earlier version has written.
+//! including the records that an earlier version has written. The test ends at level 11, with a pinned topic.
 
 use super::clusters::{Target, read_numbered, write_numbered};
 use super::store::{FORMAT_FIELD, Store};
@@ -9,6 +9,7 @@ use crate::volumes::client::Client;
 use crate::volumes::sweep::in_directory;
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::backups::{COMMAND_POLL_INTERVAL, wait_until_backed_up};
+use odradek_client_tests::native;
 use odradek_client_tests::tiered::check_no_alerts;
 use odradek_harness::{ClusterOptions, JavaTools, TIMEOUT, eventually};
 use serde_json::json;
@@ -54,7 +55,8 @@ fn a_bucket_can_be_restored_before_and_after_the_feature_level_of_backups() -> R
         let store = Store::create(directory.join("bucket"))?;
         let (mut tools, mut brokers) = (JavaTools::start()?, start_earlier_version()?);
         let bootstrap = brokers.bootstrap();
-        let had_backups = has_feature(&mut tools, &bootstrap, "odradek.level", 10)?;
+        let had_placement = has_feature(&mut tools, &bootstrap, "odradek.level", 11)?;
+        let had_backups = had_placement || has_feature(&mut tools, &bootstrap, "odradek.level", 10)?;
         let had_tiered_storage = had_backups || has_feature(&mut tools, &bootstrap, "odradek.level", 9)?;
         let mut raise = |feature: &str| {
             tools
@@ -92,6 +94,12 @@ fn a_bucket_can_be_restored_before_and_after_the_feature_level_of_backups() -> R
             check_restore(&directory.join("upgraded"), &store, 1, [20, 0])?;
             raise("odradek.level=10")?;
         }
+        let pin = || native::set_topic_settings(&bootstrap, PLAIN, &[("placement.pinned", "true")]);
+        if !had_placement {
+            ensure!(pin().is_err(), "a topic was pinned below feature level 11");
+            raise("odradek.level=11")?;
+        }
+        pin()?;
         wait_until_backed_up(&brokers, TIMEOUT)?;
         // Each broker must start with the new phase in its metadata, and other leaders must continue the backup.
         restart_in_turn(&mut brokers)?;
