@@ -10,10 +10,12 @@
 //! - [`ReplicaManager`] opens, changes and deletes replicas as the metadata requires.
 //! - [`replication`] runs the fetchers, sends ISR changes and implements read barriers.
 //! - [`folder`] manages the data directory.
+//! - [`load`] averages the traffic of each partition.
 //!
 //! This crate must not depend on sockets or on clients' requests. It reaches other brokers through traits.
 pub mod events;
 pub mod folder;
+pub mod load;
 mod log_cleaner;
 mod metadata_cache;
 pub mod metrics;
@@ -27,6 +29,7 @@ mod replica_manager;
 mod replicas;
 pub mod replication;
 mod scrubber;
+mod traffic;
 mod worklists;
 
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
@@ -41,3 +44,4 @@ pub use replica::{
 };
 pub use replica_manager::{LOGS_PER_CREATION_STEP, ReplicaManager, ReplicaManagerParts};
 pub use replicas::{Replicas, TopicReplicas};
+pub use traffic::{ActiveReplicas, Traffic};

@@ -10,6 +10,7 @@
 //! This file contains the operations for clients. Writes to the log are in `replica/writes.rs`, the operations of
 //! leaders and followers are in `replica/roles.rs`, and the values that the metrics read without the lock are in
 //! `replica/status.rs`.
+mod counting;
 mod damage;
 mod roles;
 mod status;
@@ -45,6 +46,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::events::{self, ReplicaEvent};
 use crate::folder::ReplicaOffsets;
 use crate::metrics::{ReplicaMetrics, TopicMetrics};
+use crate::traffic::{ActiveReplicas, TrafficCounters};
 use crate::worklists::{Membership, PeriodicTask};
 
 pub use self::roles::{ConsumerView, PendingDeletion, ReplicaWatch, StartedResponse};
@@ -129,6 +131,8 @@ pub struct ReplicaContext {
     pub clock: Arc<dyn Clock>,
     /// The metrics of all replicas.
     pub metrics: Arc<ReplicaMetrics>,
+    /// The replicas that the load meter has to visit.
+    pub active_replicas: Arc<ActiveReplicas>,
     /// Maximum decompressed size of a produced batch.
     pub decompressed_bytes_max: usize,
 }
@@ -167,6 +171,7 @@ pub struct Replica {
     partition: std::sync::Mutex<Partition>,
     status: PublishedStatus,
     pub(crate) worklists: Membership,
+    pub(crate) traffic: TrafficCounters,
     watchers: Watchers,
     reader: LogReader,
     fetch_epochs: FetchEpochs,
@@ -202,6 +207,7 @@ impl Replica {
             context,
             status,
             worklists: Membership::new(TopicIdPartition { topic: topic_id, partition: index }),
+            traffic: TrafficCounters::default(),
             watchers: Watchers::default(),
             fetch_epochs: FetchEpochs::new(&partition.reader()),
             reader: partition.reader(),

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use odradek_disk::DiskError;
 use odradek_metadata::{BrokerSettings, Image};
-use odradek_model::{BrokerId, TopicIdPartition, TopicPartition, TopicSettings};
+use odradek_model::{BALANCE_TIME_DIVISOR, BrokerId, TopicIdPartition, TopicPartition, TopicSettings};
 use odradek_partition::LocalBroker;
 use odradek_platform::clock::{Clock, Random};
 use odradek_platform::disk_threads::DiskThreads;
@@ -34,6 +34,7 @@ use self::metadata_applier::Applier;
 use self::shortages::Shortages;
 use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas as _, ReplicaFolder, Strays};
+use crate::load::LoadMeter;
 use crate::log_cleaner::CleanerTask;
 use crate::metadata_cache::MetadataCache;
 use crate::metrics::ReplicaMetrics;
@@ -114,6 +115,7 @@ impl ReplicaManager {
         let replication = Arc::new(Replication::new(&parts.settings));
         let metadata = Arc::<MetadataCache>::default();
         let disk_threads = Arc::new(DiskThreads::new(&parts.runtime));
+        let load = LoadMeter::new(parts.id, parts.settings.number(BALANCE_TIME_DIVISOR));
         Self {
             local: LocalBroker {
                 id: parts.id,
@@ -127,9 +129,10 @@ impl ReplicaManager {
                 verifications: parts.verifications,
                 clock: Arc::clone(&parts.clock),
                 metrics: Arc::clone(&parts.metrics),
+                active_replicas: Arc::clone(&load.active_replicas),
                 decompressed_bytes_max: parts.decompressed_bytes_max,
             }),
-            replicas: Arc::new(Replicas::new(parts.id, parts.clock, metadata, parts.folder, disk_threads)),
+            replicas: Arc::new(Replicas::new(parts.id, parts.clock, metadata, parts.folder, disk_threads, load)),
             replication,
             settings: parts.settings,
             metrics: parts.metrics,

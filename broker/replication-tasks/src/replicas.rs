@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The replicas of this broker, by topic.
 mod job_port;
+mod load_task;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use parking_lot::RwLock;
 
 use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
+use crate::load::LoadMeter;
 use crate::metadata_cache::MetadataCache;
 use crate::replica::{PendingDeletion, Replica};
 use crate::worklists::{PeriodicTask, Worklists};
@@ -79,6 +81,8 @@ pub struct Replicas {
     pub folder: Arc<ReplicaFolder>,
     /// The threads that append and fsync.
     pub disk_threads: Arc<DiskThreads>,
+    /// The measured load of the partitions.
+    pub load: LoadMeter,
     maps: RwLock<Maps>,
     worklists: Arc<Worklists>,
     /// A bit for each task whose next checkpoint has to read all replicas: they have come or gone, or a write has failed.
@@ -102,6 +106,7 @@ impl Replicas {
         metadata: Arc<MetadataCache>,
         folder: Arc<ReplicaFolder>,
         disk_threads: Arc<DiskThreads>,
+        load: LoadMeter,
     ) -> Self {
         Self {
             id,
@@ -109,6 +114,7 @@ impl Replicas {
             metadata,
             folder,
             disk_threads,
+            load,
             maps: RwLock::default(),
             worklists: Arc::default(),
             full_checkpoints: AtomicU16::new(u16::MAX),

@@ -2,7 +2,8 @@
 //! The values of a replica that the metrics read without taking the partition's lock.
 //!
 //! Whenever a thread releases the lock, it copies these values into atomics, so no change can be missed. Only the
-//! metrics may use them, because the values are read one by one and need not be consistent with each other.
+//! metrics and the load meter may use them, because the values are read one by one and need not be consistent with each
+//! other.
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Condvar, MutexGuard, PoisonError};
@@ -56,6 +57,11 @@ pub(super) struct PublishedStatus {
 }
 
 impl PublishedStatus {
+    #[inline]
+    pub(super) fn is_leader(&self) -> bool {
+        self.is_leader.load(Ordering::Relaxed)
+    }
+
     pub(super) fn store(&self, partition: &Partition) {
         let oldest_transaction = partition.oldest_transaction_timestamp().unwrap_or(NO_TIMESTAMP);
         self.oldest_transaction_timestamp.store(oldest_transaction, Ordering::Relaxed);

@@ -179,6 +179,7 @@ impl Folder {
             replicator: Arc::new(Replication::default()),
             clock: ManualClock::new(),
             metrics: Arc::default(),
+            active_replicas: Arc::default(),
             decompressed_bytes_max: 16 << 20,
         };
         Replica::new(parts, Arc::new(context))

@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Measures the load of this broker's partitions, for `odradek top`, the console and the balancer.
+//!
+//! Requests count their traffic on the replicas. Every five seconds [`crate::Replicas::measure_load`] passes the counts
+//! to the [`LoadMeter`], which updates its averages and publishes a [`LoadSnapshot`]. The metadata publisher tells the
+//! meter about leaderships and moves. Time is a parameter, and this module does no I/O.
+mod assignments;
+mod meter;
+mod windows;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_metadata::Image;
+use odradek_model::{BrokerId, MonotonicTime, Offset, TopicId, TopicIdPartition};
+use odradek_replication::MetadataDelta;
+use odradek_wire::messages::{CausedLoad, LoadAverages, MovedPartition, PartitionLoadReport};
+use parking_lot::{Mutex, RwLock};
+
+use self::assignments::{MoveKind, caused_loads, misplaced_leaders, move_between};
+use self::meter::Meter;
+use self::windows::Windows;
+use crate::traffic::{ActiveReplicas, Traffic};
+
+/// The totals need a pass over all averages, so they are computed only every 30 seconds.
+const TICKS_PER_TOTALS: u64 = 6;
+/// The balancer's longest cooldown.
+const MOVE_RETENTION: Duration = Duration::from_hours(24);
+
+/// One replica that has had traffic during a tick.
+#[derive(Debug, Clone, Copy)]
+pub struct ReplicaSample {
+    /// The partition.
+    pub key: TopicIdPartition,
+    /// Whether the replica led at the end of the tick.
+    pub is_leader: bool,
+    /// Its writes and reads.
+    pub traffic: Traffic,
+    /// The size of the log. `None` for a tiered partition, which frees its local space when the volume needs it.
+    pub(crate) size_bytes: Option<u64>,
+}
+
+/// The sums of the averages of all partitions.
+#[derive(Debug, Clone, Default)]
+pub struct LoadTotals {
+    /// The load that this broker's leaders cause on each broker, ordered by broker id.
+    pub caused: Vec<CausedLoad>,
+    /// The cost of the reads that this broker serves because of its rack.
+    pub rack_reads: LoadAverages,
+    /// The number of this broker's leaders that could move to their topic's preferred rack.
+    pub misplaced_leaders: usize,
+    /// The end offset of the image in which the misplaced leaders were counted.
+    image_end: Option<Offset>,
+}
+
+/// The result of a tick.
+#[derive(Debug)]
+pub struct LoadSnapshot {
+    /// When the measurement began.
+    pub started: MonotonicTime,
+    /// When the tick ended.
+    pub measured: MonotonicTime,
+    /// The length of the tick.
+    pub elapsed_ms: i64,
+    /// The replicas with traffic during the tick, ordered by topic id and partition.
+    pub samples: Vec<ReplicaSample>,
+    /// The sum of their traffic.
+    pub traffic: Traffic,
+    /// The totals, which may be up to five ticks older.
+    pub totals: LoadTotals,
+    ticks: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LastMove {
+    moved: MonotonicTime,
+    copied: Option<MonotonicTime>,
+}
+
+/// The measured load of one broker. No method holds two of its locks at a time.
+#[derive(Debug)]
+pub struct LoadMeter {
+    id: BrokerId,
+    windows: Windows,
+    pub(crate) active_replicas: Arc<ActiveReplicas>,
+    meter: Mutex<Meter>,
+    /// Like the maps of the meter, it holds at most one entry for each partition of the cluster.
+    moves: Mutex<BTreeMap<TopicIdPartition, LastMove>>,
+    /// It has its own lock, so that a reader of the totals never waits for a pass over the partitions.
+    snapshot: RwLock<Option<Arc<LoadSnapshot>>>,
+}
+
+impl LoadMeter {
+    pub(crate) fn new(id: BrokerId, time_divisor: i64) -> Self {
+        assert!(time_divisor >= 1, "the settings were validated");
+        let windows = Windows { divisor: time_divisor };
+        Self {
+            id,
+            windows,
+            active_replicas: Arc::default(),
+            meter: Mutex::new(Meter::new(windows)),
+            moves: Mutex::default(),
+            snapshot: RwLock::default(),
+        }
+    }
+
+    /// Begins the measurement with a snapshot without traffic. Call it once, when the broker is about to serve clients.
+    pub fn start(&self, now: MonotonicTime) {
+        self.meter.lock().start(now);
+        *self.snapshot.write() = Some(Arc::new(LoadSnapshot {
+            started: now,
+            measured: now,
+            elapsed_ms: 0,
+            samples: Vec::new(),
+            traffic: Traffic::default(),
+            totals: LoadTotals::default(),
+            ticks: 0,
+        }));
+    }
+
+    pub(crate) fn tick_interval(&self) -> Duration {
+        Duration::from_millis(self.windows.tick_ms() as u64)
+    }
+
+    /// The result of the last tick, or `None` before [`Self::start`].
+    pub fn snapshot(&self) -> Option<Arc<LoadSnapshot>> {
+        self.snapshot.read().clone()
+    }
+
+    /// Records the leaderships, moves and deletions since the image `before`. Call it before the replicas apply the
+    /// delta, so that the meter knows of a leadership before its first traffic.
+    pub fn apply(&self, before: &Image, delta: &MetadataDelta<'_>, now: MonotonicTime) {
+        for topic in &delta.deleted_topics {
+            self.meter.lock().delete_topic(topic.id);
+            remove_topic(&mut self.moves.lock(), topic.id);
+        }
+        for change in delta.changes.iter().filter(|change| change.is_changed) {
+            let (key, old, new) = (change.key, before.partition(change.key), change.partition);
+            match (old.is_some_and(|old| old.leader == Some(self.id)), new.leader == Some(self.id)) {
+                (false, true) => self.meter.lock().begin_leadership(key, new.leader_epoch, now),
+                (true, false) => self.meter.lock().end_leadership(key, now),
+                _ => {}
+            }
+            // In the first image after a start all partitions are new, so none of them counts as moved.
+            let own = old.filter(|old| old.replicas.contains(&self.id) || new.replicas.contains(&self.id));
+            if let Some(kind) = own.and_then(|old| move_between(old, new)) {
+                let mut moves = self.moves.lock();
+                let copied = match kind {
+                    MoveKind::Copied => Some(now),
+                    MoveKind::Reordered => moves.get(&key).and_then(|last| last.copied),
+                };
+                moves.insert(key, LastMove { moved: now, copied });
+            }
+        }
+    }
+
+    /// Adds the traffic since the last tick, and publishes a snapshot. Only one task may call it.
+    pub(crate) fn tick(&self, samples: Vec<ReplicaSample>, image: &Image, now: MonotonicTime) {
+        let last = self.snapshot().expect("the meter was started");
+        self.meter.lock().tick(&samples, now);
+        let totals = if last.ticks.is_multiple_of(TICKS_PER_TOTALS) {
+            self.expire(image, now);
+            self.compute_totals(image, &last.totals)
+        } else {
+            last.totals.clone()
+        };
+        let snapshot = Arc::new(LoadSnapshot {
+            started: last.started,
+            measured: now,
+            elapsed_ms: now.millis_since(last.measured),
+            traffic: samples.iter().map(|sample| sample.traffic).sum(),
+            samples,
+            totals,
+            ticks: last.ticks + 1,
+        });
+        *self.snapshot.write() = Some(snapshot);
+    }
+
+    fn expire(&self, image: &Image, now: MonotonicTime) {
+        self.meter.lock().expire(|key| image.partition(key).is_some_and(|known| known.replicas.contains(&self.id)));
+        self.moves.lock().retain(|_, last| self.windows.is_within(MOVE_RETENTION, last.moved, now));
+    }
+
+    fn compute_totals(&self, image: &Image, last: &LoadTotals) -> LoadTotals {
+        let (led, rack_reads) = {
+            let meter = self.meter.lock();
+            (meter.active_leaders(), meter.total_rack_reads())
+        };
+        let image_end = Some(image.end_offset());
+        let misplaced_leaders =
+            if image_end == last.image_end { last.misplaced_leaders } else { misplaced_leaders(image, self.id) };
+        LoadTotals { caused: caused_loads(image, self.id, &led), rack_reads, misplaced_leaders, image_end }
+    }
+
+    /// The averages of all measured partitions as of the last tick. It visits each partition that this broker leads.
+    pub fn partitions(&self) -> BTreeMap<TopicIdPartition, PartitionLoadReport> {
+        self.meter.lock().reports()
+    }
+
+    /// The present and former replicas of this broker whose assignment has changed within the last day.
+    pub fn moves(&self, now: MonotonicTime) -> Vec<(TopicId, MovedPartition)> {
+        let report = |(key, last): (&TopicIdPartition, &LastMove)| {
+            let moved_ms_ago = now.millis_since(last.moved);
+            let copied_ms_ago = last.copied.map_or(-1, |then| now.millis_since(then));
+            (key.topic, MovedPartition { partition: key.partition, moved_ms_ago, copied_ms_ago })
+        };
+        self.moves.lock().iter().map(report).collect()
+    }
+}
+
+fn remove_topic<T>(map: &mut BTreeMap<TopicIdPartition, T>, topic: TopicId) {
+    let key = |partition| TopicIdPartition { topic, partition };
+    while let Some((&found, _)) = map.range(key(0)..=key(i32::MAX)).next() {
+        map.remove(&found);
+    }
+}
