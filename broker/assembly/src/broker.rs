@@ -133,8 +133,11 @@ async fn start_process(
         started => started?,
     };
 
+    broker.replicas.load.start(process.clock.monotonic());
     let connections = listeners.clients.open()?;
     serving::begin(&broker, &process.runtime, &process.tasks, &process.stopping);
+    // This is not part of `serving::begin`, since a further task would change the schedules of recorded simulations.
+    process.spawn("load meter", Arc::clone(&broker.replicas).run_load_meter(process.stopping.clone()));
     let exports = Arc::clone(&broker.clients.exporter).run(Arc::clone(&process.disk), process.stopping.clone());
     process.spawn("export of client metrics", exports);
     let listeners = &addresses.listeners;

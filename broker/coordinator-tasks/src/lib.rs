@@ -252,9 +252,12 @@ impl<M: CoordinatorMachine> Coordinators<M> {
                 Output::Act(action, leader_epoch) => _ = self.actions.send((action, leader_epoch)),
                 Output::Append { token, batch, leader_epoch } => {
                     state.must_write = true;
-                    let now_ms = self.clock.now_ms();
+                    let (now_ms, bytes) = (self.clock.now_ms(), batch.size_bytes());
                     match hosted.replica.enqueue(batch, Acks::All, Some(leader_epoch), now_ms) {
-                        Ok(pending) => state.uncommitted.push_back((token, pending)),
+                        Ok(pending) => {
+                            hosted.replica.count_write(bytes);
+                            state.uncommitted.push_back((token, pending));
+                        }
                         Err(error) => {
                             let error = commits::append_error(&hosted.replica, &error);
                             state.coordinator.appended(token, Err(error), self.clock.monotonic(), now_ms);

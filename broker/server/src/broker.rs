@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use odradek_coordinator_tasks::AnyCoordinators;
 use odradek_metadata::{BrokerImage, BrokerSettings, Feature, Image};
-use odradek_model::{Account, BrokerId, ClusterId, CoordinatorKind};
+use odradek_model::{Account, BrokerId, ClusterId, CoordinatorKind, Planted};
 use odradek_net::budget::Budget;
 use odradek_peers::Peers;
 use odradek_peers::controller::ControllerHandle;
@@ -39,6 +39,7 @@ use crate::fetch_sessions::FetchSessions;
 use crate::groups::Groups;
 use crate::loggers::Loggers;
 use crate::metrics::Metrics;
+use crate::planted::PlantedBug;
 use crate::producer_limit::ProducerLimit;
 use crate::queues::{Queues, QueuesParts};
 use crate::request_limits::RequestLimits;
@@ -95,6 +96,7 @@ pub struct Platform {
     pub loggers: Arc<Loggers>,
     /// Runs the background tasks.
     runtime: Handle,
+    pub(crate) planted: Planted<PlantedBug>,
 }
 
 /// The parts of a [`Broker`].
@@ -151,7 +153,7 @@ impl Broker {
         let replica_manager = Arc::new(parts.replica_manager(verification_queue));
         let BrokerParts { id, metrics, peers, coordinator_memory, clock, random, health, failure, runtime, .. } = parts;
         let (settings, replicas) = (Arc::new(parts.settings), Arc::clone(&replica_manager.replicas));
-        let publishing = Arc::default();
+        let (publishing, planted) = (Arc::default(), Planted::default());
         let producers = ProducerLimit::new(coordinator_memory, settings.number("producer.id.expiration.ms"));
         let limits = RequestLimits::new(parts.reads, parts.fetch_limits, producers);
         let cluster = Arc::new(Cluster::new(ClusterParts {
@@ -216,7 +218,7 @@ impl Broker {
             id,
             settings,
             listeners: parts.listeners,
-            platform: Platform { clock, random, health, failure, loggers: parts.loggers, runtime },
+            platform: Platform { clock, random, health, failure, loggers: parts.loggers, runtime, planted },
             metrics,
             replicas,
             replica_manager,

@@ -10,4 +10,6 @@ pub enum PlantedBug {
     PendingTakenForEmpty,
     /// A broker serves clients before the restore of its cluster has ended.
     ClientsDuringRestore,
+    /// The fetches of followers count as load, so that the copy of a partition makes its leader look busy.
+    CopiesCountedAsLoad,
 }

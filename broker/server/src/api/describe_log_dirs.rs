@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! DescribeLogDirs (35): the size of this broker's replicas and of their volume (`ReplicaManager.describeLogDirs`).
 //! There is one log directory, and replicas do not move between directories.
+mod load_report;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -15,6 +17,7 @@ use odradek_wire::messages::{
     DescribeLogDirsTopic, TieredReplica,
 };
 
+use self::load_report::load_report;
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
@@ -67,7 +70,10 @@ fn describe(
         requested.as_ref().is_none_or(|requested| requested.contains(&(&*replica.topic, replica.index)))
     };
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
-    for topic in broker.replicas.topics() {
+    // A client that wants only the reports names no partition, and must not cause a visit of each replica.
+    let candidates =
+        if requested.as_ref().is_some_and(HashSet::is_empty) { Vec::new() } else { broker.replicas.topics() };
+    for topic in candidates {
         let replicas = topic.partitions.iter().flatten().filter(|replica| is_requested(replica));
         let partitions: Vec<_> = replicas.map(|replica| partition(broker, replica)).collect();
         if !partitions.is_empty() {
@@ -84,6 +90,7 @@ fn describe(
         findings: broker.findings(),
         tiered_storage: broker.tiered_storage_report(),
         backup: broker.backup_report(access).unwrap_or_default(),
+        load: load_report(broker, access, request.load_detail).unwrap_or_default(),
         ..DescribeLogDirsResult::default()
     }
 }

@@ -43,6 +43,7 @@ use crate::error_table::fetch_session_code;
 use crate::fetch_limits::WaitPermit;
 use crate::fetch_sessions::{begin_request, session_of, summary_of};
 use crate::metrics::GaugeGuard;
+use crate::planted::PlantedBug;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 use crate::request_threads::FEW_PARTITIONS;
 
@@ -179,8 +180,10 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
     if outcome.included == IncludedPartitions::None {
         files.clear();
         endpoints.clear();
-    } else if matches!(fetch.client, FetchClient::Consumer { .. }) {
-        count(fetch, &partitions);
+    } else if let FetchClient::Consumer { rack, .. } = &fetch.client {
+        count(fetch, &partitions, is_own_rack(broker, rack));
+    } else if broker.platform.planted.has(PlantedBug::CopiesCountedAsLoad) {
+        count(fetch, &partitions, false);
     }
     let response = FetchResponse {
         throttle_time_ms: fetch.account.throttle.time_ms(),
@@ -201,16 +204,21 @@ fn without_partitions(fetch: &ResolvedFetch) -> PreparedResponse<FetchResponse> 
     FetchResponse { throttle_time_ms, error_code, session_id, ..FetchResponse::default() }.into()
 }
 
-fn count(fetch: &ResolvedFetch, partitions: &[PartitionData]) {
+fn is_own_rack(broker: &Broker, rack: &str) -> bool {
+    !rack.is_empty() && broker.image().broker(broker.id).is_some_and(|own| own.rack.as_deref() == Some(rack))
+}
+
+fn count(fetch: &ResolvedFetch, partitions: &[PartitionData], is_same_rack: bool) {
     for (partition, data) in fetch.partitions.iter().zip(partitions) {
         let Ok(replica) = &partition.replica else { continue };
         replica.metrics.fetch_requests.inc();
         if data.error_code != 0 {
             replica.metrics.failed_fetch_requests.inc();
         }
-        let bytes = data.records.as_ref().map_or(0, Records::len) as u64;
+        let bytes = data.records.as_ref().map_or(0, Records::len);
         if bytes > 0 {
-            replica.metrics.bytes_out.inc_by(bytes);
+            replica.metrics.bytes_out.inc_by(bytes as u64);
+            replica.count_read(bytes, is_same_rack);
         }
     }
 }

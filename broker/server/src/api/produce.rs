@@ -374,6 +374,7 @@ impl Appending {
         };
         if !appended.duplicate {
             replica.metrics.bytes_in.inc_by(*bytes as u64);
+            replica.count_write(*bytes);
             replica.metrics.messages_in.inc_by((appended.last_offset - appended.base_offset + 1) as u64);
         }
         PartitionProduceResponse {

@@ -199,6 +199,7 @@ fn respond(
     for (partition, delivery) in acquisition.deliveries {
         delivery.replica.metrics.fetch_requests.inc();
         delivery.replica.metrics.bytes_out.inc_by(delivery.records.len() as u64);
+        delivery.replica.count_share_fetch(delivery.records.len());
         copied += if delivery.file.is_none() { delivery.records.len() } else { 0 };
         files.extend(delivery.file);
         let result = results.entry(partition).or_default();

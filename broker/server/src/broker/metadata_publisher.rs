@@ -79,6 +79,7 @@ impl Broker {
                 self.lead_coordinators(if is_starting { LoadMode::Blocking } else { LoadMode::Background });
             }
         };
+        self.replicas.load.apply(&before, &delta, self.platform.clock.monotonic());
         self.replica_manager.apply(&delta, image, is_new, update_coordinators);
         if rules_out_restore(image) {
             self.platform.health.set_restoring(false);

@@ -210,8 +210,13 @@ impl WritingMarker {
             Err(code) => return Self::Refused(code),
         };
         let now_ms = transactions.replicas.clock.now_ms();
-        match replica.append(BatchBuilder::marker(marker, now_ms), Acks::All, now_ms) {
-            Ok(append) => Self::Appending(Box::new(append)),
+        let batch = BatchBuilder::marker(marker, now_ms);
+        let bytes = batch.size_bytes();
+        match replica.append(batch, Acks::All, now_ms) {
+            Ok(append) => {
+                replica.count_write(bytes);
+                Self::Appending(Box::new(append))
+            }
             Err(error) => Self::Refused(append_code(&error)),
         }
     }

@@ -32,7 +32,7 @@ pub(crate) async fn set_topic(queue: &Queue, topic: &str, name: &str, value: &st
     assert_eq!(alter_one(&queue.served.cluster, changes(TOPIC, topic, &[(name, SET, Some(value))])).await.0, 0);
 }
 
-async fn with_dead_letters() -> Queue {
+pub(crate) async fn with_dead_letters() -> Queue {
     let queue =
         Queue::new(&[("errors.deadletterqueue.topic.name.prefix", ""), ("metrics.refresh.interval.ms", "100")]).await;
     queue.served.cluster.topic("dead", &[&[0]]).await;
@@ -41,7 +41,7 @@ async fn with_dead_letters() -> Queue {
     queue
 }
 
-async fn reject(queue: &Queue, first: i64, last: i64) {
+pub(crate) async fn reject(queue: &Queue, first: i64, last: i64) {
     let mut worker = queue.worker("w");
     while worker.take().await.last().unwrap().1 < last {}
     assert_eq!(worker.acknowledge(first, last, Reject).await, ErrorCode::None);

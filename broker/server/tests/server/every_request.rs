@@ -159,6 +159,8 @@ async fn cluster() -> Cluster {
     for id in [VISIBLE, HIDDEN] {
         open_transaction(&cluster, NAMES[id]).await;
     }
+    // DescribeLogDirs now reports the traffic of these topics.
+    crate::load::tick(&cluster.broker);
     cluster
 }
 

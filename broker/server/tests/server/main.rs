@@ -25,6 +25,7 @@ mod handlers;
 mod ignored_case;
 mod journal;
 mod large_responses;
+mod load;
 mod loggers;
 mod lost_leaders;
 mod memory;

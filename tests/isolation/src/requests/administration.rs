@@ -15,7 +15,7 @@ use odradek_wire::messages::{
     DescribeLogDirsRequest, DescribeQuorumPartition, DescribeQuorumRequest, DescribeQuorumTopic,
     DescribeUserScramCredentialsRequest, ElectLeadersRequest, EntityData, FeatureUpdateKey,
     GetTelemetrySubscriptionsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, METADATA_LOG_TOPIC, OpData,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, LoadReport, METADATA_LOG_TOPIC, OpData,
     PushTelemetryRequest, QuotaMatchType, ReassignablePartition, ReassignableTopic, ReplacedConfig, ReplacedConfigs,
     SaslAuthenticateRequest, SaslHandshakeRequest, ScramCredentialDeletion, ScramCredentialUpsertion, TopicPartitions,
     UnregisterBrokerRequest, UpdateFeaturesRequest, UserName,
@@ -226,7 +226,11 @@ pub(super) fn describe_log_dirs() -> Vec<Content> {
         DescribeLogDirsRequest { topics, load_detail: 0 }
     }
     vec![
-        short("all topics", 5, || request(None)),
+        short("all topics", 5, || DescribeLogDirsRequest { topics: None, load_detail: LoadReport::ALL }),
+        short("busiest partitions", 5, || DescribeLogDirsRequest {
+            topics: Some(Vec::new()),
+            load_detail: LoadReport::BUSIEST,
+        }),
         sized("partitions", 5, |space| {
             let partitions = space.list(public_partition);
             request(Some(vec![DescribableLogDirTopic { topic: public_topic(), partitions }]))
@@ -268,6 +272,11 @@ pub(super) fn alter_partition_reassignments() -> Vec<Content> {
     vec![
         sized("partitions", 1, |space| {
             let partitions = space.list(|element| partition(public_partition(element)));
+            request(vec![ReassignableTopic { name: public_topic(), partitions }])
+        }),
+        sized("expected replicas", 1, |space| {
+            let expected_replicas = space.list(|element| element.number as i32);
+            let partitions = vec![ReassignablePartition { expected_replicas, ..partition(0) }];
             request(vec![ReassignableTopic { name: public_topic(), partitions }])
         }),
         sized("topics", 1, |space| {

@@ -123,8 +123,10 @@ pub(crate) async fn append_dead_letters(
     if queues.appended_letters.contains(partition, fingerprint) {
         return Ok(());
     }
-    let pending = replica.append(batch.map_err(|error| produce_code(&error))?, Acks::All, now_ms);
-    let mut pending = pending.map_err(|error| append_code(&error))?;
+    let batch = batch.map_err(|error| produce_code(&error))?;
+    let bytes = batch.size_bytes();
+    let mut pending = replica.append(batch, Acks::All, now_ms).map_err(|error| append_code(&error))?;
+    replica.count_write(bytes);
     pending.result().await.map(drop).map_err(|failure| match failure {
         AppendFailure::Refused(error) => produce_code(&error),
         AppendFailure::Partition(error) => append_code(&error),
