@@ -4,6 +4,7 @@
 
 mod cleaner;
 mod cluster;
+mod counters;
 mod figures;
 mod floor;
 mod groups;
@@ -58,6 +59,8 @@ enum Part {
     Idle,
     /// One broker: 100,000 partitions with 4,096 open files; only Odradek; about 4 minutes.
     ManyPartitions,
+    /// One broker: the smallest writes and reads, and idle partitions; only Odradek; about 3 minutes.
+    Counters,
     /// Three brokers: kills and clean stops; about 6 minutes.
     Failover,
     /// Three brokers: latency with three replicas; about 10 minutes.
@@ -272,6 +275,7 @@ impl Arguments {
             Part::Idle => replicas::measure_idle(runs, quick, self.alone)?,
             Part::Creation => replicas::measure_creation(runs, quick, self.alone)?,
             Part::ManyPartitions => many_partitions::measure(runs, quick)?,
+            Part::Counters => counters::measure(runs, quick)?,
             Part::Failover => {
                 let mut plan = failover::FailoverPlan::new(quick);
                 if self.alone {

@@ -20,8 +20,7 @@ const MAX_PARTITION_BYTES: i32 = 1 << 20;
 /// repeated, or if a response exceeds the requested size.
 pub(crate) fn read_all(topic: &Topic, end: i64) -> Result<()> {
     let mut positions = vec![0_i64; topic.partitions as usize];
-    // Besides the records, a response has 30 bytes for each partition.
-    let mut socket = Socket::new(topic.connect()?, MAX_BYTES as usize + 1_024 + 30 * positions.len())?;
+    let mut socket = connect(topic)?;
     let begun = Instant::now();
     loop {
         let unfinished = positions.iter().filter(|position| **position < end).count();
@@ -29,15 +28,45 @@ pub(crate) fn read_all(topic: &Topic, end: i64) -> Result<()> {
             return Ok(());
         }
         ensure!(begun.elapsed() < TIMEOUT, "{unfinished} partitions were not read to their end within {TIMEOUT:?}");
-        // As a consumer, for at least one byte, with `read_uncommitted`.
-        let request = FrameWriter::request(1, 4).int32(-1).int32(MAX_WAIT_MS).int32(1).int32(MAX_BYTES).int8(0);
-        let request = request.topic(&topic.name).array(positions.iter().enumerate(), |frame, (index, position)| {
-            frame.int32(index as i32).int64(*position).int32(MAX_PARTITION_BYTES)
-        });
-        socket.stream.write_all(&request.finish())?;
-        while socket.receive_responses()?.next().is_none() {}
-        socket.frames().try_for_each(|response| advance(&mut positions, response))?;
+        fetch(&mut socket, topic, &mut positions)?;
     }
+}
+
+/// A consumer that reads a topic from its start with each request.
+pub(crate) struct Rereader<'a> {
+    topic: &'a Topic,
+    socket: Socket,
+}
+
+impl<'a> Rereader<'a> {
+    pub(crate) fn new(topic: &'a Topic) -> Result<Self> {
+        Ok(Self { topic, socket: connect(topic)? })
+    }
+
+    /// Sends one request. Fails unless each partition returns records.
+    pub(crate) fn read(&mut self) -> Result<()> {
+        let mut positions = vec![0; self.topic.partitions as usize];
+        fetch(&mut self.socket, self.topic, &mut positions)?;
+        ensure!(!positions.contains(&0), "a partition of {} returned no records", self.topic.name);
+        Ok(())
+    }
+}
+
+fn connect(topic: &Topic) -> Result<Socket> {
+    // Besides the records, a response has 30 bytes for each partition.
+    Socket::new(topic.connect()?, MAX_BYTES as usize + 1_024 + 30 * topic.partitions as usize)
+}
+
+/// Sends one request, and advances the positions.
+fn fetch(socket: &mut Socket, topic: &Topic, positions: &mut [i64]) -> Result<()> {
+    // As a consumer, for at least one byte, with `read_uncommitted`.
+    let request = FrameWriter::request(1, 4).int32(-1).int32(MAX_WAIT_MS).int32(1).int32(MAX_BYTES).int8(0);
+    let request = request.topic(&topic.name).array(positions.iter().enumerate(), |frame, (index, position)| {
+        frame.int32(index as i32).int64(*position).int32(MAX_PARTITION_BYTES)
+    });
+    socket.stream.write_all(&request.finish())?;
+    while socket.receive_responses()?.next().is_none() {}
+    socket.frames().try_for_each(|response| advance(positions, response))
 }
 
 /// Moves the position of each partition past its batches in the response.
