@@ -14,6 +14,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
         "Administration",
         &[
             "health",
+            "top",
             "broker",
             "topic",
             "group",

@@ -45,6 +45,7 @@ mod settings;
 mod shown_commands;
 mod status;
 mod tiered_storage;
+mod top;
 mod topic;
 mod transaction;
 mod user;
@@ -74,6 +75,8 @@ enum Command {
     Dev(Box<dev::Arguments>),
     /// Show whether all partitions are available, and otherwise what is wrong.
     Health(health::Arguments),
+    /// Show the busiest partitions, topics and brokers.
+    Top(top::Arguments),
     /// List and describe brokers, and change their log levels.
     Broker(broker::Arguments),
     /// List, describe, create, change, delete and restore topics.
@@ -143,6 +146,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     match arguments.command {
         Command::Dev(arguments) => dev::run(*arguments),
         Command::Health(arguments) => runtime()?.block_on(health::run(arguments)),
+        Command::Top(arguments) => runtime()?.block_on(top::run(arguments)),
         Command::Broker(arguments) => runtime()?.block_on(broker::run(arguments)),
         Command::Topic(arguments) => runtime()?.block_on(topic::run(arguments)),
         Command::Group(arguments) => runtime()?.block_on(group::run(arguments)),

@@ -5,7 +5,7 @@ mod brokers;
 mod console;
 mod page;
 mod summary;
-mod terminal;
+pub(crate) mod terminal;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -7,13 +7,13 @@ use super::page::Format;
 
 /// Number of characters that a terminal shows.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Size {
+pub(crate) struct Size {
     pub(super) columns: usize,
-    pub(super) rows: usize,
+    pub(crate) rows: usize,
 }
 
 /// The size if the standard output is a terminal that can move its cursor.
-pub(super) fn size() -> Option<Size> {
+pub(crate) fn size() -> Option<Size> {
     let out = io::stdout();
     if !out.is_terminal() || std::env::var_os("TERM").is_some_and(|term| term == "dumb") {
         return None;
@@ -33,7 +33,7 @@ pub(super) fn format() -> Format {
 
 /// Text on a terminal that is replaced by later text.
 #[derive(Debug, Default)]
-pub(super) struct Frame {
+pub(crate) struct Frame {
     /// Lines above the cursor that belong to the text.
     lines: usize,
 }
@@ -41,7 +41,7 @@ pub(super) struct Frame {
 impl Frame {
     /// Returns what to write to a terminal with this number of rows. Lines that it has no room for are left out: the
     /// cursor cannot return to lines above the first row.
-    pub(super) fn replace(&mut self, text: &str, rows: usize) -> String {
+    pub(crate) fn replace(&mut self, text: &str, rows: usize) -> String {
         // The cursor is in the row below the text. Without line wrapping, each line takes one row.
         let mut written = String::from("\x1b[?7l\r");
         if self.lines > 0 {

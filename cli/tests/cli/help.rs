@@ -10,8 +10,9 @@ use crate::terminal::{PROGRAMS, Terminal};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
 /// In an order in which no example deletes what a later one needs.
-const CLIENT_COMMANDS: [&str; 19] = [
+const CLIENT_COMMANDS: [&str; 20] = [
     "health",
+    "top",
     "broker",
     "produce",
     "consume",

@@ -22,6 +22,7 @@ mod moves;
 mod tasks;
 mod tiering;
 mod topics;
+mod traffic;
 mod transactions;
 mod unread;
 mod verdict;
@@ -50,6 +51,7 @@ pub use self::moves::{MovingPartition, NewReplica};
 pub use self::tasks::{Task, format_tasks};
 pub use self::tiering::{Stall, StoreReport, TieredSizes};
 pub use self::topics::{PartitionReplicas, Replica, ReplicaState, TopicList, TopicPartitions, TopicSummary};
+pub use self::traffic::{BrokerTraffic, ClusterTraffic, PartitionTraffic, Throughput, TopicTraffic, TrafficOrder};
 pub use self::transactions::BlockingTransaction;
 pub use self::unread::{Unread, UnreadCounts};
 pub use self::verdict::{Severity, Verdict, VerdictKind};
@@ -93,6 +95,8 @@ pub struct Sample {
     pub sizes: BTreeMap<String, Vec<Option<i64>>>,
     /// Groups with their offsets, without members.
     pub groups: Vec<Group>,
+    /// The load of each live broker.
+    pub loads: Vec<BrokerTraffic>,
 }
 
 impl<'a> Survey<'a> {
@@ -113,13 +117,14 @@ impl<'a> Survey<'a> {
     pub async fn sample(&mut self) -> Result<Sample, Error> {
         let layout = self.layout(None).await?;
         let health = self.health_of(&layout).await;
+        let loads = self.traffic_of(&layout, TrafficOrder::default(), 0).await.brokers;
         // The other order could find committed offsets above the ends.
         let mut groups = self.list_groups("").await.groups;
         self.read_offsets(&mut groups).await;
         let ends = self.ends(&layout.topics).await;
         let sizes = self.leader_sizes(&layout.topics).await;
         self.read_ranges(&mut groups, layout.topics, &ends).await;
-        Ok(Sample { health, ends, sizes, groups })
+        Ok(Sample { health, ends, sizes, groups, loads })
     }
 
     /// Sends a request to any broker, and to the next one if that does not respond.
