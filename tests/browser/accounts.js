@@ -180,6 +180,7 @@ async function assertNothingLeaks({ page, api }, seen) {
     "/brokers",
     "/brokers/0",
     "/brokers/1",
+    "/traffic",
   ]) {
     await page.goto(path);
     const texts = (await page.content()) + (await (await api([`/api/v1${path === "/" ? "/health" : path}`])).text());

@@ -64,6 +64,8 @@ fn pages_and_history_have_only_what_the_visitor_may_describe() {
     for url in ["/group/history?name=secret-group", "/group?name=secret-group", "/topics/secret-topic/partitions"] {
         assert_eq!(api(&shop, url)["status"], 403, "{url}");
     }
+    wait_until("the broker reports traffic", || api(&admin, "/traffic")["brokers"][0]["rates"].is_object());
+    assert_eq!(api(&shop, "/traffic")["brokers"], json!([{"id": 0, "load": null, "rates": null}]));
     // Each page, a text that `admin` gets and `shop` does not, and a text that `shop` gets.
     for (url, only_for_admin, for_shop) in [
         ("/", "% of ", "needs the Describe permission on the cluster"),
@@ -74,6 +76,7 @@ fn pages_and_history_have_only_what_the_visitor_may_describe() {
         ("/topics/orders/groups", "secret-group", "Lagging for"),
         ("/groups", "secret-topic", "billing"),
         ("/group?name=billing", "Reset offsets", "3 records are unread"),
+        ("/traffic", "Load of broker 0", "needs the Describe permission on the cluster"),
         ("/brokers/0", "secret-topic", "orders"),
     ] {
         assert!(console.get(url, &admin).body.contains(only_for_admin), "{url}");

@@ -22,6 +22,7 @@ pub(crate) enum Unit {
     RecordsPerSecond,
     BytesPerSecond,
     Milliseconds,
+    MultipleOfMean,
 }
 
 impl Unit {
@@ -30,6 +31,7 @@ impl Unit {
             Self::Records => format::number(value.round() as i64),
             Self::RecordsPerSecond => format::rate(value).trim_end_matches(".0").to_owned(),
             Self::BytesPerSecond => format::bytes(value.round() as i64),
+            Self::MultipleOfMean => format::multiple(value),
             Self::Milliseconds => format::duration(value.round() as i64),
         }
     }
@@ -48,7 +50,7 @@ impl Unit {
                 1000.0 * seconds.unwrap_or_else(|| 86_400.0 * round(largest / 86_400_000.0))
             }
             Self::BytesPerSecond => largest.max(2.0).log2().ceil().exp2(),
-            Self::Records | Self::RecordsPerSecond => round(largest),
+            Self::Records | Self::RecordsPerSecond | Self::MultipleOfMean => round(largest),
         }
     }
 }

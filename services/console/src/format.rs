@@ -38,6 +38,11 @@ pub(crate) fn rate(amount: f64) -> String {
     }
 }
 
+/// A multiple of another amount: `1.45×`.
+pub(crate) fn multiple(factor: f64) -> String {
+    format!("{factor:.2}×")
+}
+
 /// A number of bytes in the largest unit that it fills: `1.5 KiB`.
 pub(crate) fn bytes(bytes: impl TryInto<i64>) -> String {
     odradek_admin::format_bytes(bytes.try_into().unwrap_or(i64::MAX))

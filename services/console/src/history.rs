@@ -8,11 +8,13 @@
 //! never reveals a name that the visitor's account cannot see: each function takes a result that was obtained with the
 //! visitor's account, and only adds figures to it.
 //!
-//! The history uses at most 8.1 MB for traffic, 12.3 MB for lag and 0.1 MB for moves; each module defines its own
-//! limits. A cluster with 10,000 partitions and 100 groups that keep up with their topics needs less than 2 MB.
+//! The history uses at most 8.1 MB for traffic, 12.3 MB for lag, 0.4 MB for the brokers' load and 0.1 MB for moves;
+//! each module defines its own limits. A cluster with 10,000 partitions and 100 groups that keep up with their topics
+//! needs less than 2 MB.
 mod arrivals;
 mod growth;
 mod lag;
+mod loads;
 mod series;
 #[cfg(test)]
 mod tests;
@@ -25,8 +27,8 @@ use std::time::Duration;
 
 use odradek_admin::Error;
 use odradek_admin::overview::{
-    BrokerDetails, BrokerState, Group, Health, LAGGING_MS, LagSource, MovingPartition, PartitionLag, ProblemKind,
-    Sample, Since, Survey, TopicSummary, TotalLag, Unread,
+    BrokerDetails, BrokerState, ClusterTraffic, Group, Health, LAGGING_MS, LagSource, MovingPartition, PartitionLag,
+    ProblemKind, Sample, Since, Survey, TopicSummary, TotalLag, Unread,
 };
 use odradek_client::{Client, ClientConfig, RecordMemory};
 use odradek_model::Offset;
@@ -39,6 +41,7 @@ use crate::routes::Routes;
 use growth::Growth;
 use lag::Lags;
 pub(crate) use lag::{LagCurves, MAX_SERIES};
+use loads::Loads;
 pub(crate) use series::{Curve, DAY_MS, HOUR_MS};
 use traffic::Traffic;
 
@@ -60,6 +63,7 @@ struct Samples {
     traffic: Traffic,
     growth: Growth,
     lags: Lags,
+    loads: Loads,
     /// The problems of the last sample, by kind and broker.
     problems: BTreeMap<(ProblemKind, Option<i32>), Since>,
     /// Problems that visitors have seen and no sample has, with the first and the last time. They are newer than the
@@ -131,6 +135,7 @@ impl History {
         samples.traffic.add(now, &sample.ends);
         samples.growth.add(now, sample);
         samples.lags.add(now, &sample.groups);
+        samples.loads.add(now, &sample.loads);
         let start = |key| {
             let timestamp = samples.unsampled.get(&key).map_or(now, |(first, _)| *first);
             samples.problems.get(&key).copied().unwrap_or(Since { timestamp, or_earlier: is_first })
@@ -209,6 +214,12 @@ impl History {
         self.traffic(health, now, span_ms)?;
         let sees_sizes = health.brokers.iter().any(|broker| !broker.volumes.is_empty());
         sees_sizes.then(|| self.samples().growth.curve(now, span_ms))
+    }
+
+    /// The load of a broker over time, if the brokers report their traffic to the visitor's account.
+    pub(crate) fn load(&self, traffic: &ClusterTraffic, broker: i32, now: i64, span_ms: i64) -> Option<Curve> {
+        let sees_traffic = traffic.brokers.iter().any(|broker| broker.rates.is_some());
+        self.samples().loads.curve(broker, now, span_ms).filter(|_| sees_traffic)
     }
 
     /// Records a second in partitions of a topic, from their indexes and their present ends.

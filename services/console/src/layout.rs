@@ -17,6 +17,7 @@ pub(crate) enum Section {
     Clients,
     Connectors,
     Brokers,
+    Traffic,
     Users,
     /// A page of no section, such as an error.
     Other,
@@ -25,7 +26,7 @@ pub(crate) enum Section {
 }
 
 /// Section, label, URL, and the key that opens it after `g`.
-const NAVIGATION: [(Section, &str, &str, &str); 8] = [
+const NAVIGATION: [(Section, &str, &str, &str); 9] = [
     (Section::Health, "Health", "/", "h"),
     (Section::Topics, "Topics", "/topics", "t"),
     (Section::Schemas, "Schemas", "/schemas", "s"),
@@ -33,6 +34,7 @@ const NAVIGATION: [(Section, &str, &str, &str); 8] = [
     (Section::Clients, "Clients", "/clients", "l"),
     (Section::Connectors, "Connectors", "/connectors", "c"),
     (Section::Brokers, "Brokers", "/brokers", "b"),
+    (Section::Traffic, "Traffic", "/traffic", "r"),
     (Section::Users, "Users", "/users", "u"),
 ];
 

@@ -42,6 +42,7 @@ mod settings;
 mod state;
 mod topic_summary;
 mod topics;
+mod traffic;
 mod urls;
 mod users;
 
@@ -61,6 +62,7 @@ fn register(routes: &mut routes::Routes) {
     clients::register(routes);
     connectors::register(routes);
     brokers::register(routes);
+    traffic::register(routes);
     changes::register(routes);
     users::register(routes);
 }

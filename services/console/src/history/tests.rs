@@ -2,7 +2,8 @@
 //! Tests that give the history successive samples, and check the figures that visitors see.
 
 use odradek_admin::overview::{
-    Broker, BrokerTopic, LagTime, NewReplica, PartitionEnd, Problem, UnreadCounts, UnreadRecords,
+    Broker, BrokerTopic, BrokerTraffic, LagTime, NewReplica, PartitionEnd, Problem, Throughput, UnreadCounts,
+    UnreadRecords,
 };
 
 use super::*;
@@ -217,4 +218,15 @@ fn the_time_left_of_a_move_follows_from_its_progress() {
         moves[0].time_left_ms
     };
     assert_eq!([800, 1000, 1200].map(time_left), [Some(40_000), None, None]);
+}
+
+#[test]
+fn only_accounts_that_get_reports_see_the_history_of_the_load() {
+    let history = History::default();
+    let broker = BrokerTraffic { id: 0, load: Some(1.0), rates: Some(Throughput::default()) };
+    history.add(START, &Sample { loads: vec![broker.clone()], ..Sample::default() });
+    let curve =
+        |seen| history.load(&ClusterTraffic { brokers: vec![seen], ..ClusterTraffic::default() }, 0, START, HOUR_MS);
+    assert_eq!(curve(broker).unwrap().points, [(START, 1.0)]);
+    assert_eq!(curve(BrokerTraffic::default()), None);
 }

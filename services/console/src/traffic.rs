@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The page that shows the busiest partitions and topics, and the load of each broker.
+use axum::Extension;
+use axum::extract::Query;
+use maud::{Markup, Render, html};
+use odradek_admin::overview::{ClusterTraffic, Survey, Throughput, TrafficOrder};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::chart::{Chart, Unit};
+use crate::history::History;
+use crate::html::{Column, Paging, Table, empty_state, link, live, section};
+use crate::json::Json;
+use crate::layout::{Page, Section};
+use crate::measurements::{REFRESH_SECONDS, missing, optional};
+use crate::problem::Problem;
+use crate::routes::{Operation, Routes};
+use crate::session::Caller;
+use crate::{format, urls};
+
+/// Topics and partitions on the page, and by default in the API.
+const DEFAULT_ROWS: usize = 20;
+/// Maximum number of topics and partitions in the API: as many as one broker lists.
+const MAX_ROWS: usize = 1000;
+/// Charts on a page. Each contains up to 288 values, and is sent again with every refresh.
+const PAGE_CHARTS: usize = 12;
+
+/// Each order with its label and its URL.
+const ORDERS: [(TrafficOrder, &str, &str); 3] = [
+    (TrafficOrder::In, "By bytes in", "/traffic"),
+    (TrafficOrder::Out, "By bytes out", "/traffic?sort=out"),
+    (TrafficOrder::Requests, "By requests", "/traffic?sort=requests"),
+];
+
+pub(crate) fn register(routes: &mut Routes) {
+    routes.page("/traffic", page);
+    let operation = Operation::get("/traffic", "describeTraffic", "Lists the busiest partitions, topics and brokers.");
+    routes.api(operation.query::<TrafficQuery>().returns::<ClusterTraffic>(), api);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+struct TrafficQuery {
+    /// The figure by which topics and partitions are sorted; by default `in`.
+    sort: Option<TrafficOrder>,
+    /// The number of topics and of partitions; by default 20, and at most 1,000.
+    limit: Option<usize>,
+}
+
+#[derive(Debug, Deserialize)]
+struct PageQuery {
+    #[serde(default)]
+    sort: TrafficOrder,
+    page: Option<usize>,
+}
+
+async fn read(caller: &Caller, order: TrafficOrder, limit: usize) -> Result<ClusterTraffic, Problem> {
+    Ok(Survey::new(&mut *caller.client().await?).traffic(order, limit).await?)
+}
+
+async fn api(caller: Caller, Query(query): Query<TrafficQuery>) -> Result<Json<ClusterTraffic>, Problem> {
+    read(&caller, query.sort.unwrap_or_default(), query.limit.unwrap_or(DEFAULT_ROWS).min(MAX_ROWS)).await.map(Json)
+}
+
+async fn page(
+    caller: Caller,
+    Extension(history): Extension<History>,
+    Query(query): Query<PageQuery>,
+) -> Result<Page, Problem> {
+    let traffic = read(&caller, query.sort, DEFAULT_ROWS).await?;
+    let is_reported = traffic.brokers.iter().any(|broker| broker.rates.is_some());
+    let content = html! {
+        (missing(&traffic.missing))
+        @if is_reported {
+            (section("Brokers", brokers(&traffic)))
+            (busiest(&traffic, query.sort))
+            (section("Load over time", charts(&traffic, &history, &query)))
+        }
+    };
+    Ok(Page::new(Section::Traffic, "Traffic").body(live("traffic", REFRESH_SECONDS, content)))
+}
+
+/// A table whose rows begin with the cells of `columns`, and end with the four rates.
+fn rates_table<const N: usize>(
+    caption: &'static str,
+    columns: [Column<'static>; N],
+    rows: impl Iterator<Item = ([Markup; N], Option<Throughput>)>,
+) -> Table<'static> {
+    let columns = columns.into_iter().chain(["In/s", "Out/s", "Writes/s", "Reads/s"].map(Column::number));
+    Table::new(caption, columns).rows(rows.map(|(cells, rates)| {
+        cells.into_iter().chain([
+            optional(rates.map(|rates| format::bytes(rates.bytes_in))),
+            optional(rates.map(|rates| format::bytes(rates.bytes_out))),
+            optional(rates.map(|rates| format::number(rates.writes))),
+            optional(rates.map(|rates| format::number(rates.reads))),
+        ])
+    }))
+}
+
+fn broker_link(id: i32) -> Markup {
+    link(&urls::broker(id), &format!("Broker {id}"))
+}
+
+fn brokers(traffic: &ClusterTraffic) -> Markup {
+    let rows =
+        traffic.brokers.iter().map(|row| ([broker_link(row.id), optional(row.load.map(format::multiple))], row.rates));
+    html! {
+        (rates_table("Brokers", [Column::long("Broker"), Column::number("Load")], rows))
+        p.muted {
+            "Rates are the traffic of clients in the last five seconds. The load also counts replication, "
+            "is averaged over five minutes, and is a multiple of the mean of all brokers."
+        }
+    }
+}
+
+fn busiest(traffic: &ClusterTraffic, current: TrafficOrder) -> Markup {
+    if traffic.partitions.is_empty() && traffic.topics.is_empty() {
+        return empty_state("No traffic reported", "Topics that you may describe appear here while clients use them.");
+    }
+    let topic_link = |topic: &str, name: &str| link(&urls::topic_page(topic, "partitions"), name);
+    let topics = traffic.topics.iter().map(|row| ([topic_link(&row.topic, &row.topic)], Some(row.rates)));
+    let topics = rates_table("Busiest topics", [Column::long("Topic")], topics);
+    let partitions = traffic.partitions.iter().map(|row| {
+        let name = format!("{}-{}", row.topic, row.partition);
+        ([topic_link(&row.topic, &name), optional(row.leader.map(broker_link))], Some(row.rates))
+    });
+    let partitions = rates_table("Busiest partitions", [Column::long("Partition"), Column::text("Leader")], partitions);
+    html! {
+        nav.tabs aria-label="Order" {
+            @for (order, label, url) in ORDERS {
+                a href=(url) aria-current=[(order == current).then_some("page")] { (label) }
+            }
+        }
+        (section("Busiest partitions", partitions))
+        (section("Busiest topics", topics))
+    }
+}
+
+fn charts(traffic: &ClusterTraffic, history: &History, query: &PageQuery) -> Markup {
+    let now = format::now_ms();
+    let span_ms = history.span(now);
+    let paging = Paging::new(query.page, PAGE_CHARTS, traffic.brokers.len());
+    let url = ORDERS.into_iter().find(|(order, ..)| *order == query.sort).map_or("/traffic", |(.., url)| url);
+    let charts = traffic.brokers[paging.range()].iter().map(|broker| {
+        let (id, title) = (format!("load-{}", broker.id), format!("Load of broker {}", broker.id));
+        let curve = history.load(traffic, broker.id, now, span_ms).unwrap_or_default();
+        let chart = Chart { id: &id, title: &title, unit: Unit::MultipleOfMean, curve, now, span_ms };
+        chart.ending_with(broker.load).render()
+    });
+    html! {
+        (missing(history.failure().as_slice()))
+        div.columns { @for chart in charts { (chart) } }
+        (paging.links(url, "broker"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use odradek_admin::overview::{BrokerTraffic, PartitionTraffic, TopicTraffic};
+
+    use super::*;
+
+    #[test]
+    fn names_are_escaped_and_missing_figures_are_not_zero() {
+        let traffic = ClusterTraffic {
+            brokers: vec![BrokerTraffic::default()],
+            topics: vec![TopicTraffic { topic: "<script>".to_owned(), ..TopicTraffic::default() }],
+            partitions: vec![PartitionTraffic { topic: "<script>".to_owned(), ..PartitionTraffic::default() }],
+            missing: Vec::new(),
+        };
+        let text = busiest(&traffic, TrafficOrder::In).0;
+        assert!(text.contains("&lt;script&gt;-0") && !text.contains("<script"), "{text}");
+        assert_eq!(brokers(&traffic).0.matches(format::NONE).count(), 5);
+    }
+}
