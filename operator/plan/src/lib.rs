@@ -22,6 +22,7 @@ pub mod managed;
 pub mod ownership;
 pub mod pause;
 pub mod placement;
+pub mod planted;
 pub mod quantity;
 pub mod request_history;
 pub mod summary;

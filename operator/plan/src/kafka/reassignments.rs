@@ -76,6 +76,7 @@ impl WireKafka {
                 is_alive: !broker.is_fenced,
                 is_cordoned: sizes.get(&broker.broker_id).is_some_and(|sizes| sizes.is_cordoned),
                 space: sizes.get(&broker.broker_id).and_then(|sizes| sizes.space),
+                ..LayoutBroker::default()
             })
             .collect();
         brokers.sort_by_key(|broker| broker.id);
@@ -95,7 +96,7 @@ impl WireKafka {
             }
         }
         partitions.sort_by(|one, other| (&one.topic, one.index).cmp(&(&other.topic, other.index)));
-        Ok(Layout { brokers, partitions })
+        Ok(Layout { brokers, partitions, measurement: None })
     }
 
     async fn call_once<R: Request>(
@@ -273,6 +274,7 @@ fn layout_partition(
         has_leader,
         bytes,
         uploaded_bytes: bytes - pending,
+        ..LayoutPartition::default()
     }
 }
 

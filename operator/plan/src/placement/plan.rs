@@ -5,15 +5,28 @@
 //! broker that is leaving or on a volume that is nearly full.
 //!
 //! Within these constraints, the first goal is to keep the replicas of each partition in as many racks as before. The
-//! second is to copy few bytes. The third is to load the brokers evenly, where bytes and the number of replicas each
-//! make up half of the load.
+//! second is to copy few bytes. The third is to fill the brokers evenly, where bytes and the number of replicas each
+//! make up half of a broker's stored weight. If the traffic is known, an even load goes before an even weight.
 
 mod balance;
 mod leaders;
+mod search;
+pub(super) mod step;
+mod transfer;
+mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
-use super::{Layout, LayoutPartition, Move};
+use volume::Volume;
+
+use super::load::{HOURLY, Load};
+use super::{Layout, LayoutPartition, Move, MoveReason};
+use crate::planted::{Planted, PlantedBug};
+
+/// How often weights and loads are evened out in turns. Each turn only uses what the previous one has made possible,
+/// and the next plan continues where this one ends.
+const MAX_TURNS: usize = 8;
 
 /// What the placement has to achieve.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,12 +49,25 @@ pub struct Plan {
     pub moves: Vec<Move>,
     /// Why some partitions cannot be placed as wished. They keep their replicas.
     pub obstacles: Vec<Obstacle>,
+    /// If the plan evens out loads, the changes that lead to `moves`, in the order in which they were planned.
+    stages: Vec<Stage>,
+}
+
+/// One change of a partition. It was judged by the placement that the earlier stages leave behind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Stage {
+    /// The move that makes this change and the partition's earlier ones.
+    result: Move,
+    /// The ids of the brokers that give something up.
+    sources: Vec<i32>,
+    /// The ids of the brokers that receive it.
+    targets: Vec<i32>,
 }
 
 impl Plan {
     /// Number of bytes to copy.
     pub fn bytes(&self) -> u64 {
-        self.moves.iter().map(Move::bytes).sum()
+        self.moves.iter().map(Move::bytes).fold(0, u64::saturating_add)
     }
 }
 
@@ -79,16 +105,45 @@ pub enum Obstacle {
 pub fn plan(layout: &Layout, wish: &Wish) -> Plan {
     let mut planner = Planner::new(layout, wish);
     planner.change_replication(wish);
+    planner.update_band();
     planner.drain();
     if wish.balance {
-        balance::balance(&mut planner);
+        spread(&mut planner);
+    } else {
+        planner.update_band();
+        leaders::balance(&mut planner, false);
     }
-    leaders::balance(&mut planner, wish.balance);
     planner.finish()
+}
+
+/// Evens out weights, leaders and loads. Moves for weights and leaders never make the load less even, so the turns end.
+fn spread(planner: &mut Planner<'_>) {
+    if planner.update_band() {
+        planner.record_stages();
+    }
+    balance::spread_over_racks(planner);
+    for _ in 0..MAX_TURNS {
+        let is_busy = planner.update_band();
+        let mut has_moved = balance::even_out(planner);
+        has_moved |= leaders::balance(planner, true);
+        has_moved |= is_busy && search::spread_load(planner);
+        if !(is_busy && has_moved) {
+            break;
+        }
+    }
 }
 
 /// Position of a broker in [`Planner::brokers`].
 type Broker = usize;
+
+/// A move between two brokers. If the target already holds a replica, it gets the leadership. Otherwise it gets the
+/// source's replica, at the same position of the list.
+#[derive(Clone, Copy)]
+struct Transfer {
+    partition: usize,
+    from: Broker,
+    to: Broker,
+}
 
 /// A broker, as the planner sees it.
 struct PlannedBroker {
@@ -102,7 +157,12 @@ struct PlannedBroker {
     /// Whether it is registered and not fenced.
     is_alive: bool,
     /// The sum of the weights of its replicas.
-    load: u64,
+    stored: u128,
+    /// The cost of the traffic of its planned replicas.
+    load: Load,
+    volume: Volume,
+    /// The number of its replicas that reassignments in progress will remove.
+    outgoing_copies: usize,
     /// Bytes that reassignments may still add; `None` if unknown.
     room: Option<u64>,
 }
@@ -114,8 +174,21 @@ struct Planner<'a> {
     rack_count: usize,
     /// The replicas by partition.
     replicas: Vec<Vec<Broker>>,
-    /// Added to the size of each partition, so that half of the load is the number of replicas.
-    base_weight: u64,
+    /// Added to the size of each partition, so that half of the stored weight is the number of replicas.
+    base_weight: u128,
+    /// By partition, the position of the rack that is preferred for its leader.
+    zones: Vec<Option<usize>>,
+    /// By partition, the bytes by which a replica grows until the end of the forecast.
+    growth: Vec<i128>,
+    /// By partition, why it moves.
+    reasons: Vec<MoveReason>,
+    /// The load of all brokers, divided by the number of those that stay.
+    mean: Load,
+    /// The hourly loads that count as even.
+    band: RangeInclusive<i128>,
+    /// The changes so far, if they are recorded.
+    stages: Option<Vec<Stage>>,
+    planted: Planted,
     obstacles: Vec<Obstacle>,
 }
 
@@ -133,7 +206,10 @@ impl<'a> Planner<'a> {
             is_staying: registered.contains_key(id) && !wish.leaving.contains(id),
             is_avoided: wish.avoid.contains(id),
             is_alive: registered.get(id).is_some_and(|broker| broker.is_alive),
-            load: 0,
+            stored: 0,
+            load: registered.get(id).map_or([0; 3], |broker| broker.rack_reads.as_load()),
+            volume: Volume::default(),
+            outgoing_copies: 0,
             room: registered
                 .get(id)
                 .and_then(|broker| broker.space)
@@ -141,40 +217,97 @@ impl<'a> Planner<'a> {
         });
         let position = |id: &i32| ids.binary_search(id).unwrap_or_default();
         let replicas = layout.partitions.iter().map(|partition| partition.replicas.iter().map(position).collect());
+        let zone = |partition: &LayoutPartition| racks.binary_search(&Some(partition.leader_rack.as_deref()?)).ok();
+        let measurement = layout.measurement.unwrap_or_default();
+        let growth =
+            layout.partitions.iter().map(|partition| measurement.forecast_growth(partition.load.growth.into()));
         let mut planner = Self {
             layout,
             brokers: brokers.collect(),
             rack_count: racks.len(),
             replicas: replicas.collect(),
             base_weight: 0,
+            zones: layout.partitions.iter().map(zone).collect(),
+            growth: growth.collect(),
+            reasons: vec![MoveReason::Spread; layout.partitions.len()],
+            mean: [0; 3],
+            band: 0..=i128::MAX,
+            stages: None,
+            planted: Planted::default(),
             obstacles: Vec::new(),
         };
-        let count: u64 = planner.replicas.iter().map(|replicas| replicas.len() as u64).sum();
-        let bytes: u64 =
-            layout.partitions.iter().map(|partition| partition.bytes * partition.replicas.len() as u64).sum();
-        planner.base_weight = (bytes / count.max(1)).max(1);
-        for (at, partition) in layout.partitions.iter().enumerate() {
-            let weight = planner.weight(at);
-            for broker in planner.replicas[at].clone() {
-                planner.brokers[broker].load += weight;
-            }
-            // What is being copied takes space that the broker still reports as free.
-            for id in &partition.adding {
-                let room = &mut planner.brokers[position(id)].room;
-                let growth = partition.bytes_to_copy / partition.adding.len() as u64 + partition.uploaded_bytes;
-                *room = room.map(|room| room.saturating_sub(growth));
+        planner.read_volumes(&ids);
+        planner.count_replicas();
+        planner.update_band();
+        planner
+    }
+
+    /// Enters the reported space and the reassignments in progress. `ids` are the ids of [`Planner::brokers`].
+    fn read_volumes(&mut self, ids: &[i32]) {
+        let mut held = vec![Vec::new(); ids.len()];
+        for partition in &self.layout.partitions {
+            for at in partition.replicas.iter().chain(&partition.removing).filter_map(|id| ids.binary_search(id).ok()) {
+                held[at].push(partition);
+                let broker = &mut self.brokers[at];
+                broker.outgoing_copies += usize::from(partition.removing.contains(&broker.id));
+                // What is being copied takes space that the broker still reports as free.
+                broker.room = broker.room.map(|room| room.saturating_sub(partition.bytes_to_arrive(broker.id)));
             }
         }
-        planner
+        for broker in &self.layout.brokers {
+            if let (Ok(at), Some(space)) = (ids.binary_search(&broker.id), broker.space) {
+                self.brokers[at].volume = Volume::new(broker.id, space, &held[at]);
+            }
+        }
+    }
+
+    /// Enters the weight, the growth and the load of all replicas.
+    fn count_replicas(&mut self) {
+        let count: u128 = self.replicas.iter().map(|replicas| replicas.len() as u128).sum();
+        let bytes = |partition: &LayoutPartition| u128::from(partition.bytes) * partition.replicas.len() as u128;
+        self.base_weight = (self.layout.partitions.iter().map(bytes).sum::<u128>() / count.max(1)).max(1);
+        for partition in 0..self.replicas.len() {
+            let weight = self.weight(partition);
+            for broker in &self.replicas[partition] {
+                self.brokers[*broker].stored += weight;
+                self.brokers[*broker].volume.growth += self.growth[partition];
+            }
+            self.count_load(partition, 1);
+        }
+        if self.planted.has(PlantedBug::GrowthStaysBehind) {
+            self.growth.fill(0);
+        }
+    }
+
+    /// Adds the load of a partition to its brokers, or subtracts it if `sign` is -1.
+    fn count_load(&mut self, partition: usize, sign: i128) {
+        if self.layout.measurement.is_none() {
+            return;
+        }
+        let replicas = &self.replicas[partition];
+        for (slot, broker) in replicas.iter().enumerate() {
+            let costs = self.layout.partitions[partition].load.replica_cost(slot, replicas.len());
+            for (load, cost) in self.brokers[*broker].load.iter_mut().zip(costs) {
+                *load += sign * cost;
+            }
+        }
+    }
+
+    /// Changes the list of replicas, and keeps the brokers' loads up to date.
+    fn change_replicas<T>(&mut self, partition: usize, change: impl FnOnce(&mut Vec<Broker>) -> T) -> T {
+        self.count_load(partition, -1);
+        let result = change(&mut self.replicas[partition]);
+        self.count_load(partition, 1);
+        result
     }
 
     fn topic(&self, partition: usize) -> &'a str {
         &self.layout.partitions[partition].topic
     }
 
-    /// The share of a replica of this partition in the load of its broker.
-    fn weight(&self, partition: usize) -> u64 {
-        self.layout.partitions[partition].bytes + self.base_weight
+    /// The share of a replica of this partition in the stored weight of its broker.
+    fn weight(&self, partition: usize) -> u128 {
+        u128::from(self.layout.partitions[partition].bytes) + self.base_weight
     }
 
     /// Number of replicas of the partition in a rack.
@@ -207,38 +340,47 @@ impl<'a> Planner<'a> {
     /// Adds a replica at this position of the list.
     fn add(&mut self, partition: usize, at: usize, broker: Broker) {
         let weight = self.weight(partition);
-        let new_bytes = if self.has_bytes(partition, broker) { 0 } else { self.layout.partitions[partition].bytes };
+        let new_bytes = self.new_bytes(partition, broker);
         let to = &mut self.brokers[broker];
-        to.load += weight;
+        to.stored += weight;
         to.room = to.room.map(|room| room.saturating_sub(new_bytes));
-        self.replicas[partition].insert(at, broker);
+        to.volume.used += i128::from(self.layout.partitions[partition].pending_bytes());
+        to.volume.taken += i128::from(new_bytes);
+        to.volume.growth += self.growth[partition];
+        self.change_replicas(partition, |replicas| replicas.insert(at, broker));
     }
 
     /// Removes the replica at this position of the list.
     fn remove(&mut self, partition: usize, at: usize) {
         let weight = self.weight(partition);
-        let broker = self.replicas[partition].remove(at);
-        let planned = if self.has_bytes(partition, broker) { 0 } else { self.layout.partitions[partition].bytes };
+        let broker = self.change_replicas(partition, |replicas| replicas.remove(at));
+        let planned = self.new_bytes(partition, broker);
         let from = &mut self.brokers[broker];
-        from.load -= weight;
-        from.room = from.room.map(|room| room + planned);
+        from.stored -= weight;
+        from.room = from.room.map(|room| room.saturating_add(planned));
+        from.volume.used -= i128::from(self.layout.partitions[partition].pending_bytes());
+        from.volume.taken -= i128::from(planned);
+        from.volume.growth -= self.growth[partition];
     }
 
     /// Moves a replica to another broker. It keeps its position in the list.
     fn relocate(&mut self, partition: usize, from: Broker, to: Broker) {
-        if let Some(at) = self.replicas[partition].iter().position(|broker| *broker == from) {
+        if let Some(at) = self.slot(partition, from) {
             self.remove(partition, at);
             self.add(partition, at, to);
         }
     }
 
-    /// The best broker for a further replica: in the rack with the fewest replicas of the partition, then alive, then
-    /// with the lowest load.
-    fn best_broker(&self, partition: usize) -> Option<Broker> {
+    /// The best broker for a further replica at this position of the list: in the rack with the fewest replicas of the
+    /// partition, then alive, then in the zone if it is to lead, then not too busy, then with the lowest stored weight.
+    fn best_broker(&self, partition: usize, slot: usize) -> Option<Broker> {
+        let cost = self.layout.partitions[partition].load.replica_cost(slot, self.replicas[partition].len() + 1);
         let possible = (0..self.brokers.len()).filter(|broker| self.may_add(partition, *broker));
         possible.min_by_key(|broker| {
             let to = &self.brokers[*broker];
-            (self.count_in_rack(partition, to.rack), !to.is_alive, to.load)
+            let is_misplaced = slot == 0 && !self.is_in_zone(partition, *broker);
+            let is_busy = to.load[HOURLY] + cost[HOURLY] > *self.band.end();
+            (self.count_in_rack(partition, to.rack), !to.is_alive, is_misplaced, is_busy, to.stored)
         })
     }
 
@@ -248,31 +390,32 @@ impl<'a> Planner<'a> {
         }
         for (at, partition) in self.layout.partitions.iter().enumerate() {
             let Some(wanted) = wish.replication.get(&*partition.topic) else { continue };
+            self.reasons[at] = MoveReason::Replication;
             while self.replicas[at].len() > (*wanted).max(1) {
                 let surplus = self.surplus_replica(at);
                 self.remove(at, surplus);
             }
             while self.replicas[at].len() < *wanted {
-                let Some(broker) = self.best_broker(at) else {
+                let end = self.replicas[at].len();
+                let Some(broker) = self.best_broker(at, end) else {
                     self.report_obstacle(partition, *wanted);
                     break;
                 };
-                let end = self.replicas[at].len();
                 self.add(at, end, broker);
             }
         }
     }
 
     /// The replica that is missed least: on a leaving broker, then one that is still being copied, then in the rack
-    /// with most replicas of the partition, then on the broker with the highest load. The preferred leader stays if it
-    /// can.
+    /// with most replicas of the partition, then on the broker with the highest stored weight. The preferred leader
+    /// stays if it can.
     fn surplus_replica(&self, partition: usize) -> usize {
         let adding = &self.layout.partitions[partition].adding;
         let replicas = self.replicas[partition].iter().enumerate();
         let order = |(at, broker): &(usize, &Broker)| {
             let on = &self.brokers[**broker];
             let is_copying = adding.contains(&on.id);
-            (!on.is_staying, is_copying, self.count_in_rack(partition, on.rack), *at > 0, on.load)
+            (!on.is_staying, is_copying, self.count_in_rack(partition, on.rack), *at > 0, on.stored)
         };
         replicas.max_by_key(order).map_or(0, |(at, _)| at)
     }
@@ -291,9 +434,10 @@ impl<'a> Planner<'a> {
             if partition.is_internal() && before.len() > staying {
                 continue;
             }
+            self.reasons[at] = MoveReason::Drain;
             while let Some(slot) = self.replicas[at].iter().position(|broker| !self.brokers[*broker].is_staying) {
                 self.remove(at, slot);
-                let Some(to) = self.best_broker(at) else {
+                let Some(to) = self.best_broker(at, slot) else {
                     self.restore(at, &before);
                     self.report_obstacle(partition, before.len());
                     break;
@@ -338,18 +482,36 @@ impl<'a> Planner<'a> {
         self.layout.partitions[partition].is_moving()
     }
 
+    /// The move from the partition's present replicas to the planned ones.
+    fn planned_move(&self, at: usize) -> Move {
+        let partition = &self.layout.partitions[at];
+        Move {
+            topic: partition.topic.clone(),
+            index: partition.index,
+            from: partition.replicas.clone(),
+            replicas: self.replicas[at].iter().map(|broker| self.brokers[*broker].id).collect(),
+            partition_bytes: partition.pending_bytes(),
+            reason: self.reasons[at].clone(),
+        }
+    }
+
+    /// Starts to record the changes. The moves that are already planned become the first stages.
+    fn record_stages(&mut self) {
+        let stages = (0..self.replicas.len()).filter(|at| self.is_changed(*at)).map(|at| {
+            let result = self.planned_move(at);
+            let sources = result.from.iter().copied().filter(|id| !result.replicas.contains(id)).collect();
+            let targets = result.added().collect();
+            Stage { result, sources, targets }
+        });
+        self.stages = Some(stages.collect());
+    }
+
     fn finish(self) -> Plan {
         let changed = (0..self.replicas.len()).filter(|at| self.is_changed(*at));
-        let moves = changed.map(|at| {
-            let partition = &self.layout.partitions[at];
-            Move {
-                topic: partition.topic.clone(),
-                index: partition.index,
-                from: partition.replicas.clone(),
-                replicas: self.replicas[at].iter().map(|broker| self.brokers[*broker].id).collect(),
-                partition_bytes: partition.bytes.saturating_sub(partition.uploaded_bytes),
-            }
-        });
-        Plan { moves: moves.collect(), obstacles: self.obstacles }
+        Plan {
+            moves: changed.map(|at| self.planned_move(at)).collect(),
+            obstacles: self.obstacles,
+            stages: self.stages.unwrap_or_default(),
+        }
     }
 }

@@ -3,6 +3,9 @@
 
 #![expect(clippy::print_stdout, reason = "prints measurements")]
 
+mod loads;
+mod reports;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -72,6 +75,7 @@ fn grown(brokers: i32) -> Layout {
     Layout {
         brokers: (0..brokers).map(|id| broker(id, None)).collect(),
         partitions: (0..30).map(|i| partition("t", i, &[i % 3, (i + 1) % 3, (i + 2) % 3], GIB / 100)).collect(),
+        measurement: None,
     }
 }
 
@@ -118,6 +122,7 @@ fn a_broker_that_is_down_keeps_its_rack_and_gets_no_replica_that_another_can_hav
     let mut layout = Layout {
         brokers: (0..6).map(|id| broker(id, Some(rack(id)))).collect(),
         partitions: vec![partition("t", 0, &[0, 1, 5], GIB)],
+        measurement: None,
     };
     layout.brokers[2].is_alive = false;
     let waits = plan(&layout, &leave(&[5]));
@@ -138,6 +143,7 @@ fn impossible_wishes_name_the_obstacle() {
     let mut layout = Layout {
         brokers: vec![broker(0, Some("a")), broker(1, Some("b")), broker(2, Some("b"))],
         partitions: vec![partition("t", 0, &[0, 1], GIB)],
+        measurement: None,
     };
     let expected = Obstacle::TooFewRacks { partition: "t-0".into(), present: 2, left: 1 };
     assert_eq!(plan(&layout, &leave(&[0])).obstacles, [expected]);
@@ -155,7 +161,8 @@ fn impossible_wishes_name_the_obstacle() {
 #[test]
 fn internal_topics_do_not_block_since_the_controller_lowers_their_replication_factor() {
     let internal = partition("__consumer_offsets", 0, &[0, 1, 2], 1);
-    let layout = Layout { brokers: (0..3).map(|id| broker(id, None)).collect(), partitions: vec![internal] };
+    let layout =
+        Layout { brokers: (0..3).map(|id| broker(id, None)).collect(), partitions: vec![internal], measurement: None };
     let plan = plan(&layout, &leave(&[1, 2]));
     assert_eq!(plan, Plan::default());
 }
@@ -178,6 +185,7 @@ fn a_broker_copies_a_limited_number_of_bytes_at_a_time() {
     let layout = Layout {
         brokers: vec![broker(0, None), broker(1, None)],
         partitions: (0..10).map(|i| partition("t", i, &[0], GIB * 2 / 5)).collect(),
+        measurement: None,
     };
     let all = plan(&layout, &leave(&[0]));
     assert_eq!((all.moves.len(), next_step(&layout, &all).len()), (10, 2));
@@ -210,7 +218,7 @@ fn layouts() -> impl Strategy<Value = (Layout, BTreeSet<i32>)> {
                 }
                 partition("t", i as i32, &replicas, size * size * 1000)
             });
-            (Layout { brokers: brokers_list, partitions: partitions.collect() }, leaving)
+            (Layout { brokers: brokers_list, partitions: partitions.collect(), measurement: None }, leaving)
         })
     })
 }
@@ -249,6 +257,7 @@ fn a_large_cluster_is_planned() {
     let layout = Layout {
         brokers: (0..brokers).map(|id| broker(id, rack(id))).collect(),
         partitions: (0..partitions).map(|i| partition("t", i, &replicas(i), u64::from(i as u32 % 97) * 1000)).collect(),
+        measurement: None,
     };
     let begun = std::time::Instant::now();
     let grow = plan(&layout, &balanced());
@@ -274,8 +283,11 @@ fn a_large_cluster_is_planned() {
 #[test]
 fn a_tiered_replica_copies_only_its_tail_and_needs_space_for_its_local_size() {
     let tiered = |index| LayoutPartition { uploaded_bytes: 10 * GIB - 1000, ..partition("t", index, &[0], 10 * GIB) };
-    let mut layout =
-        Layout { brokers: vec![broker(0, None), broker(1, None)], partitions: (0..3).map(tiered).collect() };
+    let mut layout = Layout {
+        brokers: vec![broker(0, None), broker(1, None)],
+        partitions: (0..3).map(tiered).collect(),
+        measurement: None,
+    };
     let all = plan(&layout, &leave(&[0]));
     assert_eq!((all.bytes(), next_step(&layout, &all).len()), (3000, 3));
 

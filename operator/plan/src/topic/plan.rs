@@ -207,6 +207,7 @@ mod tests {
         let mut layout = Layout {
             brokers: (0..3).map(broker).collect(),
             partitions: vec![partition("orders", 0), partition("orders", 1), partition("other", 0)],
+            measurement: None,
         };
         let change = change_replication("orders", 2, &layout);
         assert_eq!((change.moves.len(), change.partitions_left, change.bytes_left), (2, 2, 20));

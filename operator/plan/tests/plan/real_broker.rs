@@ -117,7 +117,7 @@ async fn a_broker_serves_the_requests_of_the_operator() {
     assert!(layout.brokers[0].is_alive && layout.brokers[0].space.is_some_and(|space| space.total > space.free));
     assert_eq!(kafka.space(&key(), &[0, 7]).await.unwrap().into_keys().collect::<Vec<_>>(), [0]);
     assert_eq!(kafka.findings(&key(), &[0, 7]).await, [(0, odradek_plan::kafka::BrokerFindings::default())].into());
-    let to_nowhere = Move { topic: "orders".into(), index: 0, from: vec![0], replicas: vec![5], partition_bytes: 0 };
+    let to_nowhere = Move { topic: "orders".into(), index: 0, from: vec![0], replicas: vec![5], ..Move::default() };
     let refused = kafka.reassign(&key(), &[to_nowhere], false).await.unwrap();
     assert!(refused[0].starts_with("orders-0: the broker returned INVALID_REPLICA_ASSIGNMENT"), "{refused:?}");
     kafka.limit_copying(&key(), Some(1_000_000)).await.unwrap();

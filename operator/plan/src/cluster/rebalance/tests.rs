@@ -48,6 +48,7 @@ impl Scene {
                     .map(|id| LayoutBroker { id, is_alive: true, ..LayoutBroker::default() })
                     .collect(),
                 partitions: (0..6).map(|index| partition(index, &[index % 3, (index + 1) % 3])).collect(),
+                measurement: None,
             },
         }
     }

@@ -1,29 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Spreads the load evenly over the brokers, while moving few bytes.
+//! Spreads the stored weight evenly over the brokers, while moving few bytes.
 //!
-//! First, if a partition keeps several replicas in one rack, one of them moves to a rack that holds none. Then load
+//! First, if a partition keeps several replicas in one rack, one of them moves to a rack that holds none. Then weight
 //! moves from crowded racks to other racks, as far as that is possible without reducing the number of racks of a
-//! partition. Finally, the load is evened out within each rack.
+//! partition. Finally, the weight is evened out within each rack.
 //!
-//! A move that balances load must reduce the distance to the mean by a large share of what it copies. Repeating a step
+//! A move that balances weight must reduce the distance to the mean by a large share of what it copies. Repeating a step
 //! therefore changes nothing, and no replica moves back.
 
 use std::collections::BTreeMap;
 
-use super::{Broker, Planner};
+use super::{Broker, Planner, Transfer};
+use crate::placement::MoveReason;
 
-/// Loads within this part of the mean count as even: 1/20. New records and topics change the loads all the time.
-const TOLERANCE: u64 = 20;
+/// Weights within this part of the mean count as even: 1/20. New records and topics change the weights all the time.
+const TOLERANCE: u128 = 20;
 /// Maximum number of passes. One is enough, unless a replica could move only after another one of its partition.
 const MAX_PASSES: usize = 5;
 
-pub(super) fn balance(planner: &mut Planner<'_>) {
-    spread_over_racks(planner);
-    for _ in 0..MAX_PASSES {
+/// Evens out the weights of racks and brokers. Returns whether a replica has moved.
+pub(super) fn even_out(planner: &mut Planner<'_>) -> bool {
+    for pass in 0..MAX_PASSES {
         if !(even_out_racks(planner) | even_out_brokers(planner)) {
-            break;
+            return pass > 0;
         }
     }
+    true
 }
 
 /// The brokers that stay, by rack.
@@ -35,18 +37,20 @@ fn brokers_by_rack(planner: &Planner<'_>) -> Vec<Vec<Broker>> {
     racks
 }
 
-/// The least loaded of these brokers that may get a replica of the partition.
-fn receiver(planner: &Planner<'_>, partition: usize, brokers: &[Broker]) -> Option<Broker> {
-    let possible = brokers.iter().copied().filter(|broker| planner.may_add(partition, *broker));
-    possible.min_by_key(|broker| planner.brokers[*broker].load)
+/// The emptiest of these brokers that may get a replica of the partition.
+fn receiver(planner: &Planner<'_>, partition: usize, brokers: impl Iterator<Item = Broker>) -> Option<Broker> {
+    let possible = brokers.filter(|broker| planner.may_add(partition, *broker));
+    possible.min_by_key(|broker| planner.brokers[*broker].stored)
 }
 
 /// Moves replicas out of racks with several replicas of a partition into racks with none.
-fn spread_over_racks(planner: &mut Planner<'_>) {
+pub(super) fn spread_over_racks(planner: &mut Planner<'_>) {
     let racks = brokers_by_rack(planner);
     for partition in 0..planner.replicas.len() {
-        while let Some((from, to)) = crowded_replica(planner, partition, &racks) {
-            planner.relocate(partition, from, to);
+        while !planner.is_pinned(partition)
+            && let Some((from, to)) = crowded_replica(planner, partition, &racks)
+        {
+            planner.commit(Transfer { partition, from, to }, MoveReason::Racks);
         }
     }
 }
@@ -54,15 +58,15 @@ fn spread_over_racks(planner: &mut Planner<'_>) {
 fn crowded_replica(planner: &Planner<'_>, partition: usize, racks: &[Vec<Broker>]) -> Option<(Broker, Broker)> {
     let in_rack = |broker: &Broker| planner.count_in_rack(partition, planner.brokers[*broker].rack);
     let crowded = planner.replicas[partition].iter().copied().filter(|broker| in_rack(broker) > 1);
-    let from = crowded.max_by_key(|broker| (in_rack(broker), planner.brokers[*broker].load))?;
+    let from = crowded.max_by_key(|broker| (in_rack(broker), planner.brokers[*broker].stored))?;
     let empty = (0..racks.len()).filter(|rack| planner.count_in_rack(partition, *rack) == 0);
-    let receivers = empty.filter_map(|rack| receiver(planner, partition, &racks[rack]));
-    Some((from, receivers.min_by_key(|broker| planner.brokers[*broker].load)?))
+    let receivers = empty.filter_map(|rack| receiver(planner, partition, racks[rack].iter().copied()));
+    Some((from, receivers.min_by_key(|broker| planner.brokers[*broker].stored)?))
 }
 
-/// The distance of two loads to their means, before and after a move of this weight from one to the other. Returns
+/// The distance of two weights to their means, before and after a move of this weight from one to the other. Returns
 /// whether the move reduces it by at least half of the weight.
-fn is_worthwhile(weight: u64, from: (u64, u64), to: (u64, u64)) -> bool {
+fn is_worthwhile(weight: u128, from: (u128, u128), to: (u128, u128)) -> bool {
     let is_uneven = from.0 > from.1 + from.1 / TOLERANCE || to.0 + to.1 / TOLERANCE < to.1;
     let before = from.0.abs_diff(from.1) + to.0.abs_diff(to.1);
     let after = from.0.saturating_sub(weight).abs_diff(from.1) + (to.0 + weight).abs_diff(to.1);
@@ -71,13 +75,8 @@ fn is_worthwhile(weight: u64, from: (u64, u64), to: (u64, u64)) -> bool {
 
 /// The partitions with a replica on each broker, mixed: the first of them are then a sample of all sizes and topics.
 /// The order differs between brokers, so that not all replicas of a partition move.
-fn partitions_by_broker(planner: &Planner<'_>) -> Vec<Vec<usize>> {
-    let mut on = vec![Vec::new(); planner.brokers.len()];
-    for (partition, replicas) in planner.replicas.iter().enumerate() {
-        for broker in replicas {
-            on[*broker].push(partition);
-        }
-    }
+fn mixed_partitions(planner: &Planner<'_>) -> Vec<Vec<usize>> {
+    let mut on = planner.partitions_by_broker();
     // Multiplication by an odd number with many different bits (2^64 divided by the golden ratio).
     let mixed = |partition: usize| (partition as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     for (broker, partitions) in on.iter_mut().enumerate() {
@@ -86,9 +85,9 @@ fn partitions_by_broker(planner: &Planner<'_>) -> Vec<Vec<usize>> {
     on
 }
 
-fn by_load(planner: &Planner<'_>, brokers: &[Broker]) -> Vec<Broker> {
+fn by_weight(planner: &Planner<'_>, brokers: &[Broker]) -> Vec<Broker> {
     let mut sorted = brokers.to_vec();
-    sorted.sort_by_key(|broker| (std::cmp::Reverse(planner.brokers[*broker].load), *broker));
+    sorted.sort_by_key(|broker| (std::cmp::Reverse(planner.brokers[*broker].stored), *broker));
     sorted
 }
 
@@ -99,33 +98,35 @@ fn even_out_racks(planner: &mut Planner<'_>) -> bool {
     if used.len() < 2 {
         return false;
     }
-    let brokers: u64 = racks.iter().map(|rack| rack.len() as u64).sum();
-    let load_of = |planner: &Planner<'_>, rack: usize| -> u64 {
-        racks[rack].iter().map(|broker| planner.brokers[*broker].load).sum()
+    let brokers: u128 = racks.iter().map(|rack| rack.len() as u128).sum();
+    let weight_of = |planner: &Planner<'_>, rack: usize| -> u128 {
+        racks[rack].iter().map(|broker| planner.brokers[*broker].stored).sum()
     };
-    let total: u64 = used.iter().map(|rack| load_of(planner, *rack)).sum();
-    let mut loads: Vec<u64> = (0..racks.len()).map(|rack| load_of(planner, rack)).collect();
-    let means: Vec<u64> = racks.iter().map(|rack| total / brokers * rack.len() as u64).collect();
-    let on = partitions_by_broker(planner);
+    let total: u128 = used.iter().map(|rack| weight_of(planner, *rack)).sum();
+    let mut weights: Vec<u128> = (0..racks.len()).map(|rack| weight_of(planner, rack)).collect();
+    let means: Vec<u128> = racks.iter().map(|rack| total / brokers * rack.len() as u128).collect();
+    let on = mixed_partitions(planner);
     let mut has_moved = false;
     for from_rack in used.iter().copied() {
-        for from in by_load(planner, &racks[from_rack]) {
+        for from in by_weight(planner, &racks[from_rack]) {
             for partition in on[from].iter().copied() {
-                if loads[from_rack] <= means[from_rack] {
+                if weights[from_rack] <= means[from_rack] {
                     break;
                 }
                 let weight = planner.weight(partition);
                 let in_rack = planner.count_in_rack(partition, from_rack);
                 let keeps_racks = |to: &usize| planner.count_in_rack(partition, *to) < in_rack;
-                let is_worthwhile =
-                    |to: &usize| is_worthwhile(weight, (loads[from_rack], means[from_rack]), (loads[*to], means[*to]));
+                let is_worthwhile = |to: &usize| {
+                    is_worthwhile(weight, (weights[from_rack], means[from_rack]), (weights[*to], means[*to]))
+                };
                 let others = used.iter().copied().filter(|to| *to != from_rack && keeps_racks(to) && is_worthwhile(to));
-                let to_rack = others.min_by_key(|to| loads[*to] / racks[*to].len() as u64);
+                let to_rack = others.min_by_key(|to| weights[*to] / racks[*to].len() as u128);
                 let Some(to_rack) = to_rack.filter(|_| planner.replicas[partition].contains(&from)) else { continue };
-                if let Some(to) = receiver(planner, partition, &racks[to_rack]) {
-                    planner.relocate(partition, from, to);
-                    loads[from_rack] -= weight;
-                    loads[to_rack] += weight;
+                let is_allowed = |to: &Broker| planner.may_even_out(Transfer { partition, from, to: *to });
+                if let Some(to) = receiver(planner, partition, racks[to_rack].iter().copied().filter(is_allowed)) {
+                    planner.commit(Transfer { partition, from, to }, MoveReason::Spread);
+                    weights[from_rack] -= weight;
+                    weights[to_rack] += weight;
                     has_moved = true;
                 }
             }
@@ -163,34 +164,36 @@ impl TopicSpread {
     }
 }
 
-/// Moves replicas between the brokers of each rack; true if any has moved. Of the brokers with too little load, the one
+/// Moves replicas between the brokers of each rack; true if any has moved. Of the brokers with too little weight, the one
 /// with the fewest replicas of the topic gets a replica, so that the traffic of a topic is spread too.
 fn even_out_brokers(planner: &mut Planner<'_>) -> bool {
     let racks = brokers_by_rack(planner);
-    let on = partitions_by_broker(planner);
+    let on = mixed_partitions(planner);
     let mut spread = TopicSpread::new(planner);
     let mut has_moved = false;
     for rack in racks.iter().filter(|rack| rack.len() > 1) {
-        let mean = rack.iter().map(|broker| planner.brokers[*broker].load).sum::<u64>() / rack.len() as u64;
-        for from in by_load(planner, rack) {
+        let mean = rack.iter().map(|broker| planner.brokers[*broker].stored).sum::<u128>() / rack.len() as u128;
+        for from in by_weight(planner, rack) {
             for partition in on[from].iter().copied() {
-                let load = planner.brokers[from].load;
-                if load <= mean {
+                let stored = planner.brokers[from].stored;
+                if stored <= mean {
                     break;
                 }
                 if !planner.replicas[partition].contains(&from) {
                     continue;
                 }
                 let weight = planner.weight(partition);
-                let load_of = |broker: Broker| planner.brokers[broker].load;
+                let weight_of = |broker: Broker| planner.brokers[broker].stored;
                 let is_better = |to: &Broker| {
-                    is_worthwhile(weight, (load, mean), (load_of(*to), mean)) && planner.may_add(partition, *to)
+                    is_worthwhile(weight, (stored, mean), (weight_of(*to), mean))
+                        && planner.may_add(partition, *to)
+                        && planner.may_even_out(Transfer { partition, from, to: *to })
                 };
                 let possible = rack.iter().copied().filter(is_better);
-                let Some(to) = possible.min_by_key(|to| (*spread.count(partition, *to), load_of(*to))) else {
+                let Some(to) = possible.min_by_key(|to| (*spread.count(partition, *to), weight_of(*to))) else {
                     continue;
                 };
-                planner.relocate(partition, from, to);
+                planner.commit(Transfer { partition, from, to }, MoveReason::Spread);
                 *spread.count(partition, from) -= 1;
                 *spread.count(partition, to) += 1;
                 has_moved = true;

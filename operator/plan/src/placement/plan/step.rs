@@ -6,14 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Layout, Move, Plan};
+use super::{Plan, Stage};
+use crate::placement::{Layout, Move};
 
 /// Bytes that a broker copies at a time, unless a single partition is larger. Some ten seconds on a usual network.
 const MAX_COPYING_BYTES: u64 = 1024 * 1024 * 1024;
 /// Partitions that a broker copies at a time. Small ones take about a tenth of a second each.
 const MAX_COPYING_PARTITIONS: usize = 50;
 /// Partitions that change without a copy at a time. Each may move a leadership, of which clients have to learn.
-const MAX_REORDERED: usize = 200;
+pub(super) const MAX_REORDERED: usize = 200;
 
 /// What a broker copies.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,27 +52,55 @@ pub fn next_step<'a>(layout: &Layout, plan: &'a Plan) -> Vec<&'a Move> {
         .map(|partition| (&*partition.topic, partition.index))
         .collect();
     let mut reordered = 0;
-    let mut step = Vec::new();
-    for next in &plan.moves {
+    // `earlier` is the move of the same partition that `next` replaces in this step.
+    let mut admit = |next: &Move, earlier: Option<&Move>| {
         if leaderless.contains(&(&*next.topic, next.index)) {
-            continue;
+            return false;
         }
-        let added: Vec<i32> = next.added().collect();
+        let is_counted = |broker: &i32| earlier.is_some_and(|earlier| earlier.replicas.contains(broker));
+        let added: Vec<i32> = next.added().filter(|broker| !is_counted(broker)).collect();
         if added.is_empty() {
-            if reordered < MAX_REORDERED {
-                reordered += 1;
-                step.push(next);
-            }
-            continue;
+            reordered += 1;
+            return reordered <= MAX_REORDERED;
         }
         let has_room =
             |broker: &i32| copying.get(broker).copied().unwrap_or_default().has_room_for(next.partition_bytes);
-        if added.iter().all(|broker| alive.get(broker) == Some(&true) && has_room(broker)) {
+        let fits = added.iter().all(|broker| alive.get(broker) == Some(&true) && has_room(broker));
+        if fits {
             for broker in added {
                 copying.entry(broker).or_default().add(next.partition_bytes);
             }
-            step.push(next);
+        }
+        fits
+    };
+    if plan.stages.is_empty() {
+        plan.moves.iter().filter(|next| admit(next, None)).collect()
+    } else {
+        independent_stages(&plan.stages, admit)
+    }
+}
+
+/// The admitted stages that do not rely on a stage which has to wait.
+///
+/// An arbitrary part of a plan can make the load less even, and the next plan would then take it back, without end. But
+/// a stage helps at least as much as planned if its source has received, and its target has given up, all that the
+/// earlier stages intend.
+fn independent_stages(stages: &[Stage], mut admit: impl FnMut(&Move, Option<&Move>) -> bool) -> Vec<&Move> {
+    let mut step: BTreeMap<(&str, i32), &Move> = BTreeMap::new();
+    let mut waiting = BTreeSet::new();
+    let (mut yet_to_give, mut yet_to_receive) = (BTreeSet::<i32>::new(), BTreeSet::<i32>::new());
+    for Stage { result, sources, targets } in stages {
+        let partition = (&*result.topic, result.index);
+        let must_wait = waiting.contains(&partition)
+            || sources.iter().any(|broker| yet_to_receive.contains(broker))
+            || targets.iter().any(|broker| yet_to_give.contains(broker));
+        if !must_wait && admit(result, step.get(&partition).copied()) {
+            step.insert(partition, result);
+        } else {
+            waiting.insert(partition);
+            yet_to_give.extend(sources);
+            yet_to_receive.extend(targets);
         }
     }
-    step
+    step.into_values().filter(|next| next.from != next.replicas).collect()
 }

@@ -1,0 +1,272 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Checks the brokers' load reports, and combines them.
+//!
+//! A tenant's brokers can send anything. A report that is missing, late or impossible makes all loads unknown, since
+//! each report contains a part of the other brokers' loads.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_wire::messages::{LoadAverages, LoadReport, PartitionLoadReport, TopicLoadReport};
+
+use super::load::{BrokerSums, DAILY, HOURLY, Load, SHORT, exceeds, relative_loads};
+use super::policy::{UNEVEN_PERCENT, is_filling};
+use super::{BrokerLoad, Layout, Measurement, PartitionLoad, Policy, Rates, Rule, Space};
+use crate::planted::{Planted, PlantedBug};
+
+/// A terabyte per second, which no broker reaches.
+const MAX_RATE: i64 = 1 << 40;
+/// The highest value of `balance.time.divisor`.
+const MAX_TIME_DIVISOR: i32 = 3600;
+/// The longest value of `placement.leader.rack`.
+const MAX_RACK_BYTES: usize = 255;
+/// A broker updates its averages twelve times within this period.
+const MAX_AGE: Duration = Duration::from_mins(1);
+/// A busy machine can delay an update for this long, whatever the divisor is.
+const TOLERATED_AGE: Duration = Duration::from_secs(5);
+
+/// The answer of one broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BrokerReport {
+    /// The traffic that the broker has measured.
+    pub load: LoadReport,
+    /// The space of its volume, if it has reported that.
+    pub space: Option<Space>,
+}
+
+/// The answers by broker id. A broker that has not answered has no entry.
+pub type Reports = BTreeMap<i32, BrokerReport>;
+
+/// Why the loads are unknown, with the id of the broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReportProblem {
+    /// The broker has not answered.
+    #[error("broker {0} has not reported its load and sizes; if this lasts, check that it runs and can be reached")]
+    Missing(i32),
+    /// The broker has answered without a report.
+    #[error("broker {0} does not measure its load; upgrade it")]
+    Unsupported(i32),
+    /// The broker has not updated its averages recently.
+    #[error("the load report of broker {0} is out of date; if this lasts, check its log and its CPU limit")]
+    Late(i32),
+    /// The report cannot be true, or does not fit the other reports.
+    #[error("the load report of broker {0} is invalid; give all brokers the same version and balance.time.divisor")]
+    Invalid(i32),
+}
+
+/// What the reports say without the details of partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// The conditions under which the brokers have measured.
+    pub measurement: Measurement,
+    /// The loads, by ascending broker id.
+    pub brokers: Vec<BrokerLoad>,
+    /// Whether a rule may have work to do, so that the layout and the details have to be read.
+    pub needs_layout: bool,
+}
+
+/// Adds up the load that the leaders cause on each of these brokers.
+///
+/// # Errors
+/// If the report of one of these brokers cannot be used.
+pub fn totals(brokers: &BTreeSet<i32>, reports: &Reports, policy: &Policy) -> Result<Totals, ReportProblem> {
+    let measurement = check_reports(brokers, reports)?;
+    let lacks_space = |id: i32| reports.get(&id).is_some_and(|report| report.space.is_none());
+    if let Some(id) = brokers.iter().copied().find(|id| policy.allows(Rule::Volume, *id) && lacks_space(*id)) {
+        return Err(ReportProblem::Missing(id));
+    }
+    let own_sums = |id: &i32| match reports.get(id) {
+        Some(report) => BrokerSums::new(report.load.rack_reads.hour.into(), report.space),
+        None => BrokerSums::new(0, None),
+    };
+    let mut sums: BTreeMap<i32, BrokerSums> = brokers.iter().map(|id| (*id, own_sums(id))).collect();
+    let mut growth: BTreeMap<i32, i128> = BTreeMap::new();
+    let loads = || brokers.iter().filter_map(|id| reports.get(id)).map(|report| &report.load);
+    for caused in loads().flat_map(|load| &load.caused) {
+        if let Some(sums) = sums.get_mut(&caused.broker_id) {
+            sums.load += i128::from(caused.hour);
+            *growth.entry(caused.broker_id).or_default() += i128::from(caused.growth);
+        }
+    }
+    let total = sums.values().map(|sums| sums.load).sum();
+    let threshold = if Planted::default().has(PlantedBug::NoThreshold) { 100 } else { UNEVEN_PERCENT };
+    let is_busy = |sums: &BrokerSums| {
+        sums.load > i128::from(measurement.min_load) && exceeds(sums.load * brokers.len() as i128, threshold, total)
+    };
+    let needs_relief = |(id, sums): (&i32, &BrokerSums)| {
+        let growth = measurement.forecast_growth(growth.get(id).copied().unwrap_or(0));
+        policy.allows(Rule::Volume, *id) && is_filling(sums.used, growth, sums.capacity)
+    };
+    let needs_layout = policy.unfinished.iter().any(|(rule, id)| brokers.contains(id) && policy.allows(*rule, *id))
+        || ((policy.moves_leaders || policy.moves_replicas) && sums.values().any(is_busy))
+        || sums.iter().any(needs_relief);
+    Ok(Totals { measurement, brokers: relative_loads(&sums), needs_layout })
+}
+
+/// Enters the loads of all partitions, and the placement settings of their topics, into the layout.
+///
+/// # Errors
+/// If a live broker's report cannot be used, or its sizes are missing. The layout then gets only the topics' settings.
+pub fn attach_loads(layout: &mut Layout, reports: &Reports) -> Result<(), ReportProblem> {
+    let planted = Planted::default();
+    layout.measurement = None;
+    let alive = || layout.brokers.iter().filter(|broker| broker.is_alive);
+    let brokers: BTreeSet<i32> = alive().map(|broker| broker.id).collect();
+    let measurement = check_reports(&brokers, reports)?;
+    for broker in alive() {
+        match broker.space {
+            None if !planted.has(PlantedBug::MissingReportIsZero) => return Err(ReportProblem::Missing(broker.id)),
+            Some(space) if space.free > space.total => return Err(ReportProblem::Invalid(broker.id)),
+            _ => {}
+        }
+    }
+
+    let mut positions: HashMap<Arc<str>, BTreeMap<i32, usize>> = HashMap::new();
+    for (at, partition) in layout.partitions.iter().enumerate() {
+        positions.entry(Arc::clone(&partition.topic)).or_default().insert(partition.index, at);
+    }
+    let mut sums = vec![PartitionSums::default(); layout.partitions.len()];
+    for broker in layout.brokers.iter_mut().filter(|broker| broker.is_alive) {
+        let Some(report) = reports.get(&broker.id) else { continue };
+        broker.rack_reads = rates(widen(report.load.rack_reads));
+        for topic in &report.load.topics {
+            let Some(positions) = positions.get(topic.name.as_str()) else { continue };
+            for entry in &topic.partitions {
+                let Some(&at) = positions.get(&entry.partition) else { continue };
+                let is_forgotten = planted.has(PlantedBug::LoadForgottenAtLeaderChange)
+                    && layout.partitions[at].replicas.first() != Some(&broker.id);
+                if !is_forgotten {
+                    sums[at].add(entry, planted);
+                }
+            }
+            for moved in &topic.moved {
+                let Some(&at) = positions.get(&moved.partition) else { continue };
+                let lowest = |known: Option<u64>, age: i64| known.into_iter().chain(u64::try_from(age).ok()).min();
+                let load = &mut sums[at].unweighted;
+                load.moved_ms_ago = lowest(load.moved_ms_ago, moved.moved_ms_ago);
+                load.copied_ms_ago = lowest(load.copied_ms_ago, moved.copied_ms_ago);
+            }
+        }
+    }
+    for (partition, sums) in layout.partitions.iter_mut().zip(&sums) {
+        partition.load = sums.mean();
+    }
+    layout.measurement = Some(measurement);
+    Ok(())
+}
+
+/// The rates of a partition, each multiplied by the time for which its reporter was the leader.
+#[derive(Clone, Default)]
+struct PartitionSums {
+    weight: Load,
+    written: Load,
+    read: Load,
+    growth: i128,
+    /// The fields that are not averaged.
+    unweighted: PartitionLoad,
+}
+
+impl PartitionSums {
+    fn add(&mut self, entry: &PartitionLoadReport, planted: Planted) {
+        let full = [i128::from(LoadReport::FULL_WEIGHT); 3];
+        let weight = if planted.has(PlantedBug::AveragesSummed) { full } else { widen(entry.weight) };
+        let (written, read) = (widen(entry.written), widen(entry.read));
+        for window in [SHORT, HOURLY, DAILY] {
+            self.weight[window] += weight[window];
+            self.written[window] += written[window] * weight[window];
+            self.read[window] += read[window] * weight[window];
+        }
+        if planted.has(PlantedBug::AveragesSummed) || planted.has(PlantedBug::LoadForgottenAtLeaderChange) {
+            self.weight = full;
+        }
+        self.growth += i128::from(entry.growth) * weight[HOURLY];
+        self.unweighted.rack_reads = self.unweighted.rack_reads.max(entry.rack_reads as u64);
+        self.unweighted.has_locks |= entry.has_locks;
+    }
+
+    fn mean(&self) -> PartitionLoad {
+        let mean = |sums: &Load| rates(std::array::from_fn(|window| sums[window] / self.weight[window].max(1)));
+        let growth = (self.growth / self.weight[HOURLY].max(1)) as i64;
+        PartitionLoad { written: mean(&self.written), read: mean(&self.read), growth, ..self.unweighted }
+    }
+}
+
+fn widen(averages: LoadAverages) -> Load {
+    [averages.short.into(), averages.hour.into(), averages.day.into()]
+}
+
+/// Converts figures that have been checked.
+fn rates([short, hour, day]: Load) -> Rates {
+    Rates { short: short as u64, hour: hour as u64, day: day as u64 }
+}
+
+/// Checks that each of these brokers has sent a usable report.
+fn check_reports(brokers: &BTreeSet<i32>, reports: &Reports) -> Result<Measurement, ReportProblem> {
+    let mut combined = None;
+    for &id in brokers {
+        let report = match reports.get(&id) {
+            Some(report) => report,
+            None if Planted::default().has(PlantedBug::MissingReportIsZero) => continue,
+            None => return Err(ReportProblem::Missing(id)),
+        };
+        let load = &report.load;
+        if !load.is_reported {
+            return Err(ReportProblem::Unsupported(id));
+        }
+        if !is_valid(load) || report.space.is_some_and(|space| space.free > space.total) {
+            return Err(ReportProblem::Invalid(id));
+        }
+        let time_divisor = load.time_divisor as u32;
+        let all = combined.get_or_insert(Measurement { time_divisor, min_load: 0, uptime_ms: u64::MAX });
+        if all.time_divisor != time_divisor {
+            return Err(ReportProblem::Invalid(id));
+        }
+        if Duration::from_millis(load.age_ms as u64) > all.scaled(MAX_AGE).max(TOLERATED_AGE) {
+            return Err(ReportProblem::Late(id));
+        }
+        all.min_load = all.min_load.max(load.min_load as u64);
+        all.uptime_ms = all.uptime_ms.min(load.uptime_ms as u64);
+    }
+    Ok(combined.unwrap_or_default())
+}
+
+fn is_valid(load: &LoadReport) -> bool {
+    let current = load.current;
+    [load.uptime_ms, load.age_ms, load.min_load, load.misplaced_leaders.into()].iter().all(|figure| *figure >= 0)
+        && (1..=MAX_TIME_DIVISOR).contains(&load.time_divisor)
+        && are_within(load.rack_reads, MAX_RATE)
+        && [current.bytes_in, current.bytes_out, current.writes, current.reads].into_iter().all(is_rate)
+        && load.caused.iter().all(|on| is_rate(on.short) && is_rate(on.hour) && is_rate(on.growth.saturating_abs()))
+        && are_distinct(load.caused.iter().map(|on| on.broker_id))
+        && are_distinct(load.topics.iter().map(|topic| topic.name.as_str()))
+        && load.topics.iter().all(is_valid_topic)
+}
+
+fn is_valid_topic(topic: &TopicLoadReport) -> bool {
+    let is_valid_entry = |entry: &PartitionLoadReport| {
+        are_within(entry.weight, LoadReport::FULL_WEIGHT)
+            && are_within(entry.written, MAX_RATE)
+            && are_within(entry.read, MAX_RATE)
+            && is_rate(entry.rack_reads)
+            && is_rate(entry.growth.saturating_abs())
+    };
+    topic.leader_rack.len() <= MAX_RACK_BYTES
+        && topic.partitions.iter().all(is_valid_entry)
+        && topic.moved.iter().all(|moved| moved.moved_ms_ago >= -1 && moved.copied_ms_ago >= -1)
+        && are_distinct(topic.partitions.iter().map(|entry| entry.partition))
+        && are_distinct(topic.moved.iter().map(|moved| moved.partition))
+}
+
+fn is_rate(figure: i64) -> bool {
+    (0..=MAX_RATE).contains(&figure)
+}
+
+fn are_within(averages: LoadAverages, highest: i64) -> bool {
+    [averages.short, averages.hour, averages.day].iter().all(|figure| (0..=highest).contains(figure))
+}
+
+fn are_distinct<T: Ord>(keys: impl ExactSizeIterator<Item = T>) -> bool {
+    let count = keys.len();
+    count < 2 || keys.collect::<BTreeSet<T>>().len() == count
+}

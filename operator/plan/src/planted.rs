@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The bugs that the model of balancing plants, to prove that its checks find them. A release contains none of them.
+
+/// A mistake in balancing by load.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum PlantedBug {
+    /// Every broker above the mean gives up load.
+    NoThreshold,
+    /// Leaders move by the average of five minutes alone.
+    ShortAverageOnly,
+    /// The target of a move may become almost as busy as the source was.
+    NoMargin,
+    /// A partition may move again at once.
+    NoCooldown,
+    /// Only the traffic that the current leader has seen counts.
+    LoadForgottenAtLeaderChange,
+    /// The rates that former and current leaders report are added up.
+    AveragesSummed,
+    /// A reassignment in progress counts as if it had not started.
+    MovesInProgressIgnored,
+    /// A broker without a report counts as idle.
+    MissingReportIsZero,
+    /// A leader move asks for an election, but keeps the order of the replicas.
+    ElectionWithoutReordering,
+    /// Moves go on after their daily bound is used up.
+    DailyBoundIgnored,
+    /// Scaling evens out bytes and counts, whatever that does to the load.
+    SpreadIgnoresLoad,
+    /// The growth of a replica still counts for the volume that the replica leaves.
+    GrowthStaysBehind,
+    /// Pinned partitions move like all others.
+    PinIgnored,
+}
+
+/// The planted bug that is switched on, if any.
+pub type Planted = odradek_model::Planted<PlantedBug>;
