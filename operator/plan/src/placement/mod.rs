@@ -6,6 +6,7 @@
 //! partitions are copied at a time. Both treat a reassignment in progress as if it were complete.
 //!
 //! [`attach_loads`] adds the measured traffic to the layout, so that a plan weighs it too.
+//! [`automatic_step`] plans the moves that need no request, and [`totals`] tells cheaply whether there may be any.
 
 mod load;
 mod plan;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 pub use load::{BrokerLoad, Measurement, PartitionLoad, Rates, broker_loads};
 use odradek_model::MANAGED_TOPICS;
+pub use plan::automatic::automatic_step;
 pub use plan::step::next_step;
 pub use plan::{Obstacle, Plan, Wish, plan};
 pub use policy::{Policy, Rule, Spent, Step, Verdict};

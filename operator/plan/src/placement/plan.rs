@@ -8,6 +8,7 @@
 //! second is to copy few bytes. The third is to fill the brokers evenly, where bytes and the number of replicas each
 //! make up half of a broker's stored weight. If the traffic is known, an even load goes before an even weight.
 
+pub(super) mod automatic;
 mod balance;
 mod leaders;
 mod search;

@@ -3,6 +3,7 @@
 
 #![expect(clippy::print_stdout, reason = "prints measurements")]
 
+mod automatic;
 mod loads;
 mod reports;
 

@@ -68,6 +68,7 @@ fn extreme_figures_cause_no_overflow() {
             let reports = (0..3).map(|id| (id, report(rate, LoadReport::FULL_WEIGHT))).collect();
             assert_eq!(attach_loads(&mut layout, &reports).is_ok(), [0, 1 << 40].contains(&rate));
             assert_eq!(percents(&layout, &plan(&layout, &balanced()).moves).len(), 3);
+            assert!(automatic_step(&layout, &automatic::everything()).moves.len() <= 6);
         }
     }
 }
