@@ -9,18 +9,21 @@ pub mod users;
 pub mod wire;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 pub use odradek_status_api::{
     BrokerView, ClusterView, DynamicSettingView, LeaderlessView, RestoreView, StopBlocker, StopCheck,
 };
 pub use odradek_wire::messages::{
-    BackupReport, LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir, TieredStorageReport,
+    BackupReport, CausedLoad, CurrentTraffic, LoadAverages, LoadReport, LogDirFindings, MovedPartition,
+    PartitionLoadReport, ReplicaFinding, ReplicaFindings, SetAsideLogDir, TieredStorageReport, TopicLoadReport,
+    TrafficRates,
 };
 use thiserror::Error;
 
 use self::users::KafkaUsers;
-use crate::placement::{Layout, Move, Space};
+use crate::placement::{Layout, Move, Reports, Space};
 
 /// Identifies a Kafka cluster by namespace and name of its `Cluster` resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -176,6 +179,11 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
     /// Fails if the brokers cannot be reached or reject the request as a whole. An error of a single partition does not
     /// fail the call.
     fn elect_preferred_leaders<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, ()>;
+    /// Like [`Self::elect_preferred_leaders`], but only for these partitions.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request as a whole.
+    fn elect_leaders<'a>(&'a self, cluster: &'a ClusterKey, partitions: &'a [(Arc<str>, i32)]) -> KafkaFuture<'a, ()>;
 
     /// Changes the operator's settings through this broker, all of them or none. `None` removes a setting.
     ///
@@ -245,6 +253,9 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
         cluster: &'a ClusterKey,
         brokers: &'a [i32],
     ) -> BoxFuture<'a, BTreeMap<i32, BrokerFindings>>;
+    /// The load reports of these brokers. `detail` is [`LoadReport::TOTALS`] or [`LoadReport::ALL`]. A broker that does not
+    /// answer in time, or whose answer is too large, has no entry.
+    fn loads<'a>(&'a self, cluster: &'a ClusterKey, brokers: &'a [i32], detail: i8) -> BoxFuture<'a, Reports>;
     /// Starts reassignments. Returns the refused ones, each with the reason. Unless `changes_replication` is true, a
     /// partition must have as many replicas afterwards as before.
     ///

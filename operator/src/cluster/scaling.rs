@@ -10,6 +10,7 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, DeletionPolicy, names};
+use odradek_plan::balancing::read_loads;
 use odradek_plan::cluster::rebalance::{self, Decision, Reasons};
 use odradek_plan::cluster::removal::{self, RemovalStep};
 use odradek_plan::cluster::status::ScalingReport;
@@ -57,7 +58,7 @@ impl Scaler<'_> {
         }
         let spaces = self.read_spaces(layout.as_ref()).await;
         let nearly_full = self.find_full_volume(&spaces, layout.as_ref()).await;
-        match &layout {
+        match &mut layout {
             Some(layout) => self.move_replicas(&reasons, layout, view, &mut report).await,
             None => report.rebalance = Some(rebalance::idle_status(self.cluster, self.valid)),
         }
@@ -83,11 +84,18 @@ impl Scaler<'_> {
         warnings::nearly_full(spaces, layout.or(read.as_ref()))
     }
 
-    async fn move_replicas(&self, reasons: &Reasons, layout: &Layout, view: &ClusterView, report: &mut ScalingReport) {
+    async fn move_replicas(
+        &self,
+        reasons: &Reasons,
+        layout: &mut Layout,
+        view: &ClusterView,
+        report: &mut ScalingReport,
+    ) {
+        let load_problem = read_loads(&*self.context.kafka, &key(self.cluster), layout).await.err();
         let is_cordoned = |id: &i32| view.brokers.iter().all(|broker| broker.id != *id || broker.cordoned);
         let has_begun = !reasons.leaving.is_empty() && reasons.leaving.iter().all(is_cordoned);
         let now = Context::now();
-        let decision = rebalance::decide(self.cluster, self.valid, reasons, layout, has_begun, &now);
+        let decision = rebalance::decide(self.cluster, self.valid, reasons, layout, load_problem, has_begun, &now);
         if let Err(failure) = self.execute(&decision, view).await {
             report.failure = Some(failure);
         }
@@ -121,6 +129,12 @@ impl Scaler<'_> {
             // The partition has changed since the layout was read, or its topic was deleted. The next step makes a new
             // plan.
             warn!(cluster, namespace, refused = refused.len(), first, "the controller refused reassignments");
+        }
+        let elections = decision.elections();
+        if !elections.is_empty()
+            && let Err(error) = kafka.elect_leaders(&key, &elections).await
+        {
+            info!(cluster, namespace, %error, "cannot elect the new leaders; waiting for the periodic election");
         }
         Ok(())
     }

@@ -6,6 +6,7 @@
 //! the replicas were last spread, and the completed requests.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_core::ResourceExt;
@@ -16,7 +17,7 @@ use odradek_model::MANAGED_REPLICATION_FACTOR;
 use super::validated::ValidatedCluster;
 use crate::failure::PhaseFailure;
 use crate::fingerprint;
-use crate::placement::{self, Layout, LayoutPartition, Move, Obstacle, Plan, SPACE_RULE, Wish};
+use crate::placement::{self, Layout, LayoutPartition, Move, Obstacle, Plan, ReportProblem, SPACE_RULE, Wish};
 use crate::quantity::count;
 use crate::request_history::RequestHistory;
 
@@ -97,6 +98,13 @@ impl Reasons {
         }
     }
 
+    /// The status message while a load report is missing or unusable.
+    fn describe_wait(&self, problem: ReportProblem) -> String {
+        let subject = if self.is_dry_run() { "the dry run" } else { "spreading the replicas" };
+        let wait = format!("{subject} is waiting for the brokers' loads: {problem}");
+        if self.leaving.is_empty() { wait } else { format!("{}; {wait}", self.describe()) }
+    }
+
     fn describe(&self) -> String {
         let list = |ids: &BTreeSet<i32>| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let mut reasons = Vec::new();
@@ -133,6 +141,14 @@ pub struct Decision {
     pub blocked: Option<PhaseFailure>,
 }
 
+impl Decision {
+    /// The partitions whose preferred leader changes without a copy. They keep their leader until an election.
+    pub fn elections(&self) -> Vec<(Arc<str>, i32)> {
+        let is_reordering = |next: &&Move| next.added().next().is_none() && next.replicas.first() != next.from.first();
+        self.moves.iter().filter(is_reordering).map(|next| (Arc::clone(&next.topic), next.index)).collect()
+    }
+}
+
 /// The status of a Cluster without a reason to move replicas.
 pub fn idle_status(cluster: &Cluster, valid: &ValidatedCluster) -> RebalanceStatus {
     let previous = cluster.status.as_ref().and_then(|status| status.rebalance.clone());
@@ -144,12 +160,13 @@ pub fn idle_status(cluster: &Cluster, valid: &ValidatedCluster) -> RebalanceStat
 }
 
 /// Decides what to do next. `has_begun`: all leaving brokers are cordoned already. Until then an impossible wish
-/// changes nothing.
+/// changes nothing. `load_problem` says why the layout contains no loads.
 pub fn decide(
     cluster: &Cluster,
     valid: &ValidatedCluster,
     reasons: &Reasons,
     layout: &Layout,
+    load_problem: Option<ReportProblem>,
     has_begun: bool,
     now: &Time,
 ) -> Decision {
@@ -159,7 +176,12 @@ pub fn decide(
     let moving: Vec<_> = layout.partitions.iter().filter(|partition| partition.is_moving()).collect();
     let mut status = RebalanceStatus { brokers: previous.brokers.clone(), ..RebalanceStatus::default() };
     status.preview.clone_from(&previous.preview);
-    if reasons.is_dry_run() {
+    // Spreading without the loads could undo the balance, so it waits for them, unless the brokers are too old to report any.
+    // A drain never waits.
+    let needs_loads = !reasons.joined.is_empty() || reasons.request.is_some();
+    let load_problem = load_problem.filter(|problem| needs_loads && !matches!(problem, ReportProblem::Unsupported(_)));
+    let is_previewed = reasons.is_dry_run() && load_problem.is_none();
+    if is_previewed {
         let wish = Wish { balance: true, ..reasons.wish(layout) };
         status.preview = Some(preview(&placement::plan(layout, &wish)));
     }
@@ -167,7 +189,9 @@ pub fn decide(
     let awaited = awaited(&staying, reasons, layout, has_begun);
     let must_wait = awaited.is_some();
     let has_reason = reasons != &Reasons { in_progress: reasons.in_progress, ..Reasons::default() };
-    let plan = if has_reason && !must_wait { placement::plan(layout, &reasons.wish(layout)) } else { Plan::default() };
+    let mut wish = reasons.wish(layout);
+    wish.balance &= load_problem.is_none();
+    let plan = if has_reason && !must_wait { placement::plan(layout, &wish) } else { Plan::default() };
     let blocked = blocked(&reasons.leaving, &plan.obstacles);
     let is_refused = blocked.is_some() && !has_begun;
     let moves: Vec<Move> = if is_paused || is_refused {
@@ -179,7 +203,7 @@ pub fn decide(
     let bytes = plan.bytes() + moving.iter().map(|partition| partition.bytes_to_copy).sum::<u64>();
     let left = plan.moves.len() + moving.len();
     let is_waiting = must_wait && has_reason;
-    let is_complete = left == 0 && !is_waiting && blocked.is_none();
+    let is_complete = left == 0 && !is_waiting && blocked.is_none() && load_problem.is_none();
     status.state = if blocked.is_some() {
         state::BLOCKED
     } else if is_complete && reasons.is_dry_run() {
@@ -192,7 +216,7 @@ pub fn decide(
         state::MOVING
     }
     .into();
-    let finished = reasons.request.as_deref().filter(|_| is_complete || reasons.is_dry_run());
+    let finished = reasons.request.as_deref().filter(|_| is_complete || is_previewed);
     let completed = completed_requests(&previous).with(finished);
     (status.request, status.earlier_requests) = (completed.last, completed.earlier);
     if is_complete {
@@ -201,7 +225,7 @@ pub fn decide(
         let message = match (&blocked, awaited) {
             (Some(failure), _) => failure.message.clone(),
             (None, Some(awaited)) if is_waiting => format!("{}; waiting for {awaited}", reasons.describe()),
-            (None, _) => reasons.describe(),
+            (None, _) => load_problem.map_or_else(|| reasons.describe(), |problem| reasons.describe_wait(problem)),
         };
         status.message = Some(message.chars().take(2048).collect());
         status.partitions_moving = Some(count(moving.len() + moves.iter().filter(|next| next.bytes() > 0).count()));

@@ -92,7 +92,8 @@ impl WireKafka {
                     Some(ongoing) => ongoing.replicas.clone(),
                     None => partition.replica_nodes,
                 };
-                partitions.push(layout_partition(&shared, &key, replicas, has_leader, reassignment, &sizes));
+                let placed = layout_partition(&shared, &key, replicas, has_leader, reassignment, &sizes);
+                partitions.push(with_isr(placed, partition.leader_id, &partition.isr_nodes));
             }
         }
         partitions.sort_by(|one, other| (&one.topic, one.index).cmp(&(&other.topic, other.index)));
@@ -248,6 +249,14 @@ fn sizes_of(response: DescribeLogDirsResponse) -> Sizes {
     sizes
 }
 
+/// Fills in the fields that depend on the partition's leader and in-sync replicas.
+fn with_isr(mut partition: LayoutPartition, leader: i32, isr: &[i32]) -> LayoutPartition {
+    let is_behind = |broker: &i32| !partition.adding.contains(broker) && !isr.contains(broker);
+    partition.is_out_of_sync = partition.replicas.iter().chain(&partition.removing).any(is_behind);
+    partition.awaits_election = partition.replicas.first().is_some_and(|first| *first != leader && isr.contains(first));
+    partition
+}
+
 fn layout_partition(
     topic: &Arc<str>,
     key: &(Text, i32),
@@ -281,6 +290,20 @@ fn layout_partition(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_replica_that_is_being_added_is_neither_out_of_sync_nor_electable() {
+        let moving =
+            LayoutPartition { replicas: vec![2, 1], adding: vec![2], removing: vec![0], ..LayoutPartition::default() };
+        let state = |leader: i32, isr: &[i32]| {
+            let partition = with_isr(moving.clone(), leader, isr);
+            (partition.is_out_of_sync, partition.awaits_election)
+        };
+        assert_eq!(state(0, &[0, 1]), (false, false));
+        assert_eq!(state(1, &[1]), (true, false));
+        assert_eq!(state(0, &[0, 1, 2]), (false, true));
+        assert_eq!(state(2, &[0, 1, 2]), (false, false));
+    }
 
     #[test]
     fn a_partition_that_moves_counts_as_where_it_goes() {

@@ -8,9 +8,11 @@
 mod connect;
 mod first_answer;
 mod groups;
+mod loads;
 mod users;
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -21,14 +23,14 @@ pub use odradek_wire::client::tls::TlsClient;
 use odradek_wire::client::{ClientError, Connection};
 use odradek_wire::messages::{
     ConfigResourceType, ConfigSource, DeleteTopicState, DeleteTopicsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, ElectLeadersRequest, ElectionType, MetadataRequest,
+    DescribeConfigsRequest, ElectLeadersRequest, ElectionType, MetadataRequest, TopicPartitions,
 };
-use odradek_wire::{ErrorCode, Request, requests};
+use odradek_wire::{ErrorCode, Request, Text, requests};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::connect::{LoadedCertificate, NOT_FOUND, unreachable};
 use super::{BrokerFindings, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, NewTopic, StopCheck, TopicView};
-use crate::placement::{Layout, Move, Space};
+use crate::placement::{Layout, Move, Reports, Space};
 
 /// How long calls fail at once after one without a response. Shorter than the minimum requeue interval.
 const FAIL_FAST_TIME: Duration = Duration::from_millis(1500);
@@ -164,6 +166,22 @@ impl WireKafka {
         check_error(result.error_code, result.error_message.as_deref())
     }
 
+    /// Elects the preferred leaders of these partitions, or of all partitions (`None`).
+    async fn elect(
+        &self,
+        cluster: &ClusterKey,
+        topic_partitions: Option<Vec<TopicPartitions>>,
+    ) -> Result<(), KafkaError> {
+        let request = ElectLeadersRequest {
+            election_type: ElectionType::Preferred.into(),
+            topic_partitions,
+            ..ElectLeadersRequest::default()
+        };
+        let response = self.call(cluster, request).await?;
+        // Partitions whose preferred replica is not in sync keep their leader.
+        check_error(response.error_code, None)
+    }
+
     /// The settings of a topic or group that have this source.
     async fn own_settings(
         &self,
@@ -238,16 +256,17 @@ impl Kafka for WireKafka {
     }
 
     fn elect_preferred_leaders<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, ()> {
-        Box::pin(async move {
-            let request = ElectLeadersRequest {
-                election_type: ElectionType::Preferred.into(),
-                topic_partitions: None,
-                ..ElectLeadersRequest::default()
-            };
-            let response = self.call(cluster, request).await?;
-            // Partitions whose preferred replica is not in sync keep their leader.
-            check_error(response.error_code, None)
-        })
+        Box::pin(self.elect(cluster, None))
+    }
+
+    fn elect_leaders<'a>(&'a self, cluster: &'a ClusterKey, partitions: &'a [(Arc<str>, i32)]) -> KafkaFuture<'a, ()> {
+        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        for (topic, index) in partitions {
+            topics.entry(topic).or_default().push(*index);
+        }
+        let topics =
+            topics.into_iter().map(|(name, partitions)| TopicPartitions { topic: Text::from(name), partitions });
+        Box::pin(self.elect(cluster, Some(topics.collect())))
     }
 
     fn alter_operator_settings<'a>(
@@ -375,6 +394,10 @@ impl Kafka for WireKafka {
         Box::pin(self.read_findings(cluster, brokers))
     }
 
+    fn loads<'a>(&'a self, cluster: &'a ClusterKey, brokers: &'a [i32], detail: i8) -> BoxFuture<'a, Reports> {
+        Box::pin(self.read_loads(cluster, brokers, detail))
+    }
+
     fn reassign<'a>(
         &'a self,
         cluster: &'a ClusterKey,
@@ -414,8 +437,6 @@ fn uuid_of(id: &str) -> Option<uuid::Uuid> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::connect::CONNECT_TIMEOUT;
     use super::*;
 

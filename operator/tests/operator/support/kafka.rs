@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
 use odradek_plan::kafka::{
-    BrokerFindings, BrokerView, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, LogDirFindings, NewTopic,
-    StopCheck, TieredStorageReport, TopicView,
+    BrokerFindings, BrokerView, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, LoadReport, LogDirFindings,
+    NewTopic, StopCheck, TieredStorageReport, TopicView,
 };
-use odradek_plan::placement::{Layout, LayoutBroker, LayoutPartition, Move, Space};
+use odradek_plan::placement::{BrokerReport, Layout, LayoutBroker, LayoutPartition, Move, Reports, Space};
 
 /// Called before and after each request that changes something.
 pub(crate) type WriteHook = Arc<dyn Fn(&'static str, bool) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -221,6 +221,10 @@ impl Kafka for FakeKafka {
         Box::pin(async move { self.reached(cluster, |_| ()) })
     }
 
+    fn elect_leaders<'a>(&'a self, cluster: &'a ClusterKey, _: &'a [(Arc<str>, i32)]) -> KafkaFuture<'a, ()> {
+        self.elect_preferred_leaders(cluster)
+    }
+
     fn alter_operator_settings<'a>(
         &'a self,
         cluster: &'a ClusterKey,
@@ -314,6 +318,12 @@ impl Kafka for FakeKafka {
     ) -> BoxFuture<'a, BTreeMap<i32, BrokerFindings>> {
         let found = self.state.lock().unwrap().findings.get(cluster).cloned().unwrap_or_default();
         Box::pin(async move { brokers.iter().map(|id| (*id, found.clone())).collect() })
+    }
+
+    fn loads<'a>(&'a self, _: &'a ClusterKey, brokers: &'a [i32], _: i8) -> BoxFuture<'a, Reports> {
+        // These brokers do not measure their load.
+        let report = BrokerReport { load: LoadReport::default(), space: None };
+        Box::pin(async move { brokers.iter().map(|id| (*id, report.clone())).collect() })
     }
 
     fn reassign<'a>(&'a self, cluster: &'a ClusterKey, moves: &'a [Move], _: bool) -> KafkaFuture<'a, Vec<String>> {

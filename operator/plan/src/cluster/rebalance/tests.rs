@@ -21,6 +21,7 @@ struct Scene {
     cluster: Cluster,
     observed: ObservedCluster,
     layout: Layout,
+    load_problem: Option<ReportProblem>,
 }
 
 impl Scene {
@@ -43,6 +44,7 @@ impl Scene {
         Self {
             cluster: serde_json::from_value(object).unwrap(),
             observed: ObservedCluster { stateful_sets: stateful_sets.collect(), ..ObservedCluster::default() },
+            load_problem: None,
             layout: Layout {
                 brokers: (0..existing)
                     .map(|id| LayoutBroker { id, is_alive: true, ..LayoutBroker::default() })
@@ -70,7 +72,7 @@ impl Scene {
     fn decide(&mut self, has_begun: bool, second: i64) -> Decision {
         let valid = self.valid();
         let reasons = Reasons::of(&self.cluster, &valid);
-        let decision = decide(&self.cluster, &valid, &reasons, &self.layout, has_begun, &at(second));
+        let decision = decide(&self.cluster, &valid, &reasons, &self.layout, self.load_problem, has_begun, &at(second));
         self.cluster.status.get_or_insert_default().rebalance = Some(decision.status.clone());
         decision
     }
@@ -226,6 +228,29 @@ fn a_request_is_executed_once_and_a_dry_run_only_shows_the_moves() {
     assert_eq!(scene.decide(false, 50).status.request.as_deref(), Some("later"));
     request(&mut scene, "now");
     assert!(!Reasons::of(&scene.cluster, &scene.valid()).any(), "a revert is no request");
+}
+
+#[test]
+fn spreading_waits_for_a_missing_report_but_not_for_brokers_that_cannot_report() {
+    let mut scene = Scene::new(5, &json!({}));
+    scene.load_problem = Some(ReportProblem::Missing(1));
+    let waiting = scene.decide(false, 10);
+    assert_eq!((waiting.moves.len(), waiting.status.brokers), (0, vec![0, 1, 2]));
+    assert!(waiting.status.message.unwrap().contains("waiting for the brokers' loads"));
+    scene.load_problem = Some(ReportProblem::Unsupported(1));
+    assert!(!scene.decide(false, 20).moves.is_empty());
+}
+
+#[test]
+fn a_late_report_delays_a_dry_run_but_not_a_drain() {
+    let mut scene = Scene::new(3, &json!({"replicas": 2}));
+    scene.cluster.annotations_mut().insert(names::REBALANCE_ANNOTATION.into(), "dry-run 1".into());
+    scene.load_problem = Some(ReportProblem::Late(1));
+    let draining = scene.decide(false, 10);
+    assert_eq!((draining.cordon, draining.moves.len()), (true, 4));
+    assert_eq!((draining.status.preview, draining.status.request), (None, None));
+    scene.load_problem = None;
+    assert!(scene.decide(true, 20).status.preview.is_some());
 }
 
 #[test]

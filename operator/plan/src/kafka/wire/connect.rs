@@ -39,11 +39,21 @@ pub(super) type LoadedCertificate = (Instant, Arc<TlsClient>);
 impl WireKafka {
     /// Connects to the private listener at this address.
     pub(super) async fn open(&self, cluster: &ClusterKey, address: &str) -> Result<Connection, KafkaError> {
+        self.open_with_limit(cluster, address, MAX_RESPONSE_SIZE).await
+    }
+
+    /// Like [`Self::open`], with another limit for the size of responses.
+    pub(super) async fn open_with_limit(
+        &self,
+        cluster: &ClusterKey,
+        address: &str,
+        max_response_size: usize,
+    ) -> Result<Connection, KafkaError> {
         let options = ClientOptions {
             client_id: Text::from_static(crate::OPERATOR),
             connect_timeout: CONNECT_TIMEOUT,
             request_timeout: REQUEST_TIMEOUT,
-            max_response_size: MAX_RESPONSE_SIZE,
+            max_response_size,
         };
         let certificate = self.certificate(cluster).await?;
         let connected = Connection::connect_encrypted(address, &certificate, options).await;
