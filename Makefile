@@ -118,6 +118,10 @@ e2e-kind: setup-clients e2e-images ## The scenarios that kind can serve; lists t
 check-operator: setup-test-all ## 200 random histories against the operator, and 200 with a hostile tenant; finds its planted bugs; stops it at each write of a rollout; 1,000 Users; SEEDS=3,20..30.
 	tools/checks/run operator $(ARGS)
 
+.PHONY: check-balancing
+check-balancing: setup-test-all ## The long tests of balancing by load, with 100 seeds each; ODRADEK_BALANCE_SEEDS=3,20..30.
+	tools/checks/run balancing
+
 .PHONY: check-outages
 check-outages: setup-test-all ## Brokers, API server and network fail in every way we know, while clients write; ARGS=name.
 	$(DIST_BUILD)

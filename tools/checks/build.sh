@@ -68,6 +68,12 @@ cargo_test_optimised() {
   run_tests --release -p odradek-sim -p odradek-log -p odradek-server -p odradek-assembly "$@"
 }
 
+# cargo_test_planner ARGUMENT...: the tests of operator/plan, with only that package optimised. The profile `release` would have to
+# compile the types of Kubernetes and librdkafka again, and would not check for overflows.
+cargo_test_planner() {
+  cargo_test --config profile.dev.package.odradek-plan.opt-level=3 --test plan "$@"
+}
+
 # use_programs debug|dist: tell tests where the programs are, unless the caller has chosen others.
 use_programs() {
   export ODRADEK_BIN="${ODRADEK_BIN:-$CARGO_TARGET_DIR/$1/odradek}"

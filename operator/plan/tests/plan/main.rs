@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod backup;
+mod balancing;
 mod build_expected;
 mod connect;
 mod connect_worker;

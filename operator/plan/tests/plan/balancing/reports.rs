@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The load reports of the simulated brokers.
+
+use odradek_model::OFFSETS_TOPIC;
+use odradek_plan::placement::{BrokerReport, Reports};
+use odradek_wire::messages::{
+    CausedLoad, LoadAverages, LoadReport, MovedPartition, PartitionLoadReport, TopicLoadReport,
+};
+
+use super::cluster::{Cluster, DAILY, DAY, HOURLY, MIN_LOAD, Meter, Partition, SHORT, rack_name};
+
+/// The reports of all brokers that are not fenced. `detail` is `LoadReport::TOTALS` or `LoadReport::ALL`.
+pub(super) fn reports(cluster: &Cluster, detail: i8) -> Reports {
+    let ids = 0..cluster.brokers.len() as i32;
+    let loads = cluster.brokers.iter().map(|broker| LoadReport {
+        is_reported: true,
+        uptime_ms: ms_since(cluster, broker.started_at),
+        time_divisor: 1,
+        min_load: MIN_LOAD as i64,
+        caused: ids.clone().map(|broker_id| CausedLoad { broker_id, ..CausedLoad::default() }).collect(),
+        ..LoadReport::default()
+    });
+    let mut loads: Vec<LoadReport> = loads.collect();
+    for partition in &cluster.partitions {
+        add_to_totals(cluster, partition, &mut loads[partition.leader]);
+    }
+    if detail == LoadReport::ALL {
+        for topic in cluster.partitions.chunk_by(|one, next| one.topic == next.topic) {
+            add_topic(cluster, topic, &mut loads);
+        }
+    }
+    let all = loads.into_iter().zip(cluster.spaces()).map(|(load, space)| BrokerReport { load, space: Some(space) });
+    ids.zip(all).filter(|(id, _)| !cluster.brokers[*id as usize].is_fenced).collect()
+}
+
+fn ms_since(cluster: &Cluster, minute: u32) -> i64 {
+    i64::from(cluster.now - minute) * 60_000
+}
+
+fn averages(value: impl Fn(usize) -> f64) -> LoadAverages {
+    let [short, hour, day] = [SHORT, HOURLY, DAILY].map(|window| value(window).round() as i64);
+    LoadAverages { short, hour, day }
+}
+
+fn entry(partition: &Partition, meter: &Meter) -> PartitionLoadReport {
+    PartitionLoadReport {
+        partition: partition.index,
+        weight: averages(|window| meter.weight[window] * LoadReport::FULL_WEIGHT as f64),
+        written: averages(|window| meter.written[window] / meter.weight[window]),
+        read: averages(|window| meter.read[window] / meter.weight[window]),
+        growth: (meter.growth / meter.weight[HOURLY]).round() as i64,
+        has_locks: partition.has_locks && meter.broker == partition.leader,
+        ..PartitionLoadReport::default()
+    }
+}
+
+fn add_to_totals(cluster: &Cluster, partition: &Partition, of_leader: &mut LoadReport) {
+    let is_in_zone = |id: &usize| Some(cluster.brokers[*id].rack) == partition.zone;
+    let may_move = !partition.is_pinned && &*partition.topic != OFFSETS_TOPIC;
+    if may_move && !is_in_zone(&partition.leader) && partition.replicas.iter().any(is_in_zone) {
+        of_leader.misplaced_leaders += 1;
+    }
+    let Some(meter) = partition.meters.iter().find(|meter| meter.broker == partition.leader) else { return };
+    let PartitionLoadReport { written, read, growth, .. } = entry(partition, meter);
+    for id in &partition.replicas {
+        let caused = &mut of_leader.caused[*id];
+        caused.short += 2 * written.short;
+        caused.hour += 2 * written.hour;
+        caused.growth += growth;
+    }
+    let (own, followers) = (&mut of_leader.caused[partition.leader], partition.replicas.len() as i64 - 1);
+    own.short += followers * written.short + read.short;
+    own.hour += followers * written.hour + read.hour;
+}
+
+fn add_topic(cluster: &Cluster, partitions: &[Partition], loads: &mut [LoadReport]) {
+    let first = &partitions[0];
+    let settings = TopicLoadReport {
+        name: (&*first.topic).into(),
+        leader_rack: first.zone.map(rack_name).unwrap_or_default().into(),
+        is_pinned: first.is_pinned,
+        ..TopicLoadReport::default()
+    };
+    let mut by_broker = vec![settings; loads.len()];
+    for partition in partitions {
+        for meter in &partition.meters {
+            by_broker[meter.broker].partitions.push(entry(partition, meter));
+        }
+        for (id, seen) in partition.seen_moves.iter().filter(|(_, seen)| cluster.now - seen.moved_at < DAY) {
+            by_broker[*id].moved.push(MovedPartition {
+                partition: partition.index,
+                moved_ms_ago: ms_since(cluster, seen.moved_at),
+                copied_ms_ago: seen.copied_at.map_or(-1, |at| ms_since(cluster, at)),
+            });
+        }
+    }
+    for (load, topic) in loads.iter_mut().zip(by_broker) {
+        if first.zone.is_some() || first.is_pinned || !topic.partitions.is_empty() || !topic.moved.is_empty() {
+            load.topics.push(topic);
+        }
+    }
+}
