@@ -293,6 +293,10 @@ pub struct Rebalance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_scale: Option<bool>,
 
+    /// What moves automatically when the brokers' load is uneven: None, Leaders, or also Replicas. Defaults to Leaders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_load: Option<OnLoad>,
+
     /// Maximum bytes per second that each broker copies when replicas move. Defaults to no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1024))]
@@ -301,6 +305,18 @@ pub struct Rebalance {
     /// If true, no new replica moves start. Moves in progress still finish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
+}
+
+/// What moves automatically when the brokers' load is uneven.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub enum OnLoad {
+    /// Nothing moves because of load.
+    None,
+    /// Leadership moves between the existing replicas, which copies no data.
+    #[default]
+    Leaders,
+    /// Replicas move too, if moving leaders is not enough.
+    Replicas,
 }
 
 /// The observed state of a Cluster.
@@ -545,6 +561,85 @@ pub struct RebalanceStatus {
     /// The result of the last dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview: Option<RebalancePreview>,
+    /// The state of automatic balancing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub automatic: Option<AutomaticRebalance>,
+}
+
+/// The state of automatic balancing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AutomaticRebalance {
+    /// Complete, Measuring, Waiting, Moving, HotPartition, NeedsReplicaMoves, NoSpace, LimitReached or Constrained.
+    #[schemars(length(max = 32))]
+    pub reason: String,
+    /// Details, and the next step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 2048))]
+    pub message: Option<String>,
+    /// The approximate load of each broker. Absent while there is little traffic.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]
+    pub loads: Vec<BrokerLoadStatus>,
+    /// The latest automatic moves, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 10), extend("x-kubernetes-list-type" = "atomic"))]
+    pub moves: Vec<RecentMove>,
+    /// What counts against the daily limits, for each hour with moves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 25), extend("x-kubernetes-list-type" = "atomic"))]
+    pub spent: Vec<SpentBudget>,
+    /// The rules that are still relieving a broker, such as Volume/2.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 600), inner(length(max = 32)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub unfinished: Vec<String>,
+}
+
+/// The load of a broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct BrokerLoadStatus {
+    /// Broker id.
+    pub id: i32,
+    /// Hourly load in percent of the brokers' mean.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_percent: Option<i32>,
+    /// Used part of the volume in percent. Only in previews.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_percent: Option<i32>,
+}
+
+/// An automatic move.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RecentMove {
+    /// When the move was planned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::time")]
+    pub time: Option<Time>,
+    /// What moves, and why.
+    #[schemars(length(max = 512))]
+    pub description: String,
+}
+
+/// The automatic moves of one hour.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SpentBudget {
+    /// Unix time of the last move in milliseconds.
+    pub last_step_ms: i64,
+    /// Bytes copied to relieve volumes.
+    #[serde(default)]
+    pub volume_bytes: i64,
+    /// Leaders moved to their preferred zone.
+    #[serde(default)]
+    pub zone_moves: i64,
+    /// Leaders moved because of load.
+    #[serde(default)]
+    pub leader_moves: i64,
+    /// Bytes copied because of load.
+    #[serde(default)]
+    pub replica_bytes: i64,
 }
 
 /// What a rebalance would do.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Shared context of all reconciliations: clients, caches, images, metrics, back-off and events.
 
+pub mod balancing_rounds;
 pub mod certificate_checks;
 pub mod grants;
 pub mod known_users;
@@ -24,6 +25,7 @@ use odradek_plan::managed::deletion::SUCCESSOR_WAIT;
 use parking_lot::Mutex;
 use tracing::warn;
 
+use self::balancing_rounds::BalancingRounds;
 use self::certificate_checks::CertificateChecks;
 use self::grants::Grants;
 use self::known_users::KnownUsers;
@@ -55,6 +57,8 @@ pub struct Context {
     pub rollout_slots: RolloutSlots,
     /// When to look again at Clusters that wait for the user.
     pub stalled_clusters: StalledClusters,
+    /// When the next rounds of automatic balancing are due.
+    pub balancing_rounds: BalancingRounds,
     /// The Clusters of all watched namespaces.
     pub clusters: Cache<Cluster>,
     /// The Topics of all watched namespaces. Like Groups and Users, they lack the fields that `controllers/cached.rs` removes.
@@ -107,6 +111,7 @@ impl Context {
             backoff: Backoff::default(),
             rollout_slots: RolloutSlots::default(),
             stalled_clusters: StalledClusters::default(),
+            balancing_rounds: BalancingRounds::default(),
             clusters: Cache::default(),
             topics: Cache::default(),
             groups: Cache::default(),

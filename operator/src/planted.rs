@@ -2,7 +2,7 @@
 //! The bugs that the tests in `tests/operator/histories.rs` plant, to prove that their checks find them. A release contains
 //! none of them.
 
-/// A bug that the operator once had.
+/// A bug that the operator once had, or could easily have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlantedBug {
     /// One object that cannot be parsed makes its whole list unreadable.
@@ -33,6 +33,10 @@ pub enum PlantedBug {
     RestoredClaimRecreated,
     /// A return to an earlier value of the annotation rotates the credential again.
     EarlierRotationsForgotten,
+    /// Automatic moves start before the status that counts them is stored.
+    MovedBeforeStatus,
+    /// Automatic balancing does not wait for a rollout.
+    BalancedDuringRollout,
 }
 
 /// The planted bug that is switched on, if any.

@@ -59,6 +59,28 @@ pub async fn write_status<K>(resource: &K, status: &impl Serialize, client: &Cli
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
 {
+    write_status_if(Precondition::SameTarget, resource, status, client).await
+}
+
+/// What must still be true of a resource when its status is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Precondition {
+    /// The resource refers to the same object in Kafka.
+    SameTarget,
+    /// The resource has not changed at all since it was read.
+    SameVersion,
+}
+
+/// Writes the whole status; false if the resource has been deleted, or the precondition does not hold.
+pub(crate) async fn write_status_if<K>(
+    precondition: Precondition,
+    resource: &K,
+    status: &impl Serialize,
+    client: &Client,
+) -> Result<bool, CallError>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
+{
     let (kind, name, api) = (K::kind(&()), resource.name_any(), api(resource, client));
     let mut patch: Value = json!({
         "apiVersion": K::api_version(&()),
@@ -67,7 +89,7 @@ where
         "status": status,
     });
     let reconciled = target(resource);
-    if !reconciled.is_empty() {
+    if precondition == Precondition::SameVersion || !reconciled.is_empty() {
         patch["metadata"]["resourceVersion"] = json!(resource.resource_version());
     }
     let (params, mut attempts) = (PatchParams::apply(OPERATOR).force(), 0);
@@ -85,6 +107,9 @@ where
             let params = PatchParams { field_manager: Some(OPERATOR.into()), ..PatchParams::default() };
             let call = Box::pin(api.patch_status(&name, &params, &removal));
             return is_written(with_timeout(format!("clean the status of {kind} {name}"), call).await);
+        }
+        if precondition == Precondition::SameVersion && written.as_ref().is_err_and(CallError::is_conflict) {
+            return Ok(false);
         }
         attempts += 1;
         if attempts == STATUS_ATTEMPTS || !written.as_ref().is_err_and(CallError::is_conflict) {

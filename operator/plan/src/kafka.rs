@@ -268,6 +268,12 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
         moves: &'a [Move],
         changes_replication: bool,
     ) -> KafkaFuture<'a, Vec<String>>;
+    /// Like [`Self::reassign`], but the controller refuses a move unless the partition still has the replicas [`Move::from`],
+    /// all of them are in sync, and no other reassignment of it is in progress.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request as a whole.
+    fn reassign_if_unchanged<'a>(&'a self, cluster: &'a ClusterKey, moves: &'a [Move]) -> KafkaFuture<'a, Vec<String>>;
     /// Keeps new replicas off a broker, or allows them again.
     ///
     /// # Errors

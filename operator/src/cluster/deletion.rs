@@ -21,6 +21,7 @@ use tracing::info;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
+use crate::resource_writes::Precondition;
 use crate::{resource_writes, user_list};
 
 /// Page size for listing pods, which bounds the memory in namespaces with many pods.
@@ -48,12 +49,15 @@ pub async fn finalize(cluster: &Cluster, context: &Context) -> Result<Action, Re
     context.kafka.forget(&key);
     super::certificates::forget(&key, context);
     context.rollout_slots.free(&key);
+    context.balancing_rounds.forget(&key);
     if !cluster.finalizers().iter().any(|finalizer| finalizer == names::FINALIZER) {
         return Ok(Action::await_change());
     }
     if let Some(wait) = delete_data(cluster, &namespace, &name, context).await? {
         let status = status::deleting_status(cluster, wait, &Context::now());
-        if super::write_status(cluster, status, context).await? {
+        if super::write_status(cluster, status, Precondition::SameTarget, context).await?
+            != super::StatusWrite::Unchanged
+        {
             context.backoff.reset(super::KIND, &namespace, &name);
         }
         return Ok(Action::requeue(context.backoff.next(super::KIND, &namespace, &name)));

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reconciles a `Cluster`: fetch -> validate -> build -> write -> restart -> status.
+//! Reconciles a `Cluster`: fetch -> validate -> build -> write -> restart -> status -> automatic moves.
 //!
 //! Each phase has its own condition, so a volume that cannot be resized does not block a new configuration.
 //! Waiting for something is a condition and a requeue, not an error.
 
 mod admission;
+mod balancing;
 pub mod certificates;
 pub mod deletion;
 mod external;
@@ -31,6 +32,7 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, ClusterStatus};
+use odradek_plan::balancing::needs_attention;
 use odradek_plan::cluster::certificates::VOLUMES_NOT_RESTORED;
 use odradek_plan::cluster::findings::{self, DIRECTORIES_SET_ASIDE, REPLICA_DAMAGED, TRUNCATION_REFUSED};
 use odradek_plan::cluster::http_service::condition as service_condition;
@@ -43,6 +45,7 @@ use odradek_plan::cluster::{ObservedCluster, backup, restore, route, status, val
 use odradek_plan::conditions::{self, ConditionStatus};
 use odradek_plan::kafka::{ClusterKey, ClusterView, KafkaError};
 
+use self::balancing::{Balancer, PlannedRound};
 use self::objects::{Writer, broker_states, build_brokers};
 use self::rollout::Rollout;
 use self::scaling::Scaler;
@@ -51,7 +54,7 @@ use crate::calls::with_timeout;
 use crate::context::Context;
 use crate::planted::PlantedBug;
 use crate::reconcile_error::ReconcileError;
-use crate::resource_writes;
+use crate::resource_writes::{self, Precondition};
 use crate::user::known_users::revoke_deleted;
 
 /// Name of the kind in logs and metrics.
@@ -104,6 +107,8 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     }
     let writer = Writer { cluster, valid: &valid, context: &context };
     report.http_services = Box::pin(writer.reconcile_http_services(&report)).await;
+    let balancer = Balancer { cluster, valid: &valid, context: &context };
+    let round = Box::pin(balancer.plan(&mut report)).await;
     // No watch reports their progress.
     let needs_polling = report.http_services.iter().any(|service| service.status == ConditionStatus::False)
         || report.auto_grow.as_ref().is_some_and(|growth| growth.reason == GROWING)
@@ -119,35 +124,46 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     if !is_rolling {
         context.rollout_slots.free(&key(cluster));
     }
-    let changed = !report.has_write_conflict() && write_status(cluster, status, &context).await?;
+    // Moves must not start if the spec or the spent budget has changed since the Cluster was read.
+    let has_moves = round.as_ref().is_some_and(PlannedRound::has_moves);
+    let precondition = if has_moves { Precondition::SameVersion } else { Precondition::SameTarget };
+    let written = if report.has_write_conflict() {
+        StatusWrite::Conflict
+    } else {
+        write_status(cluster, status, precondition, &context).await?
+    };
+    if let Some(round) = round.filter(|_| written != StatusWrite::Conflict) {
+        Box::pin(balancer.execute(round, &report.observed)).await;
+    }
     if matches!(report.bootstrap, Some(Ok(()))) {
         Box::pin(revoke_deleted(cluster, &context)).await;
     }
-    if report.has_write_conflict() {
+    if written == StatusWrite::Conflict {
         return Ok(Action::requeue(CONFLICT_RETRY));
     }
-    if settled && !needs_polling || changed {
+    if settled && !needs_polling || written == StatusWrite::Stored {
         context.backoff.reset(KIND, &namespace, &name);
     }
+    let requeue = |wait: Duration| Action::requeue(balancer.limit_wait(wait));
     if let Some(wait) = report.scaling.next_step_after() {
-        return Ok(Action::requeue(wait));
+        return Ok(requeue(wait));
     }
     if awaits_gateway || (report.is_restoring() && !settled) {
-        return Ok(Action::requeue(context.backoff.next(KIND, &namespace, &name).min(RESTART_RETRY)));
+        return Ok(requeue(context.backoff.next(KIND, &namespace, &name).min(RESTART_RETRY)));
     }
     if settled && is_stalled {
-        return Ok(Action::requeue(context.stalled_clusters.retry_after(&key(cluster))));
+        return Ok(requeue(context.stalled_clusters.retry_after(&key(cluster))));
     }
     context.stalled_clusters.remove(&key(cluster));
     if settled {
         let wait = if needs_polling { context.backoff.next(KIND, &namespace, &name).min(RESYNC) } else { RESYNC };
-        return Ok(Action::requeue(wait));
+        return Ok(requeue(wait));
     }
     if waits_only_for_scheduler(&report) {
-        return Ok(Action::requeue(UNSCHEDULED_RESYNC));
+        return Ok(requeue(UNSCHEDULED_RESYNC));
     }
     let wait = context.backoff.next(KIND, &namespace, &name);
-    Ok(Action::requeue(if report.restart.is_some() { wait.min(RESTART_RETRY) } else { wait }))
+    Ok(requeue(if report.restart.is_some() { wait.min(RESTART_RETRY) } else { wait }))
 }
 
 /// Writes all objects and takes the next step of a rollout. During a pause, only certificates and the disruption budget are
@@ -274,14 +290,30 @@ fn brokers_to_ask(observed: &ObservedCluster) -> Vec<i32> {
     running.into_iter().map(|(_, id)| id).collect()
 }
 
-/// Writes the status and publishes events if it has changed; true if so.
-async fn write_status(cluster: &Cluster, status: ClusterStatus, context: &Context) -> Result<bool, ReconcileError> {
+/// The result of writing a status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StatusWrite {
+    /// The Cluster already had this status.
+    Unchanged,
+    /// The API server has stored the new status.
+    Stored,
+    /// The status is not stored, because an object has changed or was deleted since it was read.
+    Conflict,
+}
+
+/// Writes the status and publishes events if it has changed.
+async fn write_status(
+    cluster: &Cluster,
+    status: ClusterStatus,
+    precondition: Precondition,
+    context: &Context,
+) -> Result<StatusWrite, ReconcileError> {
     let status = status.truncated();
     if cluster.status.as_ref() == Some(&status) {
-        return Ok(false);
+        return Ok(StatusWrite::Unchanged);
     }
-    if !resource_writes::write_status(cluster, &status, &context.client).await? {
-        return Ok(true);
+    if !resource_writes::write_status_if(precondition, cluster, &status, &context.client).await? {
+        return Ok(StatusWrite::Conflict);
     }
     let previous = cluster.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     let was_available = conditions::find(previous, "Available").is_some_and(|condition| condition.status == "True");
@@ -293,7 +325,7 @@ async fn write_status(cluster: &Cluster, status: ClusterStatus, context: &Contex
     for (reason, note) in findings::ended(previous, &status.conditions) {
         context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, reason, "Reconcile", note).await;
     }
-    Ok(true)
+    Ok(StatusWrite::Stored)
 }
 
 /// Event type for a changed condition; `None` if other events cover it.
@@ -333,6 +365,7 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
         }
         ("CertificatesValid" | TIERED_STORAGE_READY | backup::CONDITION, "False") => Some(EventType::Warning),
         (AUTO_GROW_READY, "False") if condition.reason != GROWING => Some(EventType::Warning),
+        ("Balanced", "False") if needs_attention(&condition.reason) => Some(EventType::Warning),
         ("StorageReady", "False") if condition.reason != "Pending" => Some(EventType::Warning),
         ("Reconciling", "True") if condition.reason == status::VOLUME_MOUNTED => Some(EventType::Warning),
         _ => None,

@@ -140,7 +140,7 @@ impl Scaler<'_> {
     }
 
     /// Sets the rate of the spec, or removes one that the operator has set.
-    async fn apply_throttle(&self) -> Result<(), PhaseFailure> {
+    pub(super) async fn apply_throttle(&self) -> Result<(), PhaseFailure> {
         let failed = |error| kafka_failure("cannot apply spec.rebalance.throttleBytesPerSec", &error);
         let (kafka, key) = (&self.context.kafka, key(self.cluster));
         let rate = self.cluster.spec.rebalance.and_then(|rebalance| rebalance.throttle_bytes_per_sec);

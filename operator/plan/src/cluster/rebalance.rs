@@ -176,6 +176,7 @@ pub fn decide(
     let moving: Vec<_> = layout.partitions.iter().filter(|partition| partition.is_moving()).collect();
     let mut status = RebalanceStatus { brokers: previous.brokers.clone(), ..RebalanceStatus::default() };
     status.preview.clone_from(&previous.preview);
+    status.automatic.clone_from(&previous.automatic);
     // Spreading without the loads could undo the balance, so it waits for them, unless the brokers are too old to report any.
     // A drain never waits.
     let needs_loads = !reasons.joined.is_empty() || reasons.request.is_some();

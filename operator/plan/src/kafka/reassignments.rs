@@ -154,18 +154,20 @@ impl WireKafka {
     }
 
     /// Starts reassignments. Returns those that the controller refused, each with the reason.
+    /// `expected` returns the replicas that a partition must still have, or an empty list for an unconditional move.
     pub(super) async fn start_moves(
         &self,
         cluster: &ClusterKey,
         moves: &[Move],
         changes_replication: bool,
+        expected: fn(&Move) -> Vec<i32>,
     ) -> Result<Vec<String>, KafkaError> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for next in moves {
             let partition = ReassignablePartition {
                 partition_index: next.index,
                 replicas: Some(next.replicas.clone()),
-                expected_replicas: Vec::new(),
+                expected_replicas: expected(next),
             };
             topics.entry(&next.topic).or_default().push(partition);
         }

@@ -52,6 +52,10 @@ pub trait Addresses: Send + Sync {
     /// # Errors
     /// Returns a message for the user if the certificate cannot be read or is unusable.
     fn certificate<'a>(&'a self, cluster: &'a ClusterKey) -> BoxFuture<'a, Result<TlsClient, String>>;
+    /// Whether the private listeners use TLS. If they do not, the certificate is never read.
+    fn is_encrypted(&self) -> bool {
+        true
+    }
 }
 
 /// Connections to a Cluster.
@@ -404,7 +408,11 @@ impl Kafka for WireKafka {
         moves: &'a [Move],
         changes_replication: bool,
     ) -> KafkaFuture<'a, Vec<String>> {
-        Box::pin(self.start_moves(cluster, moves, changes_replication))
+        Box::pin(self.start_moves(cluster, moves, changes_replication, |_| Vec::new()))
+    }
+
+    fn reassign_if_unchanged<'a>(&'a self, cluster: &'a ClusterKey, moves: &'a [Move]) -> KafkaFuture<'a, Vec<String>> {
+        Box::pin(self.start_moves(cluster, moves, false, |next| next.from.clone()))
     }
 
     fn cordon<'a>(&'a self, cluster: &'a ClusterKey, broker: i32, cordoned: bool) -> KafkaFuture<'a, ()> {

@@ -335,6 +335,10 @@ impl Kafka for FakeKafka {
         })
     }
 
+    fn reassign_if_unchanged<'a>(&'a self, cluster: &'a ClusterKey, moves: &'a [Move]) -> KafkaFuture<'a, Vec<String>> {
+        self.reassign(cluster, moves, false)
+    }
+
     fn cordon<'a>(&'a self, cluster: &'a ClusterKey, broker: i32, cordoned: bool) -> KafkaFuture<'a, ()> {
         self.change("cordon", cluster, move |layout| {
             layout.brokers.iter_mut().filter(|found| found.id == broker).for_each(|found| found.is_cordoned = cordoned);

@@ -254,6 +254,15 @@ fn a_late_report_delays_a_dry_run_but_not_a_drain() {
 }
 
 #[test]
+fn scaling_keeps_the_state_of_automatic_balancing() {
+    let mut scene = Scene::new(5, &json!({}));
+    let automatic = json!({"reason": "Moving", "spent": [{"lastStepMs": 1, "leaderMoves": 4}]});
+    let stored = scene.cluster.status.as_mut().unwrap().rebalance.as_mut().unwrap();
+    stored.automatic = serde_json::from_value(automatic).unwrap();
+    assert_eq!(scene.decide(false, 10).status.automatic.unwrap().spent[0].leader_moves, 4);
+}
+
+#[test]
 fn sizes_are_readable() {
     assert_eq!([0, 1023, 1536, 5 * 1024 * MIB].map(size), ["0 B", "1023 B", "1.5 KiB", "5.0 GiB"]);
 }

@@ -2,9 +2,10 @@
 //! Conditions about replicas that move and brokers that leave.
 
 use super::ReconcileReport;
+use crate::balancing;
 use crate::cluster::rebalance::state;
 use crate::cluster::validated::ValidatedCluster;
-use crate::conditions::{NewCondition, new_condition};
+use crate::conditions::{ConditionStatus, NewCondition, new_condition};
 
 /// The condition `Balanced`; `None` before the brokers have answered. It does not affect `Ready`: clients can use the
 /// new brokers before these have their share.
@@ -14,6 +15,13 @@ pub(super) fn balanced(report: &ReconcileReport) -> Option<NewCondition> {
         return Some(new_condition("Balanced", false, failure.reason, failure.message.clone()));
     }
     if [state::COMPLETE, state::PLANNED].contains(&&*rebalance.state) {
+        if let Some(automatic) = &rebalance.automatic
+            && let Some(status) = balancing::condition_status(&automatic.reason)
+            && status != ConditionStatus::True
+        {
+            let message = automatic.message.clone().unwrap_or_default();
+            return Some(new_condition("Balanced", status, automatic.reason.clone(), message));
+        }
         return Some(new_condition("Balanced", true, state::COMPLETE, "no replica has to move"));
     }
     let message = rebalance.message.clone().unwrap_or_default();

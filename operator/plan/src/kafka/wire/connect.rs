@@ -55,6 +55,9 @@ impl WireKafka {
             request_timeout: REQUEST_TIMEOUT,
             max_response_size,
         };
+        if !self.addresses.is_encrypted() {
+            return Connection::connect(address, options).await.map_err(|error| unreachable(address, &error));
+        }
         let certificate = self.certificate(cluster).await?;
         let connected = Connection::connect_encrypted(address, &certificate, options).await;
         connected.map_err(|error| unreachable(address, &error))
