@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek dev`: runs brokers in this process, for application developers and for tests. This file defines the options
 //! and the steps of a run.
+mod balancing;
 mod broker;
+mod broker_access;
 mod certificates;
 mod cluster;
 mod command;
@@ -38,6 +40,7 @@ use odradek_assembly::{logging, signals};
 use odradek_client::ClientConfig;
 use odradek_console::CHANGE_LOG_TARGET;
 
+use balancing::{Balancer, RebalanceMode};
 use cluster::Cluster;
 use console::{Console, ConsoleOptions};
 use control::ControlSocket;
@@ -86,6 +89,9 @@ Examples:
 
   Run three brokers in three racks, on ports 9092 to 9094:
     odradek dev --brokers 3 --racks a,b,c
+
+  Move leaders away from busy brokers, 60 times sooner than usual and at any traffic:
+    odradek dev --brokers 3 --rebalance --set balance.time.divisor=60 --set balance.min.load=0
 
   In a container named kafka; the host uses localhost:9092, other containers kafka:19092:
     odradek dev --listen 0.0.0.0:9092 --extra-listener kafka:19092
@@ -140,6 +146,10 @@ struct Options {
     /// Racks, assigned to the brokers in turn (`broker.rack`).
     #[arg(long, value_name = "RACK,...", value_delimiter = ',')]
     racks: Vec<String>,
+    /// Balance the load of the brokers as the operator does, and print each move. Without a value, only leaders move,
+    /// unless the Cluster of --file says otherwise.
+    #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true, default_missing_value = "spec")]
+    rebalance: Option<RebalanceMode>,
     /// Address and port for Kafka clients; by default from `KAFKA_LISTENERS`, or localhost:9092. `localhost`
     /// is 127.0.0.1 and ::1. Further brokers use the following ports. Port 0 selects free ports.
     #[arg(long, value_name = "ADDR")]
@@ -254,7 +264,12 @@ fn run_brokers(options: &Options) -> anyhow::Result<ExitCode> {
     };
     let files = options.files.is_used().then(|| {
         let settings = plan::given_settings(&options.set)?;
-        let overrides = Overrides { brokers: options.brokers, settings, port: options.listen().port() };
+        let overrides = Overrides {
+            brokers: options.brokers,
+            settings,
+            port: options.listen().port(),
+            rebalances: options.rebalance.is_some(),
+        };
         options.files.read(&folder, overrides)
     });
     let files = files.transpose()?;
@@ -288,6 +303,7 @@ async fn serve(
     let proxy =
         options.rest_proxy.bind(&options.listen(), &plan, files.as_mut().map(|files| &mut files.cluster)).await?;
     let cluster = Arc::new(Cluster::new(&plan));
+    let balancer = options.rebalance.map(|mode| Balancer::new(mode, &plan, files.as_ref(), &cluster)).transpose()?;
     let reconciler = files.map(|files| Reconciler::new(files, &plan, Arc::clone(&cluster)));
     let mut reconciler = reconciler.transpose()?;
     let is_new_restore = tokio::select! {
@@ -348,15 +364,10 @@ async fn serve(
                 Ok(ExitCode::SUCCESS)
             }
         };
-        let follow_files = async {
-            match &mut reconciler {
-                Some(reconciler) => reconciler.follow_files().await,
-                None => std::future::pending().await,
-            }
-        };
         tokio::select! {
             code = end => code,
-            error = follow_files => Err(error),
+            error = run_if_present(reconciler.as_mut().map(Reconciler::follow_files).map(Box::pin)) => Err(error),
+            never = run_if_present(balancer.map(Balancer::run).map(Box::pin)) => match never {},
             error = cluster.failed() => Err(error),
         }
     };
@@ -372,6 +383,14 @@ async fn serve(
     }
     cluster.stop().await;
     outcome
+}
+
+/// Never completes if there is no task.
+async fn run_if_present<F: Future>(task: Option<F>) -> F::Output {
+    match task {
+        Some(task) => task.await,
+        None => std::future::pending().await,
+    }
 }
 
 /// Only reports a failure, since the brokers are of use without the service.

@@ -62,6 +62,8 @@ pub(super) struct Overrides {
     pub(super) settings: Vec<(String, String)>,
     /// Port of the listener, if the files have no Cluster.
     pub(super) port: u16,
+    /// Whether `--rebalance` is given, without which `spec.rebalance` has no effect.
+    pub(super) rebalances: bool,
 }
 
 impl FileOptions {

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Applies the resources in the files to the running brokers, at the start and again whenever the files change.
-mod broker_access;
 mod desired;
 mod users;
 
@@ -27,9 +26,9 @@ use odradek_plan::user::validate::former_name;
 use odradek_plan::{group, topic, user};
 use tokio::sync::watch;
 
-use self::broker_access::BrokerAccess;
 use self::desired::{Applied, Desired, Progress, new_problem};
 use self::users::UserContext;
+use super::broker_access::{self, BrokerAccess};
 use super::cluster::Cluster;
 use super::files::resources::{Resources, read_files};
 use super::files::secrets::SecretFolder;
@@ -65,7 +64,8 @@ impl Reconciler {
         files.cluster.set_addresses(&plan.listeners(), &certificates)?;
         let applied_file = certificates.path(APPLIED_FILE);
         let desired = Desired::new(&files.resources, &files.cluster, Applied::read(&applied_file)?)?;
-        let access = BrokerAccess { cluster, private: plan.private_addresses(), certificates: certificates.clone() };
+        let access =
+            BrokerAccess { cluster, private: plan.private_addresses(), certificates: Some(certificates.clone()) };
         let kafka = WireKafka::new(Box::new(access));
         let owners = watch::Sender::new(desired.owners());
         Ok(Self { key: files.cluster.key(), files, kafka, desired, owners, certificates, applied_file })

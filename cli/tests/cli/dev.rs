@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of `odradek dev`: ready line, --exec, shutdown, recovery after a kill, and errors.
+mod balancing;
 mod convert;
 mod convert_running;
 mod demo;

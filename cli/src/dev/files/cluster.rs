@@ -81,7 +81,9 @@ impl LocalCluster {
         let has_registry = cluster.spec.schema_registry.take().is_some();
         let rest_proxy = cluster.spec.rest_proxy.take();
         let tiered_storage = cluster.spec.tiered_storage.take();
+        let rebalance = cluster.spec.rebalance.take_if(|_| overrides.rebalances);
         let mut ignored = keep_used_fields(&mut cluster, brokers)?;
+        cluster.spec.rebalance = rebalance;
         if let Some(tiered) = &tiered_storage {
             ignored.push(format!("spec.tieredStorage{}", if tiered.all_topics { " except allTopics" } else { "" }));
             if tiered.restore_from.is_some() {
@@ -315,7 +317,7 @@ spec:
         let resources = Resources::parse(&[("f.yaml".into(), yaml.to_owned())])?;
         let mut notes = Vec::new();
         let settings = vec![("num.partitions".to_owned(), "2".to_owned())];
-        let overrides = Overrides { brokers, settings, port: 0 };
+        let overrides = Overrides { brokers, settings, ..Overrides::default() };
         Ok((LocalCluster::new(&resources, &overrides, &mut notes)?, notes))
     }
 
@@ -328,6 +330,18 @@ spec:
         assert_eq!((cluster.brokers, &cluster.cluster.spec.config["default.replication.factor"]), (1, &json!(1)));
         let (cluster, notes) = local(&CLUSTER.replace("replicas: 3", "replicas: 50"), None).unwrap();
         assert!(cluster.brokers == 16 && notes[0].contains("16 of 50 brokers"), "{notes:?}");
+    }
+
+    #[test]
+    fn the_rebalance_of_the_spec_applies_only_with_the_option() {
+        let yaml = format!("{CLUSTER}  rebalance: {{paused: true}}");
+        let resources = Resources::parse(&[("f.yaml".into(), yaml)]).unwrap();
+        for rebalances in [false, true] {
+            let (overrides, mut notes) = (Overrides { rebalances, ..Overrides::default() }, Vec::new());
+            let local = LocalCluster::new(&resources, &overrides, &mut notes).unwrap();
+            assert_eq!(local.cluster.spec.rebalance.is_some(), rebalances);
+            assert_eq!(notes[0].contains("spec.rebalance"), !rebalances, "{notes:?}");
+        }
     }
 
     #[test]

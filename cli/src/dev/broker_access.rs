@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Connects the operator's code to the brokers in this process, through their private listeners.
 //!
-//! It presents the operator's certificate, so it may change anything, regardless of the access control lists.
+//! With `--file` it presents the operator's certificate, so it may change anything, regardless of the access control
+//! lists. Otherwise it is an anonymous client.
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -14,16 +15,16 @@ use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::dev::cluster::Cluster;
-use crate::dev::files::secrets::SecretFolder;
+use super::cluster::Cluster;
+use super::files::secrets::SecretFolder;
 
 /// The brokers of this process.
 pub(super) struct BrokerAccess {
     pub(super) cluster: Arc<Cluster>,
     /// Addresses of the private listeners, by broker id.
     pub(super) private: Vec<String>,
-    /// The Secrets of the Cluster.
-    pub(super) certificates: SecretFolder,
+    /// The Secrets of the Cluster. `None` without `--file`, where the private listeners use plaintext.
+    pub(super) certificates: Option<SecretFolder>,
 }
 
 fn read_certificate(certificates: &SecretFolder, cluster: &ClusterKey) -> Result<TlsFiles> {
@@ -60,11 +61,18 @@ impl Addresses for BrokerAccess {
         address.cloned().unwrap_or_default()
     }
 
+    fn is_encrypted(&self) -> bool {
+        self.certificates.is_some()
+    }
+
     fn certificate<'a>(
         &'a self,
         cluster: &'a ClusterKey,
     ) -> Pin<Box<dyn Future<Output = Result<TlsClient, String>> + Send + 'a>> {
-        let read = || anyhow::Ok(TlsClient::checking_names(&read_certificate(&self.certificates, cluster)?)?);
+        let read = || {
+            let certificates = self.certificates.as_ref().context("the private listeners do not use TLS")?;
+            anyhow::Ok(TlsClient::checking_names(&read_certificate(certificates, cluster)?)?)
+        };
         Box::pin(async move { read().map_err(|error| format!("{error:#}")) })
     }
 }
