@@ -166,12 +166,34 @@ pub(crate) struct Rebalance {
     pub(crate) bytes_total: Option<i64>,
     pub(crate) estimated_seconds: Option<i64>,
     pub(crate) preview: Option<Preview>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) automatic: Option<Automatic>,
     /// The last value of the annotation `odradek.dev/rebalance` that the operator has completed.
     #[serde(skip_serializing)]
     pub(crate) request: Option<String>,
     /// Hashes of the values before it.
     #[serde(skip_serializing)]
     pub(crate) earlier_requests: Option<String>,
+}
+
+impl Rebalance {
+    /// Whether no moves are left for scaling or for a request. Automatic moves do not change the state.
+    pub(crate) fn is_finished(&self) -> bool {
+        matches!(&*self.state, "Complete" | "Planned")
+    }
+
+    /// Whether the condition `Balanced` with this reason reports the verdict of automatic balancing.
+    pub(crate) fn is_verdict(&self, reason: &str) -> bool {
+        self.is_finished() && self.automatic.as_ref().is_some_and(|automatic| automatic.reason == reason)
+    }
+}
+
+/// The state of automatic balancing, also in the JSON output.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Automatic {
+    /// The verdict of the last round, such as `HotPartition`.
+    pub(crate) reason: String,
 }
 
 /// What a rebalance would move.

@@ -5,7 +5,7 @@
 //! of the spec, `observedGeneration` shows whether the status is recent enough. An annotation does not change the
 //! generation, so in that case the status must contain the id of the request.
 use super::change::{Action, Change, Part};
-use crate::kubectl::resource::{Condition, Resource};
+use crate::kubectl::resource::{Condition, Rebalance, Resource};
 use crate::status::{rebalance_text, rollout_text};
 
 /// The text for [`Progress::NotObserved`].
@@ -80,7 +80,10 @@ fn is_complete(change: &Change, resource: &Resource) -> bool {
         Action::Pause(_) => true,
         // During a pause, `Ready` says nothing about the spec.
         Action::Resume(_) if is_true("Paused") => false,
-        Action::Resume(Some(Part::Rebalance)) => is_true("Balanced"),
+        Action::Resume(Some(Part::Rebalance)) => {
+            resource.status.rebalance.as_ref().is_some_and(Rebalance::is_finished)
+                && unfinished_moves(resource).is_none()
+        }
         Action::Resume(_) => is_true("Ready"),
     }
 }
@@ -104,7 +107,7 @@ fn obstacle(change: &Change, resource: &Resource) -> Option<String> {
 fn state(action: Action, resource: &Resource) -> Option<String> {
     let not_ready = || resource.condition("Ready", "False").map(describe);
     if matches!(action, Action::Rebalance | Action::PreviewRebalance | Action::Resume(Some(Part::Rebalance))) {
-        let Some(unbalanced) = resource.condition("Balanced", "False") else { return not_ready() };
+        let Some(unbalanced) = unfinished_moves(resource) else { return not_ready() };
         // The condition has another reason if moves fail.
         return Some(match resource.status.rebalance.as_ref().filter(|found| found.state == unbalanced.reason) {
             Some(rebalance) => format!("{}; {}", rebalance_text(rebalance), unbalanced.message),
@@ -112,6 +115,13 @@ fn state(action: Action, resource: &Resource) -> Option<String> {
         });
     }
     resource.condition("RolloutComplete", "False").map(describe).or_else(not_ready)
+}
+
+/// The condition `Balanced` if it is false because of scaling or a request. An uneven load delays no request.
+fn unfinished_moves(resource: &Resource) -> Option<&Condition> {
+    let condition = resource.condition("Balanced", "False")?;
+    let is_verdict = resource.status.rebalance.as_ref().is_some_and(|found| found.is_verdict(&condition.reason));
+    (!is_verdict).then_some(condition)
 }
 
 fn describe(condition: &Condition) -> String {

@@ -87,6 +87,21 @@ fn a_rebalance_shows_its_moves_or_why_they_fail() {
 }
 
 #[test]
+fn a_resumed_rebalance_does_not_wait_for_an_even_load() {
+    let resumed = |state: &str, verdict: &str, status: &str, reason: &str| {
+        let rebalance = ("/status/rebalance", json!({"state": state, "automatic": {"reason": verdict}}));
+        let balanced = ("/status/conditions/2", condition("Balanced", status, reason));
+        progress(Action::Resume(Some(Part::Rebalance)), &[rebalance, balanced])
+    };
+    for (verdict, status) in [("Measuring", "Unknown"), ("HotPartition", "False"), ("Moving", "False")] {
+        assert_eq!(resumed("Complete", verdict, status, verdict), Progress::Complete);
+        assert_eq!(resumed("Planned", verdict, status, verdict), Progress::Complete);
+        assert!(matches!(resumed("Moving", verdict, "False", "Moving"), Progress::Pending(_)));
+        assert!(matches!(resumed("Complete", verdict, "False", "BrokersUnreachable"), Progress::Pending(_)));
+    }
+}
+
+#[test]
 fn a_reverted_pause_is_no_success() {
     assert_stopped(&progress(Action::Pause(None), &[]), "has changed spec.paused");
     assert_stopped(&progress(Action::Resume(None), &[("/spec", json!({"paused": true}))]), "has changed spec.paused");
