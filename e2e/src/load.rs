@@ -58,6 +58,21 @@ impl<'a> Load<'a> {
     /// Starts to write `per_second` records a second to an empty topic, and to read them. Returns once the first
     /// record is acknowledged.
     pub async fn start(clients: &'a Clients<'a>, topic: &str, per_second: u32) -> Result<Self> {
+        Self::start_with(clients, topic, per_second, &[]).await
+    }
+
+    /// Like [`Self::start`], but the consumer commits every 5 s instead of after each poll. Otherwise the partition with its
+    /// offsets gets about as many writes as the whole topic.
+    pub async fn start_with_rare_commits(clients: &'a Clients<'a>, topic: &str, per_second: u32) -> Result<Self> {
+        Self::start_with(clients, topic, per_second, &["--enable-autocommit"]).await
+    }
+
+    async fn start_with(
+        clients: &'a Clients<'a>,
+        topic: &str,
+        per_second: u32,
+        consumer_options: &[&str],
+    ) -> Result<Self> {
         let events = Arc::<Mutex<Events>>::default();
         let mut producer = clients.java_without_settings("org.apache.kafka.tools.VerifiableProducer")?;
         // The tool would disable retries, unlike the client's default.
@@ -68,7 +83,7 @@ impl<'a> Load<'a> {
         producer.args(["--throughput", &per_second.to_string()]);
         let producer = JavaClient::start("the producer", producer, &events)?;
         let mut consumer = clients.java("org.apache.kafka.tools.VerifiableConsumer")?;
-        consumer.args(["--topic", topic, "--group-id", GROUP, "--verbose"]);
+        consumer.args(["--topic", topic, "--group-id", GROUP, "--verbose"]).args(consumer_options);
         let consumer = JavaClient::start("the consumer", consumer, &events)?;
         let mut load = Self { clients, topic: topic.to_owned(), producer, consumer, events };
         load.wait_for(1).await?;

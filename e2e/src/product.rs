@@ -235,15 +235,20 @@ pub fn condition(object: &Value, kind: &str) -> Option<(String, String, String)>
     Some((text("status"), text("reason"), text("message")))
 }
 
-/// Fails unless a Cluster is ready with this generation of its spec, has exactly these brokers, and moves no replicas.
+/// Fails unless a Cluster is ready with this generation of its spec, has exactly these brokers, and has finished scaling.
 pub fn check_settled(cluster: &Value, generation: i64, brokers: &[i64]) -> Result<()> {
     let status = &cluster["status"];
     let listed = status["brokers"].as_array().cloned().unwrap_or_default();
     let ids: Vec<i64> = listed.iter().filter_map(|broker| broker["id"].as_i64()).collect();
-    let is_true = |kind| condition(cluster, kind).is_some_and(|found| found.0 == "True");
+    let is_ready = condition(cluster, "Ready").is_some_and(|found| found.0 == "True");
+    // `Balanced` need not be true, since it also reports uneven load. Any other reason is a failure to move replicas.
+    let rebalance = &status["rebalance"];
+    let is_spread = matches!(rebalance["state"].as_str(), Some("Complete" | "Planned"))
+        && condition(cluster, "Balanced")
+            .is_some_and(|found| found.0 == "True" || rebalance["automatic"]["reason"] == found.1);
     let is_current = status["observedGeneration"].as_i64() >= Some(generation);
     ensure!(
-        ids == brokers && is_current && is_true("Ready") && is_true("Balanced"),
+        ids == brokers && is_current && is_ready && is_spread,
         "brokers {ids:?}, conditions {}, rebalance {}",
         status["conditions"],
         status["rebalance"]

@@ -5,6 +5,7 @@
 
 #![allow(clippy::print_stdout)]
 
+mod balancing;
 mod bucket;
 mod connect_fixtures;
 mod connect_mirror;
@@ -106,6 +107,7 @@ const SCENARIOS: &[Scenario] = scenarios![
     ApiServer Alone ownership::a_restart_of_the_operator_changes_nothing,
     SizedVolumes Alone full_volume::a_full_volume_is_enlarged,
     SizedVolumes Long growing_volume::a_volume_grows_up_to_its_maximum,
+    SizedVolumes Long balancing::balancing_spreads_leaders_and_then_rests,
     OwnComponents Long recovery::records_outlive_the_kubernetes_cluster,
     LocalNodes Long recovery::brokers_go_on_after_a_restore_without_owners,
     LocalNodes Alone three_brokers::clients_do_not_notice_changes_of_three_brokers,
