@@ -464,6 +464,7 @@ groups:
       sum by (namespace, odradek_cluster) (rate(kafka_server_kafkaserver_linux_disk_write_bytes{odradek_cluster!=""}[5m]))
       / max by (namespace, odradek_cluster) (odradek:broker_capacity:bytes_per_second{resource="volume"} > 0)
   # Brokers do not count what followers fetch. A topic without reported replicas is assumed to have two followers.
+  # Rounding down leaves out the additional replicas of the partitions that are moving.
   - record: odradek:network_bytes:rate5m
     labels:
       peer: followers
@@ -472,7 +473,7 @@ groups:
         rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic!=""}[5m])
         * on (namespace, odradek_cluster, topic) group_left ()
         max by (namespace, odradek_cluster, topic) (
-          kafka_topic_partition_replicas{odradek_cluster!=""} / kafka_topic_partitions{odradek_cluster!=""} - 1
+          floor(kafka_topic_partition_replicas{odradek_cluster!=""} / kafka_topic_partitions{odradek_cluster!=""}) - 1
         )
         or 2 * rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic!=""}[5m])
       )
@@ -502,11 +503,15 @@ groups:
       )
   # Keeps its value while replicas move. The offset covers the time until the controller reports a move. The range of 8m covers
   # that offset, the averages above, and the minute over which a broker measures its threads.
+  # The network is computed from clients' traffic, so it may raise the kept value. Alone, it could be too low to replace that.
   - record: odradek:busy_brokers:max
     expr: |
       max by (namespace, odradek_cluster) (
         odradek:busy_brokers:by_resource offset 1m
         unless on (namespace, odradek_cluster) max_over_time(odradek_reassigning_partitions[8m]) > 0
+        or
+        odradek:busy_brokers:by_resource{resource="network"} offset 1m
+        and on (namespace, odradek_cluster) last_over_time(odradek:busy_brokers:max[15m])
         or
         last_over_time(odradek:busy_brokers:max[15m])
         and on (namespace, odradek_cluster) max_over_time(odradek_reassigning_partitions[8m]) > 0

@@ -47,3 +47,16 @@ tests:
   - {expr: 'max(odradek:busy_brokers:max)', eval_time: 80m, exp_samples: [{value: 0.25}]}
   # The signal ends with its cluster.
   - {expr: 'odradek:busy_brokers:max', eval_time: 100m, exp_samples: []}
+
+- name: more traffic of clients raises the signal during a move, and the additional replica does not
+  interval: 1m
+  input_series:
+  - {series: 'odradek:broker_capacity:bytes_per_second{odradek_cluster="a",resource="network"}', values: 8x40}
+  - {series: 'kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster="a",topic="t"}', values: 0+120x19 2400+480x20}
+  - {series: 'kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster="a"}', values: 0+120x19 2400+480x20}
+  - {series: 'kafka_topic_partitions{odradek_cluster="a",topic="t"}', values: 2x40}
+  - {series: 'kafka_topic_partition_replicas{odradek_cluster="a",topic="t"}', values: 4x9 5x30}
+  - {series: 'odradek_reassigning_partitions{odradek_cluster="a"}', values: 0x9 1x30}
+  promql_expr_test:
+  - {expr: 'max(odradek:busy_brokers:max)', eval_time: 18m, exp_samples: [{value: 0.5}]}
+  - {expr: 'max(odradek:busy_brokers:max)', eval_time: 35m, exp_samples: [{value: 2}]}
