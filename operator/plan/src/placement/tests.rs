@@ -6,6 +6,7 @@
 mod automatic;
 mod loads;
 mod reports;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

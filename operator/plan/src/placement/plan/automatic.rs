@@ -6,6 +6,7 @@
 //! therefore cannot cause moves without end.
 
 mod busy_brokers;
+mod full_volumes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,6 +73,7 @@ struct Balancer<'a> {
 impl Balancer<'_> {
     fn apply_rules(&mut self) {
         self.report_copies();
+        self.relieve_volumes();
         if let Some(partition) = self.planner.layout.partitions.iter().find(|partition| partition.is_out_of_sync) {
             let name = partition.name();
             self.report(Verdict::Waiting(format!("waiting for all replicas of {name} to be in sync")));

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The relief of filling volumes.
+
+use super::automatic::{everything, reason_after};
+use super::loads::{HOUR_MS, measured};
+use super::*;
+
+/// Three volumes of 100 GiB. The first holds partitions of these sizes in GiB, and the others are used up to `others`.
+fn filled(sizes: &[u64], others: u64) -> Layout {
+    let mut layout = measured(3, (0..).zip(sizes).map(|(index, size)| partition("t", index, &[0], size * GIB)));
+    for (broker, used) in layout.brokers.iter_mut().zip([sizes.iter().sum(), others, others]) {
+        broker.space = Some(Space { total: 100 * GIB, free: (100 - used) * GIB });
+    }
+    layout
+}
+
+fn moved(layout: &Layout, policy: &Policy) -> Vec<i32> {
+    automatic_step(layout, policy).moves.iter().map(|next| next.index).collect()
+}
+
+#[test]
+fn a_volume_is_relieved_with_few_bytes_unless_it_can_grow() {
+    let layout = filled(&[47, 20, 10, 7, 1], 0);
+    assert_eq!(moved(&layout, &everything()), [2, 3]);
+    let step = automatic_step(&layout, &everything());
+    assert_eq!(step.moves[1].reason, MoveReason::Volume { broker: 0, before: 75, after: 68 });
+    assert_eq!((step.charge.volume_bytes, broker_loads(&layout, &step.moves)[0].volume_percent), (17 * GIB, Some(68)));
+    assert!(moved(&layout, &Policy { growable: [0].into(), ..everything() }).is_empty());
+}
+
+#[test]
+fn growth_moves_with_its_partition() {
+    let mut layout = filled(&[55, 1], 0);
+    layout.partitions[1].load.growth = (30 * GIB / (6 * 3600)) as i64;
+    assert_eq!(moved(&layout, &everything()), [1]);
+    layout.partitions[1] =
+        LayoutPartition { replicas: vec![1], adding: vec![1], removing: vec![0], ..layout.partitions[1].clone() };
+    assert_eq!(reason_after(layout, |_| ()), "Complete");
+}
+
+#[test]
+fn the_verdict_says_why_a_volume_gets_no_relief() {
+    assert_eq!(reason_after(filled(&[17; 5], 58), |_| ()), "NoSpace");
+    assert_eq!(reason_after(filled(&[42; 2], 0), |_| ()), "LimitReached");
+    assert_eq!(reason_after(filled(&[17; 5], 0), |state| state.load.copied_ms_ago = Some(HOUR_MS - 1)), "Waiting");
+    assert_eq!(reason_after(filled(&[17; 5], 0), |state| state.uploaded_bytes = 10 * GIB), "Complete");
+    // The files of other programs fill this volume.
+    assert_eq!(reason_after(filled(&[17; 5], 0), |state| state.bytes = GIB), "Complete");
+}
+
+#[test]
+fn evening_out_does_not_fill_a_volume() {
+    assert_eq!(plan(&filled(&[5; 6], 72), &balanced()).moves, []);
+}
