@@ -297,6 +297,10 @@ pub struct Rebalance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_load: Option<OnLoad>,
 
+    /// Whether replicas move off a volume that is filling up and cannot grow. Defaults to true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_full_volume: Option<bool>,
+
     /// Maximum bytes per second that each broker copies when replicas move. Defaults to no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1024))]

@@ -148,6 +148,7 @@ fn policy(input: &RoundInput<'_>) -> Policy {
     Policy {
         moves_leaders: on_load != OnLoad::None,
         moves_replicas: on_load == OnLoad::Replicas,
+        relieves_volumes: input.spec.on_full_volume.unwrap_or(true),
         growable: input.growable.clone(),
         unfinished: status::unfinished(input.previous),
         was_uneven: status::was_uneven(input.previous),

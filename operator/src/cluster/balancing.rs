@@ -2,7 +2,6 @@
 //! Balances a Cluster automatically. `odradek_plan::balancing` plans each round; this module decides when a round runs, and
 //! announces and starts its moves once the status that records them is stored.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -70,7 +69,7 @@ impl Balancer<'_> {
             spec: self.cluster.spec.rebalance.unwrap_or_default(),
             view,
             previous: &state.status,
-            growable: BTreeSet::new(),
+            growable: report.growable.clone(),
             waits_for: state.waits_for.clone(),
             now_ms: Timestamp::now().as_millisecond(),
         };

@@ -236,7 +236,7 @@ async fn reconcile_objects(
         let failure = writer.write_disruption_budget(&report.brokers, view).await;
         report.fail(failure);
     }
-    report.auto_grow = Box::pin(volume_growth::grow(&Writer { cluster, valid: all, context }, &report, &ask)).await;
+    report.auto_grow = Box::pin(volume_growth::grow(&Writer { cluster, valid: all, context }, &mut report, &ask)).await;
     report.view = response;
     report.startup = startup::read_progress(&report.observed).await;
     if report.brokers.iter().any(|broker| broker.pod == PodState::Ready) {

@@ -9,7 +9,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::cluster::volume;
-use odradek_plan::cluster::volume_growth::{GROWING, Growth, condition, decide, refused};
+use odradek_plan::cluster::volume_growth::{GROWING, Growth, can_grow, condition, decide, refused};
 use odradek_plan::conditions::NewCondition;
 use serde_json::json;
 use tracing::info;
@@ -20,7 +20,8 @@ use crate::calls::{CallError, with_timeout};
 
 /// Enlarges the claims that need it, and returns the condition; `None` without `autoGrow`. Must follow the other writes of the
 /// claims, which have the former size. It is a write of its own, so that a refusal does not stall the Cluster.
-pub(super) async fn grow(writer: &Writer<'_>, report: &ReconcileReport, ask: &[i32]) -> Option<NewCondition> {
+/// Also records in the report which volumes can still grow.
+pub(super) async fn grow(writer: &Writer<'_>, report: &mut ReconcileReport, ask: &[i32]) -> Option<NewCondition> {
     let max_size = &writer.cluster.spec.storage.auto_grow.as_ref()?.max_size;
     // Read after the claims, and from each running broker, also from a fenced one or without a controller.
     let spaces = if may_write(writer.valid) && !ask.is_empty() {
@@ -43,6 +44,9 @@ pub(super) async fn grow(writer: &Writer<'_>, report: &ReconcileReport, ask: &[i
                     problem: format!("needs to grow, but the request to expand it failed: {}", failure.message),
                 },
             };
+        }
+        if can_grow(claim, &growth, max_size) {
+            report.growable.insert(broker.id);
         }
         claims.insert(claim.name_any(), growth);
     }

@@ -64,6 +64,8 @@ pub struct ReconcileReport {
     pub findings: BTreeMap<i32, LogDirFindings>,
     /// The condition of `spec.storage.autoGrow`, if the Cluster has that field.
     pub auto_grow: Option<NewCondition>,
+    /// The brokers whose volumes `spec.storage.autoGrow` can still enlarge.
+    pub growable: BTreeSet<i32>,
     /// The condition of `spec.tieredStorage`, if the Cluster has that field.
     pub tiered_storage: Option<NewCondition>,
     /// The state of the backup, if the active controller has reported it.

@@ -91,6 +91,17 @@ pub fn decide(claim: &PersistentVolumeClaim, space: Option<Space>, max_size: &st
     Growth::Request(if bytes(&next) < bytes(max_size) { next } else { max_size.to_owned() })
 }
 
+/// Whether a volume is growing or can still grow, so that no replica has to move off it.
+pub fn can_grow(claim: &PersistentVolumeClaim, growth: &Growth, max_size: &str) -> bool {
+    match growth {
+        Growth::Wait { reason, .. } => *reason == GROWING,
+        Growth::Request(_) => true,
+        Growth::NotNeeded | Growth::NotMeasured => {
+            capacity(claim).is_some_and(|present| bytes(present) < bytes(max_size))
+        }
+    }
+}
+
 /// The state of a claim after the API server has refused its new size.
 pub fn refused(error: &str) -> Growth {
     let next = "check allowVolumeExpansion of its StorageClass, and the quotas of the namespace";
@@ -146,4 +157,21 @@ pub fn condition(claims: &BTreeMap<String, Growth>, previous: &[Condition]) -> N
         "SpaceAvailable",
         format!("no broker reports a volume that is {GROW_AT_PERCENT} % full"),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_volume_can_grow_until_its_maximum_size_or_a_refusal() {
+        let claim = json!({"status": {"phase": "Bound", "capacity": {"storage": "2Gi"}}});
+        let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
+        assert!(can_grow(&claim, &Growth::NotNeeded, "3Gi"));
+        assert!(!can_grow(&claim, &Growth::NotNeeded, "2Gi"));
+        assert!(!can_grow(&claim, &refused("exceeded quota"), "3Gi"));
+        assert!(can_grow(&claim, &Growth::Wait { reason: GROWING, problem: String::new() }, "2Gi"));
+    }
 }
