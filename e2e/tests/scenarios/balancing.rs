@@ -76,6 +76,36 @@ fn imbalance(assignment: &Assignment, records: &BTreeMap<i32, u32>) -> f64 {
     3.0 * loads.into_iter().fold(0.0, f64::max) / loads.iter().sum::<f64>()
 }
 
+/// Broker 0 stores all partitions, and would be full after six minutes. The forecast looks 90 s ahead, so it passes 80 % when
+/// 55 % are used.
+pub(crate) async fn balancing_relieves_a_filling_broker(cluster: &Cluster) -> Result<()> {
+    /// As many records of 20 KiB as a volume of 200 MiB could store.
+    const RECORDS: u32 = 10_240;
+
+    // Leaders stay, since a step has events for only ten moves.
+    let run = Run::start(cluster, "balancing-space", "{onLoad: None}", 240, &["0:1,0:2"; 12].join(",")).await?;
+    let before = run.assignment().await?;
+    let mut producer = run.clients.java("org.apache.kafka.tools.ProducerPerformance")?;
+    producer.args(["--topic", TOPIC, "--num-records", &RECORDS.to_string()]);
+    producer.args(["--record-size", "20480", "--throughput", "28", "--command-property", "acks=all"]);
+    producer.arg("partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner");
+    let (report, ()) = tokio::try_join!(output(producer, STEP_TIMEOUT), run.kill_operator_at("MovingReplica"))?;
+    // The tool counts only the records that were acknowledged.
+    let summary = report.lines().last().unwrap_or_default();
+    ensure!(summary.starts_with(&format!("{RECORDS} records sent")), "the producer has seen errors: {summary}");
+
+    let after = run.assignment().await?;
+    let records = run.records(&after).await?;
+    ensure!(records.values().sum::<u32>() == RECORDS, "{RECORDS} records were sent, but the logs end at {records:?}");
+    for broker in 0..3 {
+        let stored = after.iter().filter(|(_, replicas)| replicas.contains(&broker)).map(|(index, _)| records[index]);
+        let percent = 100 * stored.sum::<u32>() / RECORDS;
+        println!("  records fill {percent} % of the volume of broker {broker}");
+        ensure!(percent <= 80, "the volume of broker {broker} was not relieved: {after:?}");
+    }
+    run.check_explained(&before, &after, "volume").await
+}
+
 /// A Cluster with one topic.
 struct Run<'a> {
     cluster: &'a Cluster,

@@ -108,6 +108,7 @@ const SCENARIOS: &[Scenario] = scenarios![
     SizedVolumes Alone full_volume::a_full_volume_is_enlarged,
     SizedVolumes Long growing_volume::a_volume_grows_up_to_its_maximum,
     SizedVolumes Long balancing::balancing_spreads_leaders_and_then_rests,
+    SizedVolumes Long balancing::balancing_relieves_a_filling_broker,
     OwnComponents Long recovery::records_outlive_the_kubernetes_cluster,
     LocalNodes Long recovery::brokers_go_on_after_a_restore_without_owners,
     LocalNodes Alone three_brokers::clients_do_not_notice_changes_of_three_brokers,

@@ -12,3 +12,4 @@ mod run;
 mod scenarios;
 mod seeds;
 mod traffic;
+mod volumes;

@@ -23,6 +23,7 @@ pub(super) const SCENARIOS: &[(PlantedBug, Scenario, &str)] = &[
     (PlantedBug::MissingReportIsZero, a_silent_broker_delays_moves, "unusable reports were accepted"),
     (PlantedBug::DailyBoundIgnored, moves_stop_at_the_daily_bound, "exceed the daily bound"),
     (PlantedBug::SpreadIgnoresLoad, a_rebalance_keeps_an_even_load, "makes the load less even"),
+    (PlantedBug::GrowthStaysBehind, growth_leaves_with_its_replica, "the volume is already at its goal"),
 ];
 
 #[test]
@@ -147,4 +148,23 @@ fn a_rebalance_keeps_an_even_load() -> Result<Run> {
     run.finish_scaling()?;
     run.advance(7 * HOUR)?;
     finish(run, Rule::Replicas, 0, "Complete")
+}
+
+/// Each of 24 partitions fills 2.3 % of the volume, and another 1.3 % by the end of the forecast.
+fn growth_leaves_with_its_replica() -> Result<Run> {
+    let mut cluster = Cluster::new(2, 1);
+    for broker in &mut cluster.brokers {
+        broker.capacity = 1000.0 * MEGABYTE;
+    }
+    for _ in 0..24 {
+        let partition = cluster.add("orders", &[0]);
+        (partition.bytes, partition.growth) = (22.0 * MEGABYTE, 600.0);
+    }
+    let mut run = Run::new(cluster);
+    (run.policy.moves_leaders, run.policy.moves_replicas) = (false, false);
+    run.policy.growable.insert(0);
+    run.advance(4 * ROUND)?;
+    run.policy.growable.clear();
+    run.advance(3 * ROUND)?;
+    finish(run, Rule::Volume, 5, "Complete")
 }
