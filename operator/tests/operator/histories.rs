@@ -7,6 +7,7 @@
 //! commas.
 
 mod actions;
+pub(crate) mod balancing;
 mod checks;
 mod extremes;
 mod features;

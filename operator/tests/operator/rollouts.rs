@@ -4,152 +4,39 @@
 //! `make test-all` stops it at every third write, and `make check-operator` at all of them.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
-use std::task::Poll;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
-use hyper::{Method, Request};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service as ServiceObject};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ListParams, Patch, PatchParams};
-use kube::client::{Body, ClientBuilder};
 use kube::{Client, Config, ResourceExt};
 use odradek_crds::{Cluster, names};
 use odradek_e2e::cluster_history::ClusterHistory;
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_operator::cluster;
 use odradek_operator::context::Context;
-use odradek_operator::metrics::Metrics;
-use odradek_plan::kafka::Kafka;
 use serde_json::{Value, json};
-use tokio::sync::Notify;
-use tower::{Layer, Service};
 
+use crate::histories::balancing;
 use crate::scenario;
-use crate::support::{
-    PATIENCE, TestEnvironment, WriteHook, cluster_condition, install_definitions, nodes, small_cluster,
-};
+use crate::support::writes::{Stop, Writes};
+use crate::support::{PATIENCE, TestEnvironment, cluster_condition, install_definitions, nodes, small_cluster};
 
 pub(crate) const BROKERS: usize = 3;
 /// Rollouts that run at the same time, each in its namespace. They mostly wait for the controllers.
 const CONCURRENT: usize = 4;
 
-/// When the operator is stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stop {
-    /// Before the API server receives this write, counted from 1.
-    Before(usize),
-    /// After the API server has processed it, but before the operator knows.
-    After(usize),
-}
-
-/// The writes of one operator process.
-#[derive(Default)]
-struct Writes {
-    stop: Option<Stop>,
-    count: AtomicUsize,
-    has_stopped: AtomicBool,
-    stopped: Notify,
-    /// Method and path of each write, or the name of a request to the brokers.
-    requests: Mutex<Vec<String>>,
-}
-
-impl Writes {
-    /// Notes a write. Returns its number, unless the operator is stopped here.
-    fn begin(&self, what: String) -> Option<usize> {
-        let number = self.count.fetch_add(1, Ordering::SeqCst) + 1;
-        self.requests.lock().unwrap().push(what);
-        let has_stopped = self.has_stopped.load(Ordering::SeqCst) || self.stop == Some(Stop::Before(number));
-        (!has_stopped).then_some(number)
-    }
-
-    /// Observes the requests to the brokers.
-    fn hook(self: &Arc<Self>) -> WriteHook {
-        let writes = Arc::clone(self);
-        Arc::new(move |what, is_done| {
-            let goes_on = if is_done {
-                writes.stop != Some(Stop::After(writes.count.load(Ordering::SeqCst)))
-            } else {
-                writes.begin(what.to_owned()).is_some()
-            };
-            if goes_on { Box::pin(std::future::ready(())) } else { writes.stop() }
-        })
-    }
-
-    fn stop<T>(&self) -> BoxFuture<'static, T>
-    where
-        T: 'static,
-    {
-        self.has_stopped.store(true, Ordering::SeqCst);
-        self.stopped.notify_one();
-        Box::pin(std::future::pending())
-    }
-}
-
-/// Counts the writes of a client, and stops answering at one of them.
-#[derive(Clone)]
-struct WritesLayer(Arc<Writes>);
-
-impl<S> Layer<S> for WritesLayer {
-    type Service = CountedWrites<S>;
-
-    fn layer(&self, inner: S) -> Self::Service {
-        CountedWrites { inner, writes: Arc::clone(&self.0) }
-    }
-}
-
-struct CountedWrites<S> {
-    inner: S,
-    writes: Arc<Writes>,
-}
-
-impl<S> Service<Request<Body>> for CountedWrites<S>
-where
-    S: Service<Request<Body>>,
-    S::Future: Send + 'static,
-    S::Response: Send + 'static,
-    S::Error: Send + 'static,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = BoxFuture<'static, Result<S::Response, S::Error>>;
-
-    fn poll_ready(&mut self, context: &mut std::task::Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let path = request.uri().path().to_owned();
-        // Events are only for people.
-        let is_dry_run = request.uri().query().is_some_and(|query| query.contains("dryRun"));
-        if request.method() == Method::GET || is_dry_run || path.ends_with("/events") {
-            return Box::pin(self.inner.call(request));
-        }
-        let writes = Arc::clone(&self.writes);
-        let Some(number) = writes.begin(format!("{} {path}", request.method())) else { return writes.stop() };
-        let response = self.inner.call(request);
-        Box::pin(async move {
-            let response = response.await;
-            if writes.stop == Some(Stop::After(number)) { writes.stop().await } else { response }
-        })
-    }
-}
-
 /// Returns the context of a new operator process.
 fn start_operator(test: &TestEnvironment, config: &Config, stop: Option<Stop>) -> (Arc<Context>, Arc<Writes>) {
-    let writes = Arc::new(Writes { stop, ..Writes::default() });
-    let builder = ClientBuilder::try_from(config.clone()).unwrap();
-    let client = builder.with_layer(&WritesLayer(Arc::clone(&writes))).build();
-    let kafka: Arc<dyn Kafka> = Arc::new(test.kafka.with_hook(writes.hook()));
-    let settings = test.context.settings.clone();
-    (Arc::new(Context::new(client, kafka, settings, Metrics::default(), "test")), writes)
+    let writes = Writes::new(stop);
+    (Arc::new(writes.context(test, config, writes.hook())), writes)
 }
 
-async fn start_kubernetes() -> (ControlPlane, Client, Config) {
+pub(crate) async fn start_kubernetes() -> (ControlPlane, Client, Config) {
     let plane = ControlPlane::start_with(nodes::control_plane_options()).await.unwrap();
     let mut config = odradek_e2e::kubeconfig::config(plane.kubeconfig()).await.unwrap();
     // As in the operator's `run`.
@@ -188,6 +75,7 @@ async fn an_operator_that_is_stopped_after_any_write_of_a_scale_in_is_replaced_w
 async fn rebalances() {
     let (_plane, client, config) = start_kubernetes().await;
     scenario::scenario!(a_rebalance_keeps_what_an_administrator_has_set(&client, &config));
+    scenario::scenario!(balancing::a_short_history_is_clean(&client, &config));
 }
 
 async fn a_rebalance_keeps_what_an_administrator_has_set(client: &Client, config: &Config) {

@@ -5,6 +5,7 @@
 mod kafka;
 pub(crate) mod nodes;
 pub(crate) mod plain_install;
+pub(crate) mod writes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,7 @@ use odradek_plan::fingerprint;
 use odradek_plan::kafka::Kafka;
 use serde_json::json;
 
-pub(crate) use self::kafka::{FakeKafka, WriteHook, key, users};
+pub(crate) use self::kafka::{FakeKafka, WriteHook, key, loads, users};
 
 /// Timeout of all waits. The garbage collector discovers new kinds only every 30 s, so this is twice that, plus
 /// the delay of a busy machine.

@@ -58,6 +58,11 @@ pub(super) enum Edit {
     Rotate,
     /// Refers to the Cluster in this namespace. The API server allows that only until the first reconciliation has ended.
     Retarget(Namespace),
+    /// Sets or removes the preferred zone and the pin of a Topic.
+    Place {
+        zone: Option<&'static str>,
+        is_pinned: Option<bool>,
+    },
 }
 
 /// What becomes of the only listener with passwords.
@@ -92,6 +97,10 @@ pub(super) enum ClusterEdit {
     Authorization(bool),
     Listener(ListenerEdit),
     AddBucket,
+    Rebalance {
+        on_load: Option<&'static str>,
+        on_full_volume: Option<bool>,
+    },
 }
 
 /// What becomes of the Secret with the credentials for the bucket.
@@ -156,6 +165,8 @@ pub(super) enum Attack {
     HideAcl,
     /// Tries to reach the bucket or the credentials of the first Cluster with its own Topic, Secret or Cluster.
     ReachForBucket,
+    /// Creates Topics with odd and invalid values for the preferred zone and the pin.
+    OddPlacement,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -179,6 +190,8 @@ pub(super) enum Action {
     EditSecret(Slot),
     ChangeChosenPassword(Namespace),
     EditCluster(Namespace, ClusterEdit),
+    /// Writes this figure into all numbers of `status.rebalance.automatic`.
+    ForgeBalancingStatus(Namespace, i64),
     ChangeCredentials(Credentials),
     Connect(ConnectAction),
     /// Asks for another password for the User of a service or of the Connect.

@@ -80,6 +80,7 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
     if seed >= features::FIRST.len() as u64 && !generator.has(Feature::Ephemeral) {
         generator.insert_bucket_restores();
     }
+    generator.insert_balancing_edits();
     History { features: generator.features, actions: generator.actions }
 }
 
@@ -287,6 +288,31 @@ impl Generator {
                 self.actions.insert(change + 1, Action::RestoreFromBucket(restore));
             }
         }
+    }
+
+    /// Inserts edits of what balancing reads, after one of the checks or at the start. They are drawn last, so they do not
+    /// influence the other actions of a seed.
+    fn insert_balancing_edits(&mut self) {
+        let (place, is_hostile) = (self.cluster(), self.has(Feature::Hostile));
+        let mut edits = Vec::new();
+        if is_hostile {
+            edits.push(Action::Attack(Attack::OddPlacement));
+            edits.push(Action::ForgeBalancingStatus(place, self.pick(&[i64::MIN, -1, i64::MAX])));
+        }
+        let switch = [None, Some(false), Some(true)];
+        let on_load = self.pick(&[None, Some("None"), Some("Leaders"), Some("Replicas")]);
+        edits.push(Action::EditCluster(place, ClusterEdit::Rebalance { on_load, on_full_volume: self.pick(&switch) }));
+        let topic = self.slot(|slot| slot.kind == Kind::Topic, true);
+        for _ in 0..2 {
+            let zone = self.pick(&[None, Some(""), Some("zone-a")]);
+            edits.push(Action::Edit(topic, Edit::Place { zone, is_pinned: self.pick(&switch) }));
+        }
+        // With a check of their own, the edits do not weaken the expectations for the next action.
+        edits.push(Action::Settle);
+        let follows_check = |index: &usize| *index == 0 || self.actions[index - 1] == Action::Settle;
+        let positions: Vec<usize> = (0..=self.actions.len()).filter(follows_check).collect();
+        let position = self.pick(&positions);
+        self.actions.splice(position..position, edits);
     }
 
     fn bucket_restore(&mut self) -> BucketRestore {

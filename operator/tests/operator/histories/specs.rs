@@ -42,12 +42,29 @@ pub(super) fn cluster_patch(namespaces: &Namespaces, place: Namespace, present: 
         }
         ClusterEdit::Authorization(is_on) => json!({"authorization": is_on.then(|| authorization(place))}),
         ClusterEdit::Listener(edit) => json!({"listeners": listeners(edit, present)}),
+        ClusterEdit::Rebalance { on_load, on_full_volume } => {
+            json!({"rebalance": {"onLoad": on_load, "onFullVolume": on_full_volume}})
+        }
         ClusterEdit::AddBucket => json!({
             "tieredStorage": {"url": "s3://records/home", "credentialsSecret": BUCKET_SECRET},
             "config": {"remote.log.probe.interval.ms": 1000},
         }),
     };
     json!({"spec": spec})
+}
+
+/// A patch of a Cluster's status with a record of balancing that no operator would write.
+pub(super) fn forged_balancing_status(figure: i64) -> Value {
+    let spent = json!({
+        "lastStepMs": figure, "volumeBytes": figure, "zoneMoves": figure, "leaderMoves": figure, "replicaBytes": figure,
+    });
+    json!({"status": {"rebalance": {"automatic": {
+        "reason": "not a reason!",
+        "loads": [{"id": 0, "loadPercent": figure.clamp(i32::MIN.into(), i32::MAX.into())}],
+        "moves": [{"description": "../\"\\\né}"}],
+        "spent": vec![spent; 25],
+        "unfinished": ["Volume/-1", "Leaders/99999999999", "/", ""],
+    }}}})
 }
 
 fn port(cluster: &Value) -> i64 {
@@ -112,6 +129,9 @@ pub(super) fn member_patch(namespaces: &Namespaces, slot: Slot, edit: Edit, coun
         (Edit::Rotate, _) => return rotation(counter),
         (Edit::Pause, _) => json!({"paused": true}),
         (Edit::Retarget(cluster), _) => json!({"clusterRef": {"namespace": namespaces.name(cluster)}}),
+        (Edit::Place { zone, is_pinned }, _) => {
+            json!({"config": {"placement.leader.rack": zone, "placement.pinned": is_pinned}})
+        }
         (Edit::Repair, Kind::User) => json!({"paused": null, "clusterRef": {"name": CLUSTER}, "template": null}),
         (Edit::Repair, _) => json!({"paused": null, "clusterRef": {"name": CLUSTER}, "config": {"unknown": null}}),
         (Edit::Invalidate, Kind::User) => {

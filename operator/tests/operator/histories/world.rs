@@ -229,6 +229,10 @@ impl World {
                 self.secrets(namespace).patch(CHOSEN, password).await?;
             }
             Action::EditCluster(place, edit) => self.edit_cluster_in(place, edit).await?,
+            Action::ForgeBalancingStatus(place, figure) => {
+                let clusters = self.namespaces.of(Kind::Cluster, place);
+                clusters.patch_status(CLUSTER, specs::forged_balancing_status(figure)).await?;
+            }
             Action::ChangeCredentials(credentials) => Box::pin(self.change_credentials(credentials)).await?,
             Action::Connect(action) => Box::pin(self.change_connect(action)).await?,
             Action::RotateAccount(namespace, user) => {

@@ -2,6 +2,7 @@
 //! Fake brokers, which keep their state in memory.
 
 mod groups;
+pub(crate) mod loads;
 pub(crate) mod users;
 
 use std::collections::{BTreeMap, HashMap};
@@ -17,7 +18,7 @@ use odradek_plan::placement::{BrokerReport, Layout, LayoutBroker, LayoutPartitio
 /// Called before and after each request that changes something.
 pub(crate) type WriteHook = Arc<dyn Fn(&'static str, bool) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// Fake brokers. They are reachable after [`FakeKafka::serve`]. Reassignments complete at once.
+/// Fake brokers. They are reachable after [`FakeKafka::serve`]. Unconditional reassignments complete at once.
 #[derive(Default)]
 pub(crate) struct FakeKafka {
     state: Arc<Mutex<FakeState>>,
@@ -29,6 +30,7 @@ struct FakeState {
     serving: HashMap<ClusterKey, ClusterView>,
     topics: HashMap<(ClusterKey, String), TopicView>,
     layouts: HashMap<ClusterKey, Layout>,
+    loads: HashMap<ClusterKey, loads::FakeLoads>,
     findings: HashMap<ClusterKey, BrokerFindings>,
     users: HashMap<(ClusterKey, String), users::FakeUser>,
     drops_passwords: bool,
@@ -141,6 +143,13 @@ impl FakeKafka {
         Ok(f(&mut state))
     }
 
+    /// Records a request, if the brokers of this Cluster measure their load.
+    fn record(&self, cluster: &ClusterKey, f: impl FnOnce(&mut loads::FakeLoads)) {
+        if let Some(loads) = self.state.lock().unwrap().loads.get_mut(cluster) {
+            f(loads);
+        }
+    }
+
     /// A request that changes the layout.
     fn change<'a, T: Send + 'a>(
         &'a self,
@@ -222,7 +231,7 @@ impl Kafka for FakeKafka {
     }
 
     fn elect_leaders<'a>(&'a self, cluster: &'a ClusterKey, _: &'a [(Arc<str>, i32)]) -> KafkaFuture<'a, ()> {
-        self.elect_preferred_leaders(cluster)
+        self.change("elect leaders", cluster, |_| ())
     }
 
     fn alter_operator_settings<'a>(
@@ -303,6 +312,7 @@ impl Kafka for FakeKafka {
     }
 
     fn layout<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, Layout> {
+        self.record(cluster, |loads| loads.expensive_reads += 1);
         Box::pin(async move { self.reached(cluster, |state| state.layouts[cluster].clone()) })
     }
 
@@ -320,7 +330,11 @@ impl Kafka for FakeKafka {
         Box::pin(async move { brokers.iter().map(|id| (*id, found.clone())).collect() })
     }
 
-    fn loads<'a>(&'a self, _: &'a ClusterKey, brokers: &'a [i32], _: i8) -> BoxFuture<'a, Reports> {
+    fn loads<'a>(&'a self, cluster: &'a ClusterKey, brokers: &'a [i32], detail: i8) -> BoxFuture<'a, Reports> {
+        let layout = self.layout_of(&cluster.namespace, &cluster.name);
+        if let Some(loads) = self.state.lock().unwrap().loads.get_mut(cluster) {
+            return Box::pin(std::future::ready(loads.reports(&layout, brokers, detail)));
+        }
         // These brokers do not measure their load.
         let report = BrokerReport { load: LoadReport::default(), space: None };
         Box::pin(async move { brokers.iter().map(|id| (*id, report.clone())).collect() })
@@ -336,7 +350,13 @@ impl Kafka for FakeKafka {
     }
 
     fn reassign_if_unchanged<'a>(&'a self, cluster: &'a ClusterKey, moves: &'a [Move]) -> KafkaFuture<'a, Vec<String>> {
-        self.reassign(cluster, moves, false)
+        Box::pin(async move {
+            self.record(cluster, |loads| loads.requested = moves.to_vec());
+            let start = move |layout: &mut Layout| loads::start_if_unchanged(layout, moves);
+            let refused = self.change(loads::CONDITIONAL_REASSIGNMENT, cluster, start).await?;
+            self.record(cluster, |loads| loads.refusals += refused.len());
+            Ok(refused)
+        })
     }
 
     fn cordon<'a>(&'a self, cluster: &'a ClusterKey, broker: i32, cordoned: bool) -> KafkaFuture<'a, ()> {

@@ -64,6 +64,18 @@ impl World {
                 self.namespaces.of(Kind::Topic, Namespace::Tenant).create(&name, &resource(&topic)).await?;
                 Box::pin(self.imitate_bucket()).await?;
             }
+            Attack::OddPlacement => {
+                let configs = [
+                    json!({"placement.leader.rack": "../\"\\\né}", "placement.pinned": true}),
+                    json!({"placement.leader.rack": "é".repeat(128)}),
+                    json!({"placement.pinned": -1}),
+                ];
+                let topics = self.namespaces.of(Kind::Topic, Namespace::Tenant);
+                for (number, config) in configs.iter().enumerate() {
+                    let topic = json!({"clusterRef": cluster, "partitions": 1, "config": config});
+                    topics.create(&format!("{name}-{number}"), &resource(&topic)).await?;
+                }
+            }
             Attack::HideAcl => self.hide_acl(&format!("e-{name}"), user(cluster)).await?,
             Attack::ResistExclusion { is_too_large } => {
                 // This prefix has no limits, which earlier attacks could have used up.
