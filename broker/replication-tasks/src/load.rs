@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_metadata::Image;
+use odradek_metadata::{HeartbeatLoad, Image};
 use odradek_model::{BrokerId, MonotonicTime, Offset, TopicId, TopicIdPartition};
 use odradek_replication::MetadataDelta;
 use odradek_wire::messages::{CausedLoad, LoadAverages, MovedPartition, PartitionLoadReport};
@@ -27,6 +27,14 @@ use crate::traffic::{ActiveReplicas, Traffic};
 const TICKS_PER_TOTALS: u64 = 6;
 /// The balancer's longest cooldown.
 const MOVE_RETENTION: Duration = Duration::from_hours(24);
+/// A heartbeat carries no load if the last tick is older than this.
+const MAX_AGE: Duration = Duration::from_mins(1);
+/// No divisor makes [`MAX_AGE`] shorter than this.
+const SHORTEST_MAX_AGE_MS: i64 = 5_000;
+/// New partitions avoid a volume whose use is above this percentage.
+const FULL_PERCENT: u128 = 80;
+/// Tiered storage keeps a volume at up to 80 % by design.
+const FULL_PERCENT_WITH_TIERING: u128 = 85;
 
 /// One replica that has had traffic during a tick.
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +60,8 @@ pub struct LoadTotals {
     pub misplaced_leaders: usize,
     /// The end offset of the image in which the misplaced leaders were counted.
     image_end: Option<Offset>,
+    /// The used and the total bytes of the volume, unless they could not be read.
+    volume: Option<(u64, u64)>,
 }
 
 /// The result of a tick.
@@ -156,12 +166,18 @@ impl LoadMeter {
     }
 
     /// Adds the traffic since the last tick, and publishes a snapshot. Only one task may call it.
-    pub(crate) fn tick(&self, samples: Vec<ReplicaSample>, image: &Image, now: MonotonicTime) {
+    pub(crate) fn tick(
+        &self,
+        samples: Vec<ReplicaSample>,
+        image: &Image,
+        volume_usage: impl FnOnce() -> Option<(u64, u64)>,
+        now: MonotonicTime,
+    ) {
         let last = self.snapshot().expect("the meter was started");
         self.meter.lock().tick(&samples, now);
         let totals = if last.ticks.is_multiple_of(TICKS_PER_TOTALS) {
             self.expire(image, now);
-            self.compute_totals(image, &last.totals)
+            self.compute_totals(image, &last.totals, volume_usage())
         } else {
             last.totals.clone()
         };
@@ -182,7 +198,7 @@ impl LoadMeter {
         self.moves.lock().retain(|_, last| self.windows.is_within(MOVE_RETENTION, last.moved, now));
     }
 
-    fn compute_totals(&self, image: &Image, last: &LoadTotals) -> LoadTotals {
+    fn compute_totals(&self, image: &Image, last: &LoadTotals, volume: Option<(u64, u64)>) -> LoadTotals {
         let (led, rack_reads) = {
             let meter = self.meter.lock();
             (meter.active_leaders(), meter.total_rack_reads())
@@ -190,7 +206,23 @@ impl LoadMeter {
         let image_end = Some(image.end_offset());
         let misplaced_leaders =
             if image_end == last.image_end { last.misplaced_leaders } else { misplaced_leaders(image, self.id) };
-        LoadTotals { caused: caused_loads(image, self.id, &led), rack_reads, misplaced_leaders, image_end }
+        LoadTotals { caused: caused_loads(image, self.id, &led), rack_reads, misplaced_leaders, image_end, volume }
+    }
+
+    /// The totals for the controller, or `None` if they are late or incomplete. Waits for neither the disk nor a tick.
+    pub fn heartbeat_load(&self, min_load: u64, uses_tiering: bool, now: MonotonicTime) -> Option<HeartbeatLoad> {
+        let max_age_ms = self.windows.scaled_ms(MAX_AGE).max(SHORTEST_MAX_AGE_MS);
+        let snapshot = self.snapshot().filter(|snapshot| now.millis_since(snapshot.measured) <= max_age_ms)?;
+        let (used, total) = snapshot.totals.volume?;
+        let full_percent = if uses_tiering { FULL_PERCENT_WITH_TIERING } else { FULL_PERCENT };
+        let mut caused: BTreeMap<_, _> =
+            snapshot.totals.caused.iter().map(|load| (BrokerId(load.broker_id), load.hour as u64)).collect();
+        *caused.entry(self.id).or_default() += snapshot.totals.rack_reads.hour as u64;
+        (caused.len() <= HeartbeatLoad::MAX_BROKERS).then(|| HeartbeatLoad {
+            caused: caused.into_iter().collect(),
+            min_load,
+            is_volume_full: u128::from(used) * 100 > u128::from(total) * full_percent,
+        })
     }
 
     /// The averages of all measured partitions as of the last tick. It visits each partition that this broker leads.
@@ -213,5 +245,24 @@ fn remove_topic<T>(map: &mut BTreeMap<TopicIdPartition, T>, topic: TopicId) {
     let key = |partition| TopicIdPartition { topic, partition };
     while let Some((&found, _)) = map.range(key(0)..=key(i32::MAX)).next() {
         map.remove(&found);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_heartbeat_carries_only_current_and_complete_totals() {
+        let is_full = |used: Option<u64>, uses_tiering, age_ms: i64| {
+            let meter = LoadMeter::new(BrokerId(0), 1);
+            meter.start(MonotonicTime(0));
+            assert_eq!(meter.heartbeat_load(0, uses_tiering, MonotonicTime(0)), None, "nothing is measured yet");
+            meter.tick(Vec::new(), &Image::empty(), || used.zip(Some(100)), MonotonicTime(5_000));
+            meter.heartbeat_load(0, uses_tiering, MonotonicTime(5_000 + age_ms)).map(|load| load.is_volume_full)
+        };
+        assert_eq!([Some(80), Some(81), None].map(|used| is_full(used, false, 0)), [Some(false), Some(true), None]);
+        assert_eq!([85, 86].map(|used| is_full(Some(used), true, 0)), [Some(false), Some(true)]);
+        assert_eq!([60_000, 60_001].map(|age_ms| is_full(Some(0), false, age_ms)), [Some(false), None]);
     }
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_metadata::{BrokerImage, Heartbeat, Image, RegisterBroker, RegisterBrokerError, leaderless_logs};
-use odradek_model::{BrokerId, TopicIdPartition};
+use odradek_metadata::{
+    BrokerImage, Heartbeat, HeartbeatLoad, Image, RegisterBroker, RegisterBrokerError, leaderless_logs,
+};
+use odradek_model::{BALANCE_MIN_LOAD, BrokerId, TopicIdPartition};
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_platform::failure::{FatalFailure, catch_panic};
 use odradek_platform::simulation::{self, WorkKind};
@@ -234,6 +236,7 @@ async fn send_heartbeat(broker: &Broker, mut heartbeat: Heartbeat) -> LifecycleI
     // While its logs are being recovered, the broker has no replicas.
     let log_of = |key| broker.replicas.replica(key).map(|replica| replica.describe_log());
     heartbeat.leaderless_logs = leaderless_logs(&broker.image(), broker.id, log_of);
+    heartbeat.load = current_load(broker);
     let response = broker.cluster.controller_client.heartbeat(&heartbeat, REQUEST_TIMEOUT).await;
     LifecycleInput::HeartbeatCompleted(match response {
         Ok((_, Ok(reply))) => Ok(reply),
@@ -246,6 +249,11 @@ async fn send_heartbeat(broker: &Broker, mut heartbeat: Heartbeat) -> LifecycleI
             Err(HeartbeatError::NoResponse)
         }
     })
+}
+
+fn current_load(broker: &Broker) -> Option<HeartbeatLoad> {
+    let min_load = broker.settings.current_number(&broker.image(), broker.id, BALANCE_MIN_LOAD).max(0) as u64;
+    broker.replicas.load.heartbeat_load(min_load, broker.tiering.is_some(), broker.platform.clock.monotonic())
 }
 
 /// Repeats the registration with the offline replicas as damaged logs, so that other replicas lead their partitions.

@@ -15,6 +15,7 @@ mod metrics;
 mod moved_replicas;
 mod new_topics;
 mod panics;
+mod placement;
 mod refusals;
 mod repair;
 mod resources;

@@ -26,6 +26,6 @@ impl Replicas {
             (traffic.cost() > 0).then_some(ReplicaSample { key, is_leader: status.is_leader, traffic, size_bytes })
         };
         let samples = self.load.active_replicas.take().into_iter().filter_map(sample).collect();
-        self.load.tick(samples, &image, now);
+        self.load.tick(samples, &image, || self.volume_usage(), now);
     }
 }

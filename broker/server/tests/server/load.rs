@@ -98,6 +98,11 @@ async fn reads_in_a_rack_stay_with_their_broker_and_empty_reads_do_not_count() {
         let partition = &topic(&all, "t").partitions[0];
         assert!(partition.rack_reads > 0 && all.current.bytes_out > 0, "{all:?}");
         assert_eq!((partition.read, partition.rack_reads), (LoadAverages::default(), all.rack_reads.hour));
+        let broker = cluster.broker(id);
+        let measured = broker.replicas.load.snapshot().unwrap().measured;
+        let heartbeat = broker.replicas.load.heartbeat_load(0, false, measured).unwrap();
+        let own_load = 4 * partition.written.hour + partition.rack_reads;
+        assert!(heartbeat.caused.contains(&(broker.id, own_load as u64)), "{heartbeat:?}");
     }
     let leader = cluster.broker(0);
     cluster.consume(0, 1, "").await;
