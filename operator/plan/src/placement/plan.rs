@@ -15,6 +15,7 @@ mod search;
 pub(super) mod step;
 mod transfer;
 mod volume;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -123,11 +124,14 @@ fn spread(planner: &mut Planner<'_>) {
         planner.record_stages();
     }
     balance::spread_over_racks(planner);
+    zones::move_leaders(planner);
     for _ in 0..MAX_TURNS {
         let is_busy = planner.update_band();
         let mut has_moved = balance::even_out(planner);
         has_moved |= leaders::balance(planner, true);
         has_moved |= is_busy && search::spread_load(planner);
+        // A copy may have brought the first replica into a zone.
+        zones::move_leaders(planner);
         if !(is_busy && has_moved) {
             break;
         }

@@ -99,6 +99,7 @@ pub fn totals(brokers: &BTreeSet<i32>, reports: &Reports, policy: &Policy) -> Re
         policy.allows(Rule::Volume, *id) && is_filling(sums.used, growth, sums.capacity)
     };
     let needs_layout = policy.unfinished.iter().any(|(rule, id)| brokers.contains(id) && policy.allows(*rule, *id))
+        || loads().any(|load| load.misplaced_leaders > 0)
         || ((policy.moves_leaders || policy.moves_replicas) && sums.values().any(is_busy))
         || sums.iter().any(needs_relief);
     Ok(Totals { measurement, brokers: relative_loads(&sums), needs_layout })
@@ -111,6 +112,7 @@ pub fn totals(brokers: &BTreeSet<i32>, reports: &Reports, policy: &Policy) -> Re
 pub fn attach_loads(layout: &mut Layout, reports: &Reports) -> Result<(), ReportProblem> {
     let planted = Planted::default();
     layout.measurement = None;
+    attach_settings(layout, reports);
     let alive = || layout.brokers.iter().filter(|broker| broker.is_alive);
     let brokers: BTreeSet<i32> = alive().map(|broker| broker.id).collect();
     let measurement = check_reports(&brokers, reports)?;
@@ -154,6 +156,24 @@ pub fn attach_loads(layout: &mut Layout, reports: &Reports) -> Result<(), Report
     }
     layout.measurement = Some(measurement);
     Ok(())
+}
+
+/// Enters zones and pins. Each broker reports them for all topics, so one report is enough.
+fn attach_settings(layout: &mut Layout, reports: &Reports) {
+    let mut settings: HashMap<&str, (Option<Arc<str>>, bool)> = HashMap::new();
+    for topic in reports.values().flat_map(|report| &report.load.topics) {
+        let has_zone = (1..=MAX_RACK_BYTES).contains(&topic.leader_rack.len());
+        if has_zone || topic.is_pinned {
+            let (zone, is_pinned) = settings.entry(topic.name.as_str()).or_default();
+            *is_pinned |= topic.is_pinned;
+            if has_zone && zone.is_none() {
+                *zone = Some(Arc::from(topic.leader_rack.as_str()));
+            }
+        }
+    }
+    for partition in &mut layout.partitions {
+        (partition.leader_rack, partition.is_pinned) = settings.get(&*partition.topic).cloned().unwrap_or_default();
+    }
 }
 
 /// The rates of a partition, each multiplied by the time for which its reporter was the leader.

@@ -7,6 +7,7 @@ mod automatic;
 mod loads;
 mod reports;
 mod volumes;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

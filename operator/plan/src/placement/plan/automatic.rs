@@ -7,6 +7,7 @@
 
 mod busy_brokers;
 mod full_volumes;
+mod misplaced_leaders;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +80,7 @@ impl Balancer<'_> {
             self.report(Verdict::Waiting(format!("waiting for all replicas of {name} to be in sync")));
             return;
         }
-        let rules = [Self::move_leaders, Self::move_replica, Self::explain_loads];
+        let rules = [Self::move_leaders_to_zones, Self::move_leaders, Self::move_replica, Self::explain_loads];
         for rule in rules {
             if self.step.moves.is_empty() {
                 rule(self);
