@@ -5,6 +5,7 @@
 #![allow(clippy::print_stdout)]
 
 mod cluster;
+mod faults;
 mod goals;
 mod oracle;
 mod reports;

@@ -24,6 +24,7 @@ pub(super) const SCENARIOS: &[(PlantedBug, Scenario, &str)] = &[
     (PlantedBug::DailyBoundIgnored, moves_stop_at_the_daily_bound, "exceed the daily bound"),
     (PlantedBug::SpreadIgnoresLoad, a_rebalance_keeps_an_even_load, "makes the load less even"),
     (PlantedBug::GrowthStaysBehind, growth_leaves_with_its_replica, "the volume is already at its goal"),
+    (PlantedBug::PinIgnored, pinned_leaders_stay, "the partition is pinned"),
 ];
 
 #[test]
@@ -167,4 +168,13 @@ fn growth_leaves_with_its_replica() -> Result<Run> {
     run.policy.growable.clear();
     run.advance(3 * ROUND)?;
     finish(run, Rule::Volume, 5, "Complete")
+}
+
+fn pinned_leaders_stay() -> Result<Run> {
+    let mut run = with_leaders([6, 0, 0]);
+    for partition in &mut run.cluster.partitions {
+        (partition.is_pinned, partition.zone) = (true, Some(1));
+    }
+    run.advance(HOUR)?;
+    finish(run, Rule::Leaders, 0, "Constrained")
 }
