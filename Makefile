@@ -236,6 +236,7 @@ check-speed: setup-e2e images ## The goals for speed and memory that `make test-
 	$(BUILD) use_programs dist && for scenario in $(or $(ARGS),$(SCENARIOS_WITH_GOALS)); do \
 		ODRADEK_CHECK_GOALS=1 cargo_test --test scenarios -- $$scenario; \
 	done
+	$(if $(ARGS),,$(BUILD) cargo_test_planner -- --ignored --nocapture --test-threads=1 balancing_speed)
 
 .PHONY: check-monitoring
 check-monitoring: setup-test-all ## A real Prometheus scrapes brokers and operator: dashboards, alerts with real faults, the cost of a scrape; ARGS=name.
