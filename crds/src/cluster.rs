@@ -654,10 +654,18 @@ pub struct RebalancePreview {
     pub partitions: i32,
     /// Number of bytes that would be copied.
     pub bytes: i64,
-    /// The first few planned moves.
+    /// The first few planned moves, with their reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10), inner(length(max = 512)), extend("x-kubernetes-list-type" = "atomic"))]
     pub moves: Vec<String>,
+    /// The brokers before the moves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]
+    pub before: Vec<BrokerLoadStatus>,
+    /// The brokers after the moves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]
+    pub after: Vec<BrokerLoadStatus>,
 }
 
 impl Cluster {

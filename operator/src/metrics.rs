@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The operator's Prometheus metrics.
 
+mod balancing;
 mod conditions;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
+use self::balancing::BalancingMetrics;
 use self::conditions::ConditionCollector;
 pub use self::conditions::Resources;
 
@@ -58,6 +60,7 @@ pub struct Metrics {
     volume_growths: Counter,
     certificates: Family<CertificateLabels, Gauge>,
     conditions: ConditionCollector,
+    pub(crate) balancing: BalancingMetrics,
 }
 
 impl Default for Metrics {
@@ -76,6 +79,7 @@ impl Default for Metrics {
             volume_growths: Counter::default(),
             certificates: Family::default(),
             conditions: ConditionCollector::default(),
+            balancing: BalancingMetrics::default(),
             registry: Arc::default(),
         };
         registry.register("reconciles", "Number of reconciliations", metrics.reconciles.clone());
@@ -94,6 +98,7 @@ impl Default for Metrics {
             "Unix time at which a CA expires, or the first certificate of the brokers",
             metrics.certificates.clone(),
         );
+        metrics.balancing.register(&mut registry);
         registry.register_collector(Box::new(metrics.conditions.clone()));
         Self { registry: Arc::new(Mutex::new(registry)), ..metrics }
     }
@@ -134,6 +139,7 @@ impl Metrics {
         if !leader {
             self.conditions.set(None);
             self.certificates.clear();
+            self.balancing.clear();
         }
     }
 
@@ -165,7 +171,21 @@ impl Metrics {
 
 #[cfg(test)]
 mod tests {
+    use odradek_plan::placement::Rule;
+
     use super::*;
+
+    #[test]
+    fn the_series_of_balancing_end_with_their_cluster() {
+        let (metrics, key) = (Metrics::default(), ClusterKey { namespace: "shop".into(), name: "events".into() });
+        metrics.balancing.set_imbalance(&key, Some(150));
+        metrics.balancing.count_moves(&key, Some(Rule::Leaders), 4);
+        let text = metrics.render();
+        assert!(text.contains(r#"load_imbalance{kind="Cluster",namespace="shop",name="events"} 1.5"#), "{text}");
+        assert!(text.contains(r#"rule="Leaders"} 4"#) && text.contains(r#"rule="Volume"} 0"#), "{text}");
+        metrics.balancing.forget(&key);
+        assert!(!metrics.render().contains("shop"));
+    }
 
     #[test]
     fn a_failure_does_not_change_the_time_of_the_last_success() {

@@ -50,6 +50,8 @@ pub struct Round {
     pub step: Step,
     /// The brokers' loads before the step; empty if they are unknown.
     pub brokers: Vec<BrokerLoad>,
+    /// The highest load in percent of the mean; `None` if the loads are unknown, or none is above `balance.min.load`.
+    pub imbalance_percent: Option<u32>,
     /// The time until the next round.
     pub next_after: Duration,
 }
@@ -94,7 +96,9 @@ pub async fn plan_round(kafka: &dyn Kafka, cluster: &ClusterKey, input: &RoundIn
             Err(problem) => without_step(previous, unmeasured(&policy, problem), interval.min(RETRY_INTERVAL)),
         }
     };
-    Round { brokers: totals.brokers, ..round }
+    let busy = totals.brokers.iter().filter(|broker| broker.load > totals.measurement.min_load);
+    let imbalance_percent = busy.map(|broker| broker.load_percent).max();
+    Round { brokers: totals.brokers, imbalance_percent, ..round }
 }
 
 /// Starts the moves of a step, and then its elections. Returns the refused moves, each with the reason.

@@ -17,7 +17,7 @@ use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, rollout};
 use odradek_plan::kafka::ClusterView;
-use odradek_plan::placement::Move;
+use odradek_plan::placement::{Move, MoveReason, Rule};
 use tracing::{info, warn};
 
 use super::key;
@@ -55,6 +55,7 @@ impl Balancer<'_> {
         // Scaling reports a status only if the brokers accept administrative requests and the Cluster is not paused.
         let (Some(Ok(view)), Some(rebalance)) = (&report.view, &report.scaling.rebalance) else {
             context.balancing_rounds.forget(&key);
+            context.metrics.balancing.set_imbalance(&key, None);
             return None;
         };
         let mut state = RoundState {
@@ -74,6 +75,7 @@ impl Balancer<'_> {
             now_ms: Timestamp::now().as_millisecond(),
         };
         let round = plan_round(&*context.kafka, &key, &input).await;
+        context.metrics.balancing.set_imbalance(&key, round.imbalance_percent);
         if context.planted.has(PlantedBug::MovedBeforeStatus) {
             self.start(&round, &report.observed).await;
         }
@@ -152,6 +154,10 @@ impl Balancer<'_> {
         }
         match start_step(&*context.kafka, &key(cluster), &round.step).await {
             Ok(refused) => {
+                // All moves of a step follow from one rule.
+                let rule = round.step.moves.first().map(rule_of);
+                let started = round.step.moves.len().saturating_sub(refused.len());
+                context.metrics.balancing.count_moves(&key(cluster), rule, started);
                 if !refused.is_empty() {
                     let problem = format!("the controller refused {} move(s): {}", refused.len(), refused.join("; "));
                     self.report_failure(problem).await;
@@ -176,6 +182,15 @@ impl Balancer<'_> {
             ..about.clone()
         };
         self.context.publish_event(&about, Some(related), type_, reason, "Balance", note).await;
+    }
+}
+
+fn rule_of(next: &Move) -> Rule {
+    match next.reason {
+        MoveReason::Volume { .. } => Rule::Volume,
+        MoveReason::Zone { .. } => Rule::Zone,
+        _ if is_copy(next) => Rule::Replicas,
+        _ => Rule::Leaders,
     }
 }
 

@@ -50,6 +50,7 @@ pub async fn finalize(cluster: &Cluster, context: &Context) -> Result<Action, Re
     super::certificates::forget(&key, context);
     context.rollout_slots.free(&key);
     context.balancing_rounds.forget(&key);
+    context.metrics.balancing.forget(&key);
     if !cluster.finalizers().iter().any(|finalizer| finalizer == names::FINALIZER) {
         return Ok(Action::await_change());
     }

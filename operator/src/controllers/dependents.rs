@@ -63,6 +63,7 @@ pub(super) fn of_clusters(context: Arc<Context>) -> impl FnMut(&Event<Deserializ
                 context.stalled_clusters.remove(&key);
                 context.rollout_slots.free(&key);
                 context.balancing_rounds.forget(&key);
+                context.metrics.balancing.forget(&key);
                 cluster::certificates::forget(&key, &context);
             }
             if differs(|hashes| hashes.for_users) {

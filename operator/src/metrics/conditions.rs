@@ -7,6 +7,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Resource;
 use odradek_crds::{Cluster, Connect, Connector, ConnectorStatus, Group, Topic, User};
+use odradek_plan::balancing::needs_attention;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder};
@@ -103,25 +104,28 @@ fn encode<K: Resource<DynamicType = ()> + Clone + 'static>(
     let mut result = Ok(());
     cache.visit(|resource| {
         let metadata = resource.map_or_else(|metadata| metadata, K::meta);
-        let mut report = |type_: &str, status: &str| {
-            let labels = [
+        let mut report = |type_: &str, status: &str, reason: Option<&str>| {
+            let mut labels = vec![
                 ("kind", kind.as_ref()),
                 ("namespace", metadata.namespace.as_deref().unwrap_or_default()),
                 ("name", metadata.name.as_deref().unwrap_or_default()),
                 ("type", type_),
                 ("status", status),
             ];
+            labels.extend(reason.map(|reason| ("reason", reason)));
             result = result.and_then(|()| series.encode_family(&labels)?.encode_gauge(&1_i64));
         };
         match resource {
             Ok(resource) => {
                 let conditions = conditions_of(resource).unwrap_or_default().iter();
                 for condition in conditions.filter(|condition| is_reported(&condition.type_)) {
-                    report(&condition.type_, &condition.status);
+                    // Only the verdicts that alerts select are labels, since a changing label restarts an alert's timer.
+                    let has_reason = condition.type_ == "Balanced" && needs_attention(&condition.reason);
+                    report(&condition.type_, &condition.status, has_reason.then_some(condition.reason.as_str()));
                 }
             }
             // As in the status that the operator writes for a resource that it cannot deserialize.
-            Err(_) => report(STALLED, "True"),
+            Err(_) => report(STALLED, "True", None),
         }
     });
     result

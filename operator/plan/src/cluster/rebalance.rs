@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_core::ResourceExt;
-use odradek_crds::cluster::{RebalancePreview, RebalanceStatus};
+use odradek_crds::cluster::{BrokerLoadStatus, RebalancePreview, RebalanceStatus};
 use odradek_crds::{Cluster, names};
 use odradek_model::MANAGED_REPLICATION_FACTOR;
 
@@ -184,7 +184,7 @@ pub fn decide(
     let is_previewed = reasons.is_dry_run() && load_problem.is_none();
     if is_previewed {
         let wish = Wish { balance: true, ..reasons.wish(layout) };
-        status.preview = Some(preview(&placement::plan(layout, &wish)));
+        status.preview = Some(preview(layout, &placement::plan(layout, &wish)));
     }
 
     let awaited = awaited(&staying, reasons, layout, has_begun);
@@ -282,23 +282,25 @@ fn progress(status: &mut RebalanceStatus, previous: &RebalanceStatus, bytes: u64
     status.started_at = Some(started);
 }
 
-fn preview(plan: &Plan) -> RebalancePreview {
-    let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let moves = plan.moves.iter().take(MAX_PREVIEW).map(|next| {
-        format!(
-            "{}-{}: {} -> {} ({})",
-            next.topic,
-            next.index,
-            list(&next.from),
-            list(&next.replicas),
-            size(next.bytes())
-        )
-    });
+fn preview(layout: &Layout, plan: &Plan) -> RebalancePreview {
+    let moves = plan.moves.iter().take(MAX_PREVIEW).map(|next| format!("{} ({})", next.describe(), size(next.bytes())));
     RebalancePreview {
         partitions: count(plan.moves.len()),
         bytes: i64::try_from(plan.bytes()).unwrap_or(i64::MAX),
         moves: moves.collect(),
+        before: loads_after(layout, &[]),
+        after: loads_after(layout, &plan.moves),
     }
+}
+
+/// Each broker's load and use of its volume after these moves, as far as they are known.
+fn loads_after(layout: &Layout, moves: &[Move]) -> Vec<BrokerLoadStatus> {
+    let brokers = placement::broker_loads(layout, moves).into_iter().map(|broker| BrokerLoadStatus {
+        id: broker.id,
+        load_percent: layout.measurement.and(i32::try_from(broker.load_percent).ok()),
+        volume_percent: broker.volume_percent.and_then(|percent| i32::try_from(percent).ok()),
+    });
+    brokers.collect()
 }
 
 /// A number of bytes for people.

@@ -263,6 +263,22 @@ fn scaling_keeps_the_state_of_automatic_balancing() {
 }
 
 #[test]
+fn a_dry_run_shows_the_loads_before_and_after_if_they_are_known() {
+    let mut scene = Scene::new(3, &json!({}));
+    for partition in &mut scene.layout.partitions {
+        partition.replicas = vec![0];
+        partition.load.written = placement::Rates { short: MIB, hour: MIB, day: MIB };
+    }
+    let percents = |layout: &Layout| {
+        let shown = preview(layout, &placement::plan(layout, &Wish { balance: true, ..Wish::default() }));
+        [shown.before, shown.after].map(|brokers| brokers[0].load_percent)
+    };
+    assert_eq!(percents(&scene.layout), [None, None]);
+    scene.layout.measurement = Some(placement::Measurement::default());
+    assert_eq!(percents(&scene.layout), [Some(300), Some(100)]);
+}
+
+#[test]
 fn sizes_are_readable() {
     assert_eq!([0, 1023, 1536, 5 * 1024 * MIB].map(size), ["0 B", "1023 B", "1.5 KiB", "5.0 GiB"]);
 }
