@@ -18,9 +18,9 @@ use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::kubectl::resource::{Preview, Resource};
+use crate::kubectl::resource::{BrokerLoad, Preview, Resource};
 use crate::kubectl::{Kind, KubectlOptions, NotFound, Object};
-use crate::output::{self, Output, UsageError, escaped};
+use crate::output::{self, Output, UsageError, escaped, or_dash};
 use crate::{next_steps, plugin, status};
 use change::{Action, Change, Part};
 use progress::Progress;
@@ -220,7 +220,7 @@ async fn send(change: &Change, dry_run: bool, yes: bool, options: &Options) -> a
         warnings: &warnings,
     };
     output::print_result(options.output, &outcome, |outcome| {
-        outcome.preview.map(|preview| preview_text(object, preview)).unwrap_or_default()
+        outcome.preview.map(|preview| preview_text(object, preview) + &loads_text(preview)).unwrap_or_default()
     })
 }
 
@@ -282,4 +282,24 @@ fn preview_text(object: &Object, preview: &Preview) -> String {
         let _ = writeln!(text, "  and {} more", partitions - preview.moves.len());
     }
     text
+}
+
+/// A table of each broker's load and volume use before and after the moves; nothing if the operator reports neither.
+fn loads_text(preview: &Preview) -> String {
+    if preview.before.iter().all(|broker| broker.load_percent.is_none() && broker.volume_percent.is_none()) {
+        return String::new();
+    }
+    let volume = |broker: &BrokerLoad| broker.volume_percent.map(|percent| format!("{percent}%"));
+    let rows = preview.before.iter().map(|before| {
+        let after = preview.after.iter().find(|after| after.id == before.id);
+        [
+            before.id.to_string(),
+            or_dash(before.multiple()),
+            or_dash(after.and_then(BrokerLoad::multiple)),
+            or_dash(volume(before)),
+            or_dash(after.and_then(volume)),
+        ]
+    });
+    let table = output::table(["BROKER", "LOAD BEFORE", "LOAD AFTER", "VOLUME BEFORE", "VOLUME AFTER"], rows);
+    format!("\n{table}\nThe load is a multiple of the mean of all brokers.\n")
 }

@@ -194,6 +194,35 @@ impl Rebalance {
 pub(crate) struct Automatic {
     /// The verdict of the last round, such as `HotPartition`.
     pub(crate) reason: String,
+    pub(crate) message: Option<String>,
+    pub(crate) loads: Vec<BrokerLoad>,
+    /// The last moves, the newest first.
+    pub(crate) moves: Vec<RecentMove>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct BrokerLoad {
+    pub(crate) id: i64,
+    /// The hourly load, in percent of the mean of all brokers.
+    pub(crate) load_percent: Option<i64>,
+    /// The used part of the volume. Only previews report it.
+    pub(crate) volume_percent: Option<i64>,
+}
+
+impl BrokerLoad {
+    /// The load as a multiple of the mean, such as `1.45x`.
+    pub(crate) fn multiple(&self) -> Option<String> {
+        self.load_percent.map(|percent| format!("{:.2}x", percent as f64 / 100.0))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct RecentMove {
+    pub(crate) time: Option<String>,
+    /// What moved, and why.
+    pub(crate) description: String,
 }
 
 /// What a rebalance would move.
@@ -204,4 +233,10 @@ pub(crate) struct Preview {
     pub(crate) bytes: Option<i64>,
     /// The first moves, such as `orders-3: 0,1 -> 0,4 (12 MiB)`.
     pub(crate) moves: Vec<String>,
+    /// The brokers before the moves.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) before: Vec<BrokerLoad>,
+    /// The brokers after all moves.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) after: Vec<BrokerLoad>,
 }

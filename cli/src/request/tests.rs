@@ -130,3 +130,19 @@ fn a_timeout_has_a_unit() {
     assert_eq!(parse_timeout("1h30m"), Ok(Duration::from_mins(90)));
     assert!(["", "10", "0s", "-5s"].iter().all(|text| parse_timeout(text).is_err()));
 }
+
+#[test]
+fn a_preview_compares_the_brokers_before_and_after_the_moves() {
+    let preview = json!({
+        "before": [{"id": 0, "loadPercent": 145, "volumePercent": 60}, {"id": 1, "loadPercent": 55}],
+        "after": [{"id": 1, "loadPercent": 95}, {"id": 0, "loadPercent": 105, "volumePercent": 40}],
+    });
+    let text = loads_text(&serde_json::from_value(preview).unwrap());
+    let expected = "
+BROKER  LOAD BEFORE  LOAD AFTER  VOLUME BEFORE  VOLUME AFTER
+0       1.45x        1.05x       60%            40%
+1       0.55x        0.95x       -              -
+";
+    assert!(text.starts_with(expected), "{text}");
+    assert_eq!(loads_text(&Preview::default()), "");
+}

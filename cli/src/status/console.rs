@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The state of a Cluster for the pages of the console, in the words of `odradek status`.
 use jiff::Timestamp;
-use odradek_console::{ClusterStatus, Condition};
+use odradek_console::{Balancing, BalancingMove, ClusterStatus, Condition};
 
 use super::summary::Summary;
 use super::text;
@@ -12,6 +12,13 @@ pub(crate) fn for_console(resource: Resource) -> ClusterStatus {
     let milliseconds = |time: Option<String>| Some(time?.parse::<Timestamp>().ok()?.as_millisecond());
     let rollout = summary.running_rollout().map(text::rollout_text);
     let rebalance = summary.running_rebalance().map(text::rebalance_text);
+    let balancing = summary.balancing().cloned().map(|automatic| {
+        let moves = automatic
+            .moves
+            .into_iter()
+            .map(|moved| BalancingMove { time_ms: milliseconds(moved.time), description: moved.description });
+        Balancing { reason: automatic.reason, message: automatic.message, moves: moves.collect() }
+    });
     let conditions = summary.conditions.into_iter().map(|found| Condition {
         type_: found.type_,
         status: found.status,
@@ -31,6 +38,7 @@ pub(crate) fn for_console(resource: Resource) -> ClusterStatus {
         controller: summary.controller,
         rollout,
         rebalance,
+        balancing,
         conditions: conditions.collect(),
     }
 }

@@ -4,7 +4,7 @@
 use odradek_crds::Kind;
 use serde::Serialize;
 
-use crate::kubectl::resource::{self, Backup, Broker, Rebalance, Resource, Rollout};
+use crate::kubectl::resource::{self, Automatic, Backup, Broker, Rebalance, Resource, Rollout};
 
 /// Reason of the condition `Ready` until the operator has processed the spec.
 const NOT_RECONCILED: &str = "NotReconciled";
@@ -137,6 +137,11 @@ impl Summary {
     /// The rollout, unless it is complete.
     pub(super) fn running_rollout(&self) -> Option<&Rollout> {
         self.rollout.as_ref().filter(|rollout| rollout.total > 0 && rollout.reason != "Complete")
+    }
+
+    /// The state of automatic balancing, after its first round.
+    pub(super) fn balancing(&self) -> Option<&Automatic> {
+        self.rebalance.as_ref()?.automatic.as_ref().filter(|automatic| !automatic.reason.is_empty())
     }
 
     /// The rebalance, unless it is complete.

@@ -191,3 +191,29 @@ fn the_restore_the_recovery_point_and_the_unprotected_topics_are_shown() {
         assert!(text.contains(part), "{part}: {text}");
     }
 }
+
+#[test]
+fn the_verdict_of_balancing_is_shown_once_with_loads_and_moves() {
+    let mut resource = fixture("healthy");
+    let idle = render(&summary(resource.clone()), false, None);
+    resource["status"]["rebalance"] = json!({"state": "Complete", "automatic": {"reason": "Complete"}});
+    assert_eq!(render(&summary(resource.clone()), false, None), idle);
+    for (reason, status) in [("Measuring", "Unknown"), ("HotPartition", "False")] {
+        resource["status"]["rebalance"]["automatic"] = json!({
+            "reason": reason, "message": "why",
+            "loads": [{"id": 0, "loadPercent": 55}, {"id": 1, "loadPercent": 145}],
+            "moves": [{"time": "2026-08-01T11:55:00Z", "description": "orders-3: leader 1 -> 0"}],
+        });
+        let conditions = resource["status"]["conditions"].as_array_mut().unwrap();
+        conditions.retain(|condition| condition["type"] != "Balanced");
+        conditions.push(json!({"type": "Balanced", "status": status, "reason": reason, "message": "why"}));
+        let details = "  why
+  Load compared with the mean: 1.45x on broker 1, 0.55x on broker 0
+  Recent moves:
+    orders-3: leader 1 -> 0 (5m)
+";
+        assert_eq!(render(&summary(resource.clone()), false, None), format!("{idle}\nBalancing: {reason}\n{details}"));
+        let balancing = super::for_console(serde_json::from_value(resource.clone()).unwrap()).balancing.unwrap();
+        assert!(balancing.reason == reason && balancing.moves[0].time_ms.is_some(), "{balancing:?}");
+    }
+}

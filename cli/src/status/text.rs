@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Renders the state of a resource as text for people. Problems are shown at the top and at the bottom, where readers
 //! look first. Does no I/O.
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
@@ -9,13 +10,15 @@ use odradek_crds::Kind;
 use super::brokers;
 use super::page::{BOLD, Format, Health, PLAIN, Page, number};
 use super::summary::{NOT_OBSERVED, Summary};
-use crate::kubectl::resource::{Preview, Rebalance, Rollout};
+use crate::kubectl::resource::{Automatic, Preview, Rebalance, Rollout};
 use crate::output::{duration, size};
 
 /// Length of the bars that show progress.
 const BAR: i64 = 20;
 /// Column of the bars, and of the text below them.
 const BAR_COLUMN: usize = 13;
+/// Brokers whose load is listed, beginning with the busiest. The JSON output lists all.
+const SHOWN_LOADS: usize = 12;
 
 /// Shows the operator, which could be the reason why a change is not processed.
 pub(crate) const FIND_OPERATOR: &str = "kubectl get deployments -A -l app.kubernetes.io/name=odradek-operator";
@@ -44,14 +47,18 @@ pub(super) fn render(summary: &Summary, now: Timestamp, format: Format) -> Strin
     if let Some(rebalance) = rebalance {
         write_rebalance(&mut page, rebalance, summary);
     }
+    if let Some(automatic) = summary.balancing() {
+        write_balancing(&mut page, automatic);
+    }
     problems(&mut page, summary, |type_| match type_ {
         "Ready" | "Restored" => true,
         "BrokersReady" => !summary.brokers.is_empty(),
         "RolloutComplete" => rollout.is_some(),
         // The condition may have another reason, such as moves that failed.
-        "Balanced" => rebalance.is_some_and(|rebalance| {
+        "Balanced" => summary.rebalance.as_ref().is_some_and(|rebalance| {
             let condition = summary.conditions.iter().find(|condition| condition.type_ == "Balanced");
-            condition.is_some_and(|condition| condition.reason == rebalance.state)
+            condition
+                .is_some_and(|condition| condition.reason == rebalance.state || rebalance.is_verdict(&condition.reason))
         }),
         _ => false,
     });
@@ -211,6 +218,37 @@ fn write_rebalance(page: &mut Page, rebalance: &Rebalance, summary: &Summary) {
     let listed = i64::try_from(preview.moves.len()).unwrap_or(i64::MAX);
     if let Some(more) = known(preview.partitions.map(|all| all.saturating_sub(listed))) {
         page.line(BAR_COLUMN, &format!("and {more} more"));
+    }
+}
+
+/// Writes the verdict of automatic balancing, the loads and the recent moves. An idle cluster needs none of them.
+fn write_balancing(page: &mut Page, automatic: &Automatic) {
+    let style = match &*automatic.reason {
+        "Complete" if automatic.loads.is_empty() && automatic.moves.is_empty() => return,
+        "Complete" | "Measuring" | "Waiting" => PLAIN,
+        "Moving" => Health::Pending.colour(),
+        _ => Health::Bad.colour(),
+    };
+    page.end_line();
+    page.wrapped(style, 0, &format!("Balancing: {}", automatic.reason));
+    page.message(2, automatic.message.as_deref().unwrap_or_default());
+    let mut brokers: Vec<_> = automatic.loads.iter().collect();
+    brokers.sort_by_key(|broker| Reverse(broker.load_percent));
+    let mut loads: Vec<String> =
+        brokers.iter().filter_map(|broker| Some(format!("{} on broker {}", broker.multiple()?, broker.id))).collect();
+    if loads.len() > SHOWN_LOADS {
+        let more = loads.split_off(SHOWN_LOADS).len();
+        loads.push(format!("and {more} more"));
+    }
+    if !loads.is_empty() {
+        page.line(2, &format!("Load compared with the mean: {}", loads.join(", ")));
+    }
+    if !automatic.moves.is_empty() {
+        page.line(2, "Recent moves:");
+    }
+    for moved in &automatic.moves {
+        let age = page.age_suffix(moved.time.as_deref());
+        page.line(4, &format!("{}{age}", moved.description));
     }
 }
 

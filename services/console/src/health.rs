@@ -94,6 +94,7 @@ async fn read(console: &Console, caller: &Caller, history: &History) -> Result<R
 fn without_messages(mut status: ClusterStatus) -> ClusterStatus {
     status.message = "the operator's messages need the Describe permission on the cluster".into();
     status.rebalance = None;
+    status.balancing = None;
     status.conditions.iter_mut().for_each(|condition| condition.message.clear());
     status
 }
@@ -322,10 +323,12 @@ mod tests {
             rollout: Some("2 of 3 brokers updated".to_owned()),
             rebalance: Some("audit-1 cannot move".to_owned()),
             conditions: vec![condition],
+            balancing: Some(crate::platform::Balancing::default()),
             message,
             ..ClusterStatus::default()
         };
         assert_eq!(kubernetes(&status).0.matches("audit-").count(), 5);
+        assert!(without_messages(status.clone()).balancing.is_none());
         let text = kubernetes(&without_messages(status)).0;
         assert!(text.contains("PartitionsOffline") && text.contains("2 of 3") && !text.contains("audit"), "{text}");
     }

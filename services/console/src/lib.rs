@@ -49,7 +49,9 @@ mod users;
 pub use change_log::CHANGE_LOG_TARGET;
 pub use login::{LoginOptions, OidcOptions};
 pub use options::Options;
-pub use platform::{ClusterStatus, Condition, ConnectorSummary, ConnectorTask, Owner, Owners, Platform};
+pub use platform::{
+    Balancing, BalancingMove, ClusterStatus, Condition, ConnectorSummary, ConnectorTask, Owner, Owners, Platform,
+};
 pub use server::start;
 
 /// Adds the pages and operations of all modules.

@@ -114,8 +114,31 @@ pub struct ClusterStatus {
     pub rollout: Option<String>,
     /// The progress of a rebalance, as a sentence. Absent if there is no rebalance.
     pub rebalance: Option<String>,
+    /// The state of automatic balancing. Absent until the operator reports it.
+    pub balancing: Option<Balancing>,
     /// All conditions.
     pub conditions: Vec<Condition>,
+}
+
+/// What the operator has last decided about the load and the volumes of the brokers.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+pub struct Balancing {
+    /// The verdict as one word, such as `Complete`, `Moving` or `HotPartition`.
+    pub reason: String,
+    /// The verdict as a sentence, including the next step.
+    pub message: Option<String>,
+    /// The last moves, the newest first.
+    pub moves: Vec<BalancingMove>,
+}
+
+/// A move of a leader or a replica that the operator has planned by itself.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct BalancingMove {
+    /// When the move was planned, in milliseconds since 1970.
+    pub time_ms: Option<i64>,
+    /// What moved, and why.
+    pub description: String,
 }
 
 /// A condition of a `Cluster`.

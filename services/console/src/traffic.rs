@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The page that shows the busiest partitions and topics, and the load of each broker.
+//! The page that shows the busiest partitions and topics, the load of each broker, and the operator's moves.
 use axum::Extension;
-use axum::extract::Query;
+use axum::extract::{Query, State};
 use maud::{Markup, Render, html};
 use odradek_admin::overview::{ClusterTraffic, Survey, Throughput, TrafficOrder};
 use schemars::JsonSchema;
@@ -9,13 +9,15 @@ use serde::Deserialize;
 
 use crate::chart::{Chart, Unit};
 use crate::history::History;
-use crate::html::{Column, Paging, Table, empty_state, link, live, section};
+use crate::html::{Column, Paging, Table, Tone, ago, empty_state, link, live, message, section, status};
 use crate::json::Json;
 use crate::layout::{Page, Section};
 use crate::measurements::{REFRESH_SECONDS, missing, optional};
+use crate::platform::Balancing;
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
+use crate::state::Console;
 use crate::{format, urls};
 
 /// Topics and partitions on the page, and by default in the API.
@@ -62,17 +64,25 @@ async fn api(caller: Caller, Query(query): Query<TrafficQuery>) -> Result<Json<C
 }
 
 async fn page(
+    State(console): State<Console>,
     caller: Caller,
     Extension(history): Extension<History>,
     Query(query): Query<PageQuery>,
 ) -> Result<Page, Problem> {
-    let traffic = read(&caller, query.sort, DEFAULT_ROWS).await?;
+    let (traffic, cluster) = tokio::join!(read(&caller, query.sort, DEFAULT_ROWS), console.cluster_status());
+    let mut traffic = traffic?;
+    let cluster = cluster.unwrap_or_else(|cause| {
+        traffic.missing.push(format!("The state of balancing is missing: {cause}."));
+        None
+    });
+    // Brokers report only to accounts that may describe the cluster. The operator's messages need the same permission.
     let is_reported = traffic.brokers.iter().any(|broker| broker.rates.is_some());
     let content = html! {
         (missing(&traffic.missing))
         @if is_reported {
             (section("Brokers", brokers(&traffic)))
             (busiest(&traffic, query.sort))
+            @if let Some(state) = cluster.and_then(|cluster| cluster.balancing) { (balancing(&state)) }
             (section("Load over time", charts(&traffic, &history, &query)))
         }
     };
@@ -135,6 +145,23 @@ fn busiest(traffic: &ClusterTraffic, current: TrafficOrder) -> Markup {
     }
 }
 
+fn balancing(state: &Balancing) -> Markup {
+    let tone = match &*state.reason {
+        "Complete" => Tone::Good,
+        "Measuring" | "Waiting" | "Moving" => Tone::Neutral,
+        _ => Tone::Warning,
+    };
+    let rows = state.moves.iter().map(|moved| [moved.description.render(), optional(moved.time_ms.map(ago))]);
+    let content = html! {
+        p { (status(tone, &state.reason)) }
+        @if let Some(text) = &state.message { p { (message(text)) } }
+        @if !state.moves.is_empty() {
+            (Table::new("Recent moves", [Column::long("Move"), Column::text("Time")]).rows(rows))
+        }
+    };
+    section("Balancing", content)
+}
+
 fn charts(traffic: &ClusterTraffic, history: &History, query: &PageQuery) -> Markup {
     let now = format::now_ms();
     let span_ms = history.span(now);
@@ -158,6 +185,15 @@ mod tests {
     use odradek_admin::overview::{BrokerTraffic, PartitionTraffic, TopicTraffic};
 
     use super::*;
+    use crate::platform::BalancingMove;
+
+    #[test]
+    fn the_verdict_and_the_moves_are_escaped() {
+        let hostile = || "a <script>".to_owned();
+        let moves = vec![BalancingMove { time_ms: None, description: hostile() }];
+        let text = balancing(&Balancing { reason: hostile(), message: Some(hostile()), moves }).0;
+        assert_eq!(text.matches("&lt;script&gt;").count(), 3, "{text}");
+    }
 
     #[test]
     fn names_are_escaped_and_missing_figures_are_not_zero() {
