@@ -25,7 +25,7 @@ Examples:
   odradek convert --from-bootstrap kafka:9093 --command-config admin.properties --cluster main > odradek.yaml")]
 pub(crate) struct Arguments {
     /// Files or directories with Strimzi's Kafka, KafkaNodePool, KafkaTopic, KafkaUser, KafkaBridge, KafkaConnect,
-    /// KafkaConnector and KafkaMirrorMaker2, as YAML or JSON. Defaults to - (standard input).
+    /// KafkaConnector, KafkaMirrorMaker2 and KafkaRebalance, as YAML or JSON. Defaults to - (standard input).
     #[arg(value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Namespace of the new resources. Defaults to the namespace of the old ones.

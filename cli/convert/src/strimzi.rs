@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic`, `KafkaUser`, `KafkaBridge`, and its kinds for Kafka
-//! Connect. `docs/guides/convert.md` describes the mapping.
+//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic`, `KafkaUser`, `KafkaBridge`, `KafkaRebalance`, and its
+//! kinds for Kafka Connect. `docs/guides/convert.md` describes the mapping.
 //!
 //! The conversion reads the input only through `field::Field`, which reports every field that was not used. If an
 //! access restriction cannot be converted, the conversion leaves out the listener or the permission that it restricts.
@@ -17,6 +17,7 @@ mod input;
 mod listener;
 mod metadata;
 mod namespaces;
+mod rebalance;
 mod secrets;
 mod selectors;
 mod services;
@@ -38,6 +39,7 @@ pub use input::{File, InputError, MAX_BYTES};
 use crate::{Conversion, Severity, validate};
 use context::Context;
 use field::Document;
+use rebalance::Rebalance;
 use secrets::{SecretCopy, SecretEntry, SecretSource};
 
 /// Converts the resources in the files.
@@ -61,6 +63,7 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
     let converted_users: Vec<Option<Value>> = users.iter().map(user::convert).collect();
     let bridges: Vec<(&Document, &Document)> =
         of_kind("KafkaBridge").filter_map(|given| Some((given, bridge::find_kafka(given, &kafkas)?))).collect();
+    let rebalances: Vec<_> = of_kind("KafkaRebalance").filter_map(|given| Rebalance::read(given, &clusters)).collect();
     let mut specs = BTreeMap::new();
     for context in &clusters {
         let own_pools: Vec<&Context<'_>> = pools.iter().filter(|pool| pool.has_kafka_of(context)).collect();
@@ -68,7 +71,8 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
         let accepted =
             own_users.filter_map(|(_, user)| user.as_ref()).filter(|user| validate::refusals(user).is_empty());
         let brokers = brokers::Brokers::new(context, &own_pools)?;
-        let mut cluster = cluster::convert(context, &brokers, &accepted.map(user::principal).collect());
+        let mut cluster = cluster::convert(context, &brokers, &accepted.map(user::principal).collect())
+            .map(|cluster| rebalance::apply_to_cluster(&rebalances, context, cluster));
         for (given, _) in bridges.iter().filter(|(_, kafka)| std::ptr::eq(*kafka, context.document)) {
             bridge::convert(context, given, cluster.as_mut());
         }
@@ -83,7 +87,8 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
     }
     let managed = topic::oldest(&topics);
     for context in &topics {
-        output.add(context, topic::convert(context, specs.get(&context.kafka_key()), &managed))?;
+        let topic = topic::convert(context, specs.get(&context.kafka_key()), &managed);
+        output.add(context, topic.map(|topic| rebalance::apply_to_topic(&rebalances, context, topic)))?;
     }
     user::note_taken_secrets(&users);
     let rules =
@@ -108,7 +113,7 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
     for (context, resources) in connect::convert(&input) {
         resources.into_iter().try_for_each(|resource| output.add(&context, Some(resource)))?;
     }
-    // Bridges remain, and documents without a cluster.
+    // Bridges and rebalances remain, and documents without a cluster.
     output.conversion.findings.extend(documents.iter().flat_map(Document::take_findings));
     output.conversion.commands = secrets::commands(&output.copies);
     Ok(output.conversion)

@@ -233,7 +233,7 @@ fn logging(given: &Field<'_>) -> Value {
 
 fn rebalance(cruise_control: &Field<'_>) -> Value {
     let modes = cruise_control.peek()["autoRebalance"].as_array();
-    cruise_control.note("not needed; the operator moves replicas by their number, without goals (spec.rebalance)");
+    cruise_control.note("not needed; the operator balances replicas and their load, without goals (spec.rebalance)");
     json!(modes.map(|modes| json!({"onScale": modes.iter().any(|mode| mode["mode"] == "add-brokers")})))
 }
 

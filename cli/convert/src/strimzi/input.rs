@@ -17,7 +17,7 @@ const MAX_NODES: usize = MAX_BYTES / 16;
 
 const GROUP: &str = "kafka.strimzi.io";
 const VERSIONS: [&str; 2] = ["v1", "v1beta2"];
-const KINDS: [&str; 8] = [
+const KINDS: [&str; 9] = [
     "Kafka",
     "KafkaNodePool",
     "KafkaTopic",
@@ -26,6 +26,7 @@ const KINDS: [&str; 8] = [
     "KafkaConnect",
     "KafkaConnector",
     "KafkaMirrorMaker2",
+    "KafkaRebalance",
 ];
 /// Kinds for clients of a cluster that Strimzi has removed.
 const CLIENT_KINDS: [&str; 2] = ["KafkaConnectS2I", "KafkaMirrorMaker"];
@@ -65,9 +66,10 @@ pub(super) fn parse(files: &[File], conversion: &mut Conversion) -> Result<Vec<D
                 let severity = match value["kind"].as_str() {
                     // The results for the other documents depend on these.
                     Some("Kafka" | "KafkaNodePool") => return Err(InputError(format!("{source}: {problem}"))),
-                    Some("KafkaTopic" | "KafkaBridge" | "KafkaConnect" | "KafkaConnector" | "KafkaMirrorMaker2") => {
-                        Severity::Lost
-                    }
+                    Some(
+                        "KafkaTopic" | "KafkaBridge" | "KafkaConnect" | "KafkaConnector" | "KafkaMirrorMaker2"
+                        | "KafkaRebalance",
+                    ) => Severity::Lost,
                     _ => Severity::Security,
                 };
                 defects.push(Defect { source, problem, severity });
@@ -132,11 +134,14 @@ fn parse_separately(file: &File, defects: &mut Vec<Defect>) -> Result<Vec<Option
     Ok(parsed)
 }
 
-/// Judges a document that is not valid YAML by its words. `None` if it may have one of the converted kinds.
+/// Judges a document that is not valid YAML by its words. `None` if it may have a converted kind other than
+/// `KafkaRebalance`, without which the other resources are still usable.
 fn severity_of_skipping(text: &str) -> Option<Severity> {
     let words = || text.split(|char: char| !char.is_alphanumeric() && char != '/').filter(|word| !word.is_empty());
-    if words().zip(words().skip(1)).any(|(key, value)| key == "kind" && KINDS.contains(&value)) {
-        return None;
+    let pairs = words().zip(words().skip(1));
+    let mut converted = pairs.filter(|(key, value)| *key == "kind" && KINDS.contains(value)).peekable();
+    if converted.peek().is_some() {
+        return converted.all(|(_, kind)| kind == "KafkaRebalance").then_some(Severity::Lost);
     }
     let kind = text.lines().find_map(|line| line.strip_prefix("kind:")?.split_whitespace().next());
     if kind
@@ -181,9 +186,6 @@ fn is_converted(source: &str, value: &Value, conversion: &mut Conversion) -> boo
         _ if group != GROUP => (Severity::Note, "skipped, since it is none of Strimzi's resources for Kafka"),
         kind if CLIENT_KINDS.contains(&kind) => {
             (Severity::Note, "skipped; keep Strimzi for it, and give it the new bootstrap address")
-        }
-        "KafkaRebalance" => {
-            (Severity::Note, "skipped; the annotation odradek.dev/rebalance of the Cluster starts a rebalance")
         }
         _ => return true,
     };

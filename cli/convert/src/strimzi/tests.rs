@@ -410,7 +410,7 @@ fn a_defect_in_a_skipped_document_does_not_stop_the_others() {
     let expected = run(&[KAFKA, TOPIC], Target::default()).unwrap();
     for (document, severity) in [
         ("kind: PodMonitor\nlabels: {strimzi.io/kind: Kafka}\nlabels: hunter2", Severity::Note),
-        ("apiVersion: kafka.strimzi.io/v1\nkind: KafkaRebalance\nspec: [\"hunter2", Severity::Note),
+        ("apiVersion: kafka.strimzi.io/v1\nkind: KafkaRebalance\nspec: [\"hunter2", Severity::Lost),
         ("password: hunter2: [", Severity::Lost),
         (&KAFKA.replace("strimzi.io", "example.com"), Severity::Lost),
         (&topic("Upper_Case", "{}"), Severity::Lost),
@@ -551,4 +551,57 @@ fn records_go_neither_to_another_server_nor_into_a_bucket_without_their_encrypti
         let settings = format!("storage.s3.bucket.name: b, {setting}");
         assert_eq!(bucket("s3.S3Storage", &settings), (Value::Null, severity), "{setting}");
     }
+}
+
+fn rebalance(name: &str, spec: &str) -> String {
+    topic(name, spec).replace("KafkaTopic", "KafkaRebalance")
+}
+
+/// Converts a cluster with three topics and these rebalances. Returns the throttle, the names of the pinned Topics, and
+/// the paths of the rebalances' losses.
+fn convert_rebalances(kafka: &str, rebalances: &[&str]) -> Value {
+    let topics = [topic("logs", "{}"), topic("logs-old", "{}"), topic("renamed", "{topicName: Audit}")];
+    let mut documents = vec![kafka];
+    documents.extend(topics.iter().map(String::as_str));
+    documents.extend_from_slice(rebalances);
+    let conversion = run(&documents, Target::default()).unwrap();
+    let resources = conversion.resources();
+    assert_eq!(resources.len(), 4, "{:?}", conversion.findings);
+    let pinned = resources.iter().filter(|resource| resource["spec"]["config"]["placement.pinned"] == true);
+    let pinned: Vec<_> = pinned.map(|resource| &resource["metadata"]["name"]).collect();
+    let own = conversion.findings.iter().filter(|finding| finding.object.starts_with("KafkaRebalance"));
+    let lost: Vec<_> = own.filter(|finding| finding.severity != Severity::Note).map(|finding| &finding.path).collect();
+    json!([resources[0]["spec"]["rebalance"]["throttleBytesPerSec"], pinned, lost])
+}
+
+#[test]
+fn a_rebalance_sets_the_throttle_and_pins_the_topics_that_match_in_full() {
+    for (spec, expected) in [
+        ("{replicationThrottle: 5000, goals: [RackAwareGoal], mode: full}", json!([5000, [], []])),
+        ("{replicationThrottle: 0, excludedTopics: ''}", json!([null, [], []])),
+        ("{replicationThrottle: 5, surprise: 1}", json!([null, [], ["spec.replicationThrottle", "spec.surprise"]])),
+        ("{excludedTopics: 'logs|A.*'}", json!([null, ["logs", "renamed"], ["spec.excludedTopics"]])),
+        ("{excludedTopics: 'logs)|(x'}", json!([null, [], ["spec.excludedTopics"]])),
+    ] {
+        assert_eq!(convert_rebalances(KAFKA, &[&rebalance("r", spec)]), expected, "{spec}");
+    }
+}
+
+#[test]
+fn conflicting_rebalances_are_reported_and_the_cautious_one_applies() {
+    let fast = rebalance("fast", "{replicationThrottle: 9000}");
+    let slow = rebalance("slow", "{replicationThrottle: 2000, excludedTopics: logs}");
+    let lost = ["spec.replicationThrottle", "spec.excludedTopics", "spec.excludedTopics"];
+    assert_eq!(convert_rebalances(KAFKA, &[&fast, &slow]), json!([2000, ["logs"], lost]));
+}
+
+#[test]
+fn a_rebalance_applies_only_to_its_own_cluster() {
+    let labelled = rebalance("r", "{replicationThrottle: 2000}");
+    let template = labelled.replace("strimzi.io/cluster: a", "");
+    for foreign in [&template, &labelled.replace("namespace: one", "namespace: two")] {
+        assert_eq!(convert_rebalances(KAFKA, &[foreign.as_str()]), json!([null, [], [""]]));
+    }
+    let kafka = KAFKA.replace("{kafka:", "{cruiseControl: {autoRebalance: [{template: {name: r}}]}, kafka:");
+    assert_eq!(convert_rebalances(&kafka, &[&template]), json!([2000, [], []]));
 }
