@@ -392,6 +392,22 @@ groups:
     annotations:
       summary: "A volume of Cluster {{ $labels.name }} needs more space, and has reached maxSize or does not grow."
       runbook_url: docs/guides/alerts.md#odradekvolumecannotgrow
+  - alert: OdradekVolumeCannotBeRelieved
+    expr: max by (namespace, name) (odradek_operator_condition{type="Balanced",reason="NoSpace"}) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "A volume of Cluster {{ $labels.name }} fills, and no other broker can take its replicas."
+      runbook_url: docs/guides/alerts.md#odradekvolumecannotberelieved
+  - alert: OdradekLoadUneven
+    expr: max by (namespace, name) (odradek_operator_load_imbalance) > 1.5
+    for: 3h
+    labels:
+      severity: warning
+    annotations:
+      summary: "A broker of Cluster {{ $labels.name }} stays above 1.5 times the mean load."
+      runbook_url: docs/guides/alerts.md#odradekloaduneven
   # Kinds without resources have no reconciliations. An operator that is gone has no series, so the last day counts.
   # A kind that has never succeeded has no time of a success, so its 30 minutes begin with the first error.
   - alert: OdradekOperatorStopped

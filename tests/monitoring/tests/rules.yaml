@@ -954,3 +954,33 @@ tests:
       exp_annotations:
         summary: The bucket of cluster bad contains unused objects that may be the only copy of their records.
         runbook_url: docs/guides/alerts.md#odradekobjectskept
+
+- name: a volume finds no target, and another one is being relieved
+  interval: 1m
+  input_series:
+  - {series: 'odradek_operator_condition{name="bad",type="Balanced",status="False",reason="NoSpace"}', values: 1x20}
+  - {series: 'odradek_operator_condition{name="good",type="Balanced",status="False"}', values: 1x20}
+  alert_rule_test:
+  - {alertname: OdradekVolumeCannotBeRelieved, eval_time: 14m, exp_alerts: []}
+  - alertname: OdradekVolumeCannotBeRelieved
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, name: bad}
+      exp_annotations:
+        summary: A volume of Cluster bad fills, and no other broker can take its replicas.
+        runbook_url: docs/guides/alerts.md#odradekvolumecannotberelieved
+
+- name: the load stays uneven, or is balanced within two hours
+  interval: 1m
+  input_series:
+  - {series: 'odradek_operator_load_imbalance{name="bad"}', values: 1.6x180}
+  - {series: 'odradek_operator_load_imbalance{name="good"}', values: 2x119 1.1x60}
+  alert_rule_test:
+  - {alertname: OdradekLoadUneven, eval_time: 179m, exp_alerts: []}
+  - alertname: OdradekLoadUneven
+    eval_time: 3h
+    exp_alerts:
+    - exp_labels: {severity: warning, name: bad}
+      exp_annotations:
+        summary: A broker of Cluster bad stays above 1.5 times the mean load.
+        runbook_url: docs/guides/alerts.md#odradekloaduneven

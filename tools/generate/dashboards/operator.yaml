@@ -47,6 +47,13 @@ rows:
     unit: s
     queries:
     - expr: sort(max by (namespace, cluster, certificate) (odradek_operator_certificate_expiry_timestamp_seconds) - time())
+- title: Balancing
+  panels:
+  - title: Load of the busiest broker
+    description: As a multiple of the mean, with a line at 1 for comparison. Clusters with a low or unknown load are left out.
+    queries:
+    - legend: "{{namespace}} {{name}}"
+      expr: max by (namespace, name) (odradek_operator_load_imbalance) or label_replace(vector(1), "name", "even load", "", "")
 - title: Connectors
   panels:
   - title: Running tasks

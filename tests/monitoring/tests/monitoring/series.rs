@@ -15,6 +15,8 @@ const PAGE: &str = "docs/reference/metrics.md";
 const OPERATOR_PREFIX: &str = "odradek_operator_";
 pub(crate) const REGISTRY_PREFIX: &str = "odradek_registry_";
 pub(crate) const PROXY_PREFIX: &str = "odradek_rest_proxy_";
+/// The operator reports these only for running brokers, which its test here lacks. Its unit tests cover them.
+const BALANCING_SERIES: [&str; 2] = ["odradek_operator_balancing_moves_total", "odradek_operator_load_imbalance"];
 /// Words that look like series.
 const OTHER_WORDS: [&str; 8] = [
     "kafka_cleanshutdown",
@@ -63,7 +65,9 @@ pub(crate) fn compare_service_with_the_page(prefix: &str, address: SocketAddr) -
 
 /// The operator must have reconciled a Cluster.
 pub(crate) fn compare_operator_with_the_page(address: SocketAddr) -> Result<()> {
-    compare_with_the_page(&[address], |name| name.starts_with(OPERATOR_PREFIX))
+    let reported = Scrape::of(address)?.names();
+    let is_expected = |name: &str| !BALANCING_SERIES.contains(&name) || reported.contains(name);
+    compare_with_the_page(&[address], |name| name.starts_with(OPERATOR_PREFIX) && is_expected(name))
 }
 
 /// The words of a text that look like series, and are not in the page's tables. Prefixes such as `odradek_` do not count.
