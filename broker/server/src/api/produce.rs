@@ -228,6 +228,10 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
             let outcome = batch.and_then(|batch| Appending::start(batch, transactional_id, version, acks, now_ms));
             let response = outcome.map_or_else(Some, |mut appending| {
                 let result = appending.append.try_result();
+                // A pending batch is counted now, since it is stored even if its request times out or its client leaves.
+                if result.as_ref().is_none_or(|result| result.as_ref().is_ok_and(|appended| !appended.duplicate)) {
+                    appending.replica.count_write(appending.bytes);
+                }
                 let response = result.map(|result| appending.respond(result));
                 if response.is_none() {
                     waiting.push(Waiting { topic_at, partition_at, appending });
@@ -374,7 +378,6 @@ impl Appending {
         };
         if !appended.duplicate {
             replica.metrics.bytes_in.inc_by(*bytes as u64);
-            replica.count_write(*bytes);
             replica.metrics.messages_in.inc_by((appended.last_offset - appended.base_offset + 1) as u64);
         }
         PartitionProduceResponse {

@@ -228,3 +228,17 @@ async fn the_busiest_come_first_and_only_visible_topics_are_named() {
         assert!(ask_as(&cluster, "bob", request(detail)).await.results.is_empty());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_counts_even_if_its_producer_does_not_wait_for_the_followers() {
+    let cluster = cluster(&[0, 1, 2]);
+    let leader = cluster.broker(0);
+    let mut request = produce("record", -1);
+    request.timeout_ms = 0;
+    // The followers may be faster than the timer, so a single write would prove little.
+    for _ in 0..20 {
+        later(&leader, &request, 13).await;
+        assert!(measure(&leader, LoadReport::TOTALS).await.current.writes > 0);
+    }
+    cluster.stop().await;
+}
