@@ -141,21 +141,35 @@ impl LoadMeter {
     /// Records the leaderships, moves and deletions since the image `before`. Call it before the replicas apply the
     /// delta, so that the meter knows of a leadership before its first traffic.
     pub fn apply(&self, before: &Image, delta: &MetadataDelta<'_>, now: MonotonicTime) {
-        for topic in &delta.deleted_topics {
-            self.meter.lock().delete_topic(topic.id);
-            remove_topic(&mut self.moves.lock(), topic.id);
-        }
+        let (mut leaderships, mut reassigned) = (Vec::new(), Vec::new());
         for change in delta.changes.iter().filter(|change| change.is_changed) {
             let (key, old, new) = (change.key, before.partition(change.key), change.partition);
-            match (old.is_some_and(|old| old.leader == Some(self.id)), new.leader == Some(self.id)) {
-                (false, true) => self.meter.lock().begin_leadership(key, new.leader_epoch, now),
-                (true, false) => self.meter.lock().end_leadership(key, now),
-                _ => {}
+            let is_leader = new.leader == Some(self.id);
+            if is_leader != old.is_some_and(|old| old.leader == Some(self.id)) {
+                leaderships.push((key, is_leader.then_some(new.leader_epoch)));
             }
-            // In the first image after a start all partitions are new, so none of them counts as moved.
             let own = old.filter(|old| old.replicas.contains(&self.id) || new.replicas.contains(&self.id));
-            if let Some(kind) = own.and_then(|old| move_between(old, new)) {
-                let mut moves = self.moves.lock();
+            reassigned.extend(own.and_then(|old| move_between(old, new)).map(|kind| (key, kind)));
+        }
+        // Each lock is taken at most once. Otherwise a failover could wait for another client's report at each partition.
+        if !leaderships.is_empty() || !delta.deleted_topics.is_empty() {
+            let mut meter = self.meter.lock();
+            for topic in &delta.deleted_topics {
+                meter.delete_topic(topic.id);
+            }
+            for (key, epoch) in leaderships {
+                match epoch {
+                    Some(epoch) => meter.begin_leadership(key, epoch, now),
+                    None => meter.end_leadership(key, now),
+                }
+            }
+        }
+        if !reassigned.is_empty() || !delta.deleted_topics.is_empty() {
+            let mut moves = self.moves.lock();
+            for topic in &delta.deleted_topics {
+                remove_topic(&mut moves, topic.id);
+            }
+            for (key, kind) in reassigned {
                 let copied = match kind {
                     MoveKind::Copied => Some(now),
                     MoveKind::Reordered => moves.get(&key).and_then(|last| last.copied),
