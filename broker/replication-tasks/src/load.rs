@@ -118,6 +118,8 @@ impl LoadMeter {
     /// Begins the measurement with a snapshot without traffic. Call it once, when the broker is about to serve clients.
     pub fn start(&self, now: MonotonicTime) {
         self.meter.lock().start(now);
+        // The moves in the images that were replayed during the start may be of any age.
+        self.moves.lock().clear();
         *self.snapshot.write() = Some(Arc::new(LoadSnapshot {
             started: now,
             measured: now,

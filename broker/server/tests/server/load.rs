@@ -242,3 +242,12 @@ async fn a_write_counts_even_if_its_producer_does_not_wait_for_the_followers() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_that_is_replayed_during_the_start_begins_no_cooldown() {
+    let cluster = cluster(&[0, 1]);
+    cluster.reassign(&[1, 0]);
+    let all = measure(&cluster.broker(0), LoadReport::ALL).await;
+    assert!(all.is_reported && all.topics.iter().all(|topic| topic.moved.is_empty()), "{all:?}");
+    cluster.stop().await;
+}
