@@ -107,8 +107,11 @@ impl PartitionSums {
         self.read = self.read + per_byte.times(traffic.reads.cost() as f64);
         // A follower's log also changes by replication and truncation.
         let sizes = self.size_bytes.zip(sample.size_bytes).filter(|_| self.led_until.is_none());
-        let grown = sizes.map_or(traffic.writes.bytes as f64, |(before, after)| after as f64 - before as f64);
-        self.hourly_growth = if sample.size_bytes.is_some() { self.hourly_growth + grown * per_byte.hour } else { 0.0 };
+        let written = traffic.writes.bytes as f64;
+        let freed = sizes.map_or(0.0, |(before, after)| before as f64 + written - after as f64);
+        // Retention may have freed these bytes at any time since the last visit, which can be a day ago.
+        let grown = written * per_byte.hour - freed * windows.per_byte(now.millis_since(self.last_traffic), 0).hour;
+        self.hourly_growth = if sample.size_bytes.is_some() { self.hourly_growth + grown } else { 0.0 };
         (self.size_bytes, self.last_traffic) = (sample.size_bytes, now);
         if traffic.has_share_fetch {
             self.last_share_fetch = Some(now);

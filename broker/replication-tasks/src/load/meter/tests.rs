@@ -130,3 +130,14 @@ fn rack_reads_end_with_the_replica_and_the_rest_with_the_topic() {
     meter.tick(&[writes(5_000)], MonotonicTime(10_000));
     assert!(meter.reports().is_empty());
 }
+
+#[test]
+fn what_retention_has_freed_during_a_pause_is_spread_over_the_pause() {
+    let (mut meter, day_ms) = (leader(1), 24 * HOUR_MS);
+    let of_size = |bytes: i64| [ReplicaSample { size_bytes: Some(bytes as u64), ..writes(1) }];
+    meter.tick(&of_size(RATE * day_ms / 1_000), MonotonicTime(5_000));
+    meter.tick(&[], MonotonicTime(day_ms));
+    meter.tick(&of_size(0), MonotonicTime(day_ms + 5_000));
+    let growth = meter.reports()[&KEY].growth;
+    assert!((growth + RATE).abs() < RATE / 100, "{growth}");
+}
