@@ -20,6 +20,9 @@ const WHOLE_MEAN: u64 = 10_000;
 const NEW_FOLLOWER: u64 = 200;
 /// A new leader is assumed to add 5 % of the mean load.
 const NEW_LEADER: u64 = 500;
+/// Partitions that are created in bulk on a few brokers, and perhaps deleted again, must not hide the measured loads for
+/// hours. With this limit, another broker catches up after at most 80 new leaders.
+const MAX_ASSUMED: u64 = 80 * NEW_LEADER;
 /// Assumed loads halve at this interval, which is the window of the averages that replace them.
 const HALF_LIFE_MS: i64 = 3_600_000;
 
@@ -65,6 +68,12 @@ impl BrokerLoads {
             for id in &partition.replicas {
                 let assumed = self.assumed.entry(BrokerId(*id)).or_default();
                 *assumed = assumed.saturating_add(if *id == partition.leader { NEW_LEADER } else { NEW_FOLLOWER });
+            }
+        }
+        // If the values were cut off instead, further partitions would add nothing and all choose the same broker.
+        while self.assumed.values().any(|assumed| *assumed > MAX_ASSUMED) {
+            for assumed in self.assumed.values_mut() {
+                *assumed /= 2;
             }
         }
     }

@@ -84,6 +84,15 @@ fn single_topics_avoid_the_busy_and_the_full_broker_and_spread_over_the_others()
 }
 
 #[test]
+fn many_idle_partitions_do_not_send_other_topics_to_the_busy_brokers_for_long() {
+    let mut test = Placement::new(None);
+    test.report([1000, 1000, 0, 0], &[]);
+    test.create("idle", 400, 1, "b");
+    let later: Vec<_> = (0..40).flat_map(|number| test.create(&format!("t{number}"), 1, 1, "")).collect();
+    assert_eq!(leaders(&later).len(), 4);
+}
+
+#[test]
 fn assumed_load_halves_every_hour() {
     for (now, expected) in [(3_599_000, 3), (3_600_000, 4)] {
         let mut test = Placement::new(None);
