@@ -181,7 +181,7 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
         files.clear();
         endpoints.clear();
     } else if let FetchClient::Consumer { rack, .. } = &fetch.client {
-        count(fetch, &partitions, is_own_rack(broker, rack));
+        count(fetch, &partitions, is_chosen_for_rack(broker, rack));
     } else if broker.platform.planted.has(PlantedBug::CopiesCountedAsLoad) {
         count(fetch, &partitions, false);
     }
@@ -204,8 +204,14 @@ fn without_partitions(fetch: &ResolvedFetch) -> PreparedResponse<FetchResponse> 
     FetchResponse { throttle_time_ms, error_code, session_id, ..FetchResponse::default() }.into()
 }
 
-fn is_own_rack(broker: &Broker, rack: &str) -> bool {
-    !rack.is_empty() && broker.image().broker(broker.id).is_some_and(|own| own.rack.as_deref() == Some(rack))
+/// Whether a consumer in `rack` reads here because of its rack. If all brokers are in that rack, it follows the leader.
+fn is_chosen_for_rack(broker: &Broker, rack: &str) -> bool {
+    if rack.is_empty() {
+        return false;
+    }
+    let image = broker.image();
+    image.broker(broker.id).is_some_and(|own| own.rack.as_deref() == Some(rack))
+        && image.brokers().any(|other| other.rack.as_deref() != Some(rack))
 }
 
 fn count(fetch: &ResolvedFetch, partitions: &[PartitionData], is_same_rack: bool) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_harness::wait_until_async;
 use odradek_metadata::BrokerState;
-use odradek_metadata::records::RemoveTopicRecord;
+use odradek_metadata::records::{RemoveTopicRecord, UnregisterBrokerRecord};
 use odradek_model::{CoordinatorKind, LEADER_RACK, PINNED, Planted, TopicId};
 use odradek_server::broker::Broker;
 use odradek_server::planted::PlantedBug;
@@ -249,5 +249,18 @@ async fn a_move_that_is_replayed_during_the_start_begins_no_cooldown() {
     cluster.reassign(&[1, 0]);
     let all = measure(&cluster.broker(0), LoadReport::ALL).await;
     assert!(all.is_reported && all.topics.iter().all(|topic| topic.moved.is_empty()), "{all:?}");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_follow_the_leader_if_the_cluster_has_only_one_rack() {
+    let cluster = cluster(&[0]);
+    for other in cluster.broker(0).image().brokers().filter(|other| other.id.0 != 0) {
+        cluster.shared.add(&[UnregisterBrokerRecord { broker_id: other.id.0, broker_epoch: other.epoch }.into()]);
+    }
+    assert_eq!(cluster.produce(0, "record", -1).await, 0);
+    cluster.consume(0, 0, "rack0").await;
+    let all = measure(&cluster.broker(0), LoadReport::ALL).await;
+    assert!(topic(&all, "t").partitions[0].read.short > 0 && all.rack_reads.short == 0, "{all:?}");
     cluster.stop().await;
 }
