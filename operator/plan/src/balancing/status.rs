@@ -9,7 +9,7 @@ use odradek_crds::cluster::{AutomaticRebalance, BrokerLoadStatus, RecentMove};
 
 use super::budget;
 use crate::conditions::{ConditionStatus, MAX_MESSAGE_LENGTH};
-use crate::placement::{Rule, Step, Totals, Verdict};
+use crate::placement::{MoveReason, Rule, Step, Totals, Verdict};
 
 /// The reason of [`Verdict::Moving`].
 pub(super) const MOVING: &str = "Moving";
@@ -83,7 +83,14 @@ pub(super) fn after_step(
     now_ms: i64,
 ) -> AutomaticRebalance {
     let mut status = with_verdict(previous, &step.verdict);
-    status.unfinished = step.unfinished.iter().map(|(rule, broker)| format!("{}/{broker}", rule_name(*rule))).collect();
+    // The planner counts its leader moves as done, but the controller may refuse some, and elections can fail. The next round
+    // therefore checks their source again, even if its load is below the trigger by then.
+    let mut unfinished = step.unfinished.clone();
+    unfinished.extend(step.moves.iter().filter_map(|next| match next.reason {
+        MoveReason::Load { broker, .. } if next.added().next().is_none() => Some((Rule::Leaders, broker)),
+        _ => None,
+    }));
+    status.unfinished = unfinished.iter().map(|(rule, broker)| format!("{}/{broker}", rule_name(*rule))).collect();
     let has_moves = !step.moves.is_empty();
     status.loads = loads(&previous.loads, totals, has_moves);
     if has_moves {
@@ -120,7 +127,7 @@ fn loads(previous: &[BrokerLoadStatus], totals: &Totals, has_moves: bool) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::{BrokerLoad, Measurement, Move, MoveReason, Spent};
+    use crate::placement::{BrokerLoad, Measurement, Move, Spent};
 
     /// The totals of one broker, with a minimum load of 100.
     fn totals(load: u64, load_percent: u32) -> Totals {
@@ -163,7 +170,8 @@ mod tests {
         assert_eq!((waiting.moves.len(), waiting.spent[0].leader_moves), (MAX_MOVES, 12));
         assert_eq!(waiting.moves[0].description, reordering(6).describe());
         waiting.unfinished.extend(["Volume", "Volume/x", "Other/1"].map(String::from));
-        assert_eq!(unfinished(&waiting), step(6).unfinished);
+        let source_of_moves = BTreeSet::from([(Rule::Leaders, 0)]);
+        assert_eq!(unfinished(&waiting), &step(6).unfinished | &source_of_moves);
     }
 
     #[test]
