@@ -59,7 +59,7 @@ pub struct Round {
 impl Round {
     /// Whether this round starts moves, or an earlier round's copy may still be in progress.
     pub fn is_moving(&self) -> bool {
-        self.status.reason == status::MOVING
+        status::may_be_moving(&self.status)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::conditions::{ConditionStatus, MAX_MESSAGE_LENGTH};
 use crate::placement::{MoveReason, Rule, Step, Totals, Verdict};
 
 /// The reason of [`Verdict::Moving`].
-pub(super) const MOVING: &str = "Moving";
+const MOVING: &str = "Moving";
 /// The reasons which say that the load stays uneven.
 const UNEVEN: [&str; 4] = ["HotPartition", "NeedsReplicaMoves", "LimitReached", "Constrained"];
 
@@ -63,6 +63,12 @@ pub(super) fn unfinished(previous: &AutomaticRebalance) -> BTreeSet<(Rule, i32)>
         Some((RULES.into_iter().find(|rule| rule_name(*rule) == name)?, broker.parse::<i32>().ok()?))
     });
     parsed.collect()
+}
+
+/// Whether moves may be in progress. A copy continues while balancing waits, for example during a pause or a rollout.
+pub(super) fn may_be_moving(status: &AutomaticRebalance) -> bool {
+    let has_copies = || unfinished(status).iter().any(|(rule, _)| matches!(rule, Rule::Volume | Rule::Replicas));
+    status.reason == MOVING || (condition_status(&status.reason) == Some(ConditionStatus::Unknown) && has_copies())
 }
 
 /// The previous status with another verdict.
@@ -172,6 +178,18 @@ mod tests {
         waiting.unfinished.extend(["Volume", "Volume/x", "Other/1"].map(String::from));
         let source_of_moves = BTreeSet::from([(Rule::Leaders, 0)]);
         assert_eq!(unfinished(&waiting), &step(6).unfinished | &source_of_moves);
+    }
+
+    #[test]
+    fn a_copy_may_be_in_progress_while_balancing_waits() {
+        let may_move = |entry: &str, verdict: fn(String) -> Verdict| {
+            let previous = AutomaticRebalance { unfinished: vec![entry.into()], ..AutomaticRebalance::default() };
+            may_be_moving(&with_verdict(&previous, &verdict(String::new())))
+        };
+        assert!(may_move("Volume/0", Verdict::Waiting));
+        assert!(may_move("Replicas/0", Verdict::Measuring));
+        assert!(!may_move("Leaders/0", Verdict::Waiting));
+        assert!(!may_move("Volume/0", Verdict::LimitReached));
     }
 
     #[test]
