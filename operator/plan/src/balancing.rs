@@ -85,7 +85,11 @@ pub async fn plan_round(kafka: &dyn Kafka, cluster: &ClusterKey, input: &RoundIn
     policy.spent = budget::spent(&previous.spent, now_ms, totals.measurement);
 
     let round = if let Some(next_after) = budget::time_until_next_step(&previous.spent, now_ms, interval) {
-        Round { status: previous.clone(), next_after: next_after.max(MIN_ROUND_INTERVAL), ..Round::default() }
+        Round {
+            status: status::between_steps(previous),
+            next_after: next_after.max(MIN_ROUND_INTERVAL),
+            ..Round::default()
+        }
     } else {
         let step = if totals.needs_layout { plan_step(kafka, cluster, &policy).await } else { Ok(Step::default()) };
         match step {

@@ -81,6 +81,15 @@ pub(super) fn with_verdict(previous: &AutomaticRebalance, verdict: &Verdict) -> 
     }
 }
 
+/// The status while the last step is too recent for another one. A pause or a problem since that step has ended by now.
+pub(super) fn between_steps(previous: &AutomaticRebalance) -> AutomaticRebalance {
+    if condition_status(&previous.reason) == Some(ConditionStatus::Unknown) {
+        with_verdict(previous, &Verdict::Waiting("automatic balancing is waiting for its next round".into()))
+    } else {
+        previous.clone()
+    }
+}
+
 /// The status that records a step, which may have no moves.
 pub(super) fn after_step(
     previous: &AutomaticRebalance,
@@ -190,6 +199,15 @@ mod tests {
         assert!(may_move("Replicas/0", Verdict::Measuring));
         assert!(!may_move("Leaders/0", Verdict::Waiting));
         assert!(!may_move("Volume/0", Verdict::LimitReached));
+    }
+
+    #[test]
+    fn a_pause_that_ends_between_steps_is_no_longer_reported() {
+        let moving = with_verdict(&AutomaticRebalance::default(), &Verdict::Moving("leaders move".into()));
+        assert_eq!(between_steps(&moving), moving);
+        let resumed = between_steps(&with_verdict(&moving, &Verdict::Waiting("paused".into())));
+        assert_eq!(between_steps(&resumed), resumed);
+        assert!(resumed.message.unwrap().contains("next round"));
     }
 
     #[test]
