@@ -231,7 +231,8 @@ impl World {
             Action::EditCluster(place, edit) => self.edit_cluster_in(place, edit).await?,
             Action::ForgeBalancingStatus(place, figure) => {
                 let clusters = self.namespaces.of(Kind::Cluster, place);
-                clusters.patch_status(CLUSTER, specs::forged_balancing_status(figure)).await?;
+                // The schema rejects the patch until the operator has written `status.rebalance.state`.
+                unless_invalid(clusters.patch_status(CLUSTER, specs::forged_balancing_status(figure)).await)?;
             }
             Action::ChangeCredentials(credentials) => Box::pin(self.change_credentials(credentials)).await?,
             Action::Connect(action) => Box::pin(self.change_connect(action)).await?,
