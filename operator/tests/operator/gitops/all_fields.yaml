@@ -15,7 +15,7 @@ spec:
   hostSpread: Preferred
   rack: {topologyKey: example.com/zone, zones: [b, a]}
   rollout: {paused: false}
-  rebalance: {onScale: false, paused: false, throttleBytesPerSec: 10000000}
+  rebalance: {onScale: false, onLoad: Replicas, onFullVolume: false, paused: false, throttleBytesPerSec: 10000000}
   config: {log.retention.ms: 604800000, log.cleaner.min.cleanable.ratio: 0.5, auto.create.topics.enable: false, num.partitions: "3"}
   logging:
     level: info
