@@ -180,7 +180,8 @@ pub fn decide(
     // Spreading without the loads could undo the balance, so it waits for them, unless the brokers are too old to report any.
     // A drain never waits.
     let needs_loads = !reasons.joined.is_empty() || reasons.request.is_some();
-    let load_problem = load_problem.filter(|problem| needs_loads && !matches!(problem, ReportProblem::Unsupported(_)));
+    let load_problem =
+        load_problem.filter(|_| needs_loads).and_then(|problem| temporary_problem(problem, reasons, layout));
     let is_previewed = reasons.is_dry_run() && load_problem.is_none();
     if is_previewed {
         let wish = Wish { balance: true, ..reasons.wish(layout) };
@@ -234,6 +235,15 @@ pub fn decide(
         progress(&mut status, &previous, bytes, now);
     }
     Decision { cordon: has_begun || !(is_refused || is_waiting), moves, status, blocked }
+}
+
+/// The problem to wait for; `None` if the brokers are too old to report their load.
+fn temporary_problem(problem: ReportProblem, reasons: &Reasons, layout: &Layout) -> Option<ReportProblem> {
+    let ReportProblem::Unsupported(id) = problem else { return Some(problem) };
+    // A new broker is unfenced before it starts to measure. Reports are checked by ascending id, so each live broker with a
+    // lower id has sent one.
+    let has_other_reports = layout.brokers.iter().any(|broker| broker.is_alive && broker.id < id);
+    (reasons.joined.contains(&id) && has_other_reports).then_some(ReportProblem::Missing(id))
 }
 
 /// What has to be there before moves are planned, for the status message.

@@ -237,6 +237,8 @@ fn spreading_waits_for_a_missing_report_but_not_for_brokers_that_cannot_report()
     let waiting = scene.decide(false, 10);
     assert_eq!((waiting.moves.len(), waiting.status.brokers), (0, vec![0, 1, 2]));
     assert!(waiting.status.message.unwrap().contains("waiting for the brokers' loads"));
+    scene.load_problem = Some(ReportProblem::Unsupported(4));
+    assert!(scene.decide(false, 15).moves.is_empty(), "the new broker is still starting");
     scene.load_problem = Some(ReportProblem::Unsupported(1));
     assert!(!scene.decide(false, 20).moves.is_empty());
 }
