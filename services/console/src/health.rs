@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::chart::{Chart, Unit};
+use crate::hidden_partitions::{hide_all_partitions, hide_partitions};
 use crate::history::History;
 use crate::html::{Column, Table, Tone, ago, facts, figures, headline, link, live, message, notice, section, status};
 use crate::json::Json;
@@ -72,7 +73,9 @@ async fn read(console: &Console, caller: &Caller, history: &History) -> Result<R
     history.complete_health(&mut health, format::now_ms());
     let lagging = history.lagging_groups(&mut survey, &health).await?;
     let kubernetes = match kubernetes {
-        Ok(Some(status)) if survey.cluster_rights().await?.allows(Right::Describe) => Some(status),
+        Ok(Some(status)) if survey.cluster_rights().await?.allows(Right::Describe) => {
+            Some(hide_partitions(&mut survey, status).await?)
+        }
         Ok(status) => status.map(without_messages),
         Err(cause) => {
             health.missing.push(format!("The status on Kubernetes is missing: {cause}."));
@@ -116,7 +119,7 @@ async fn page(State(console): State<Console>, caller: Caller, Extension(history)
         // The page stays live, so it shows when the cluster is back.
         Err(problem) => {
             let status = console.cluster_status().await.ok().flatten();
-            let status = if caller.account().is_some() { status.map(without_messages) } else { status };
+            let status = status.map(if caller.account().is_some() { without_messages } else { hide_all_partitions });
             let cause = html! { p { (message(&problem.detail)) } };
             let content = html! {
                 (headline(Tone::Bad, "The console cannot reach the cluster", cause))

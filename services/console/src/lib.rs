@@ -22,6 +22,7 @@ mod format;
 mod groups;
 mod guard;
 mod health;
+mod hidden_partitions;
 mod history;
 mod html;
 mod json;

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::chart::{Chart, Unit};
+use crate::hidden_partitions::hide_partitions;
 use crate::history::History;
 use crate::html::{Column, Paging, Table, Tone, ago, empty_state, link, live, message, section, status};
 use crate::json::Json;
@@ -55,12 +56,9 @@ struct PageQuery {
     page: Option<usize>,
 }
 
-async fn read(caller: &Caller, order: TrafficOrder, limit: usize) -> Result<ClusterTraffic, Problem> {
-    Ok(Survey::new(&mut *caller.client().await?).traffic(order, limit).await?)
-}
-
 async fn api(caller: Caller, Query(query): Query<TrafficQuery>) -> Result<Json<ClusterTraffic>, Problem> {
-    read(&caller, query.sort.unwrap_or_default(), query.limit.unwrap_or(DEFAULT_ROWS).min(MAX_ROWS)).await.map(Json)
+    let (order, limit) = (query.sort.unwrap_or_default(), query.limit.unwrap_or(DEFAULT_ROWS).min(MAX_ROWS));
+    Ok(Json(Survey::new(&mut *caller.client().await?).traffic(order, limit).await?))
 }
 
 async fn page(
@@ -69,7 +67,9 @@ async fn page(
     Extension(history): Extension<History>,
     Query(query): Query<PageQuery>,
 ) -> Result<Page, Problem> {
-    let (traffic, cluster) = tokio::join!(read(&caller, query.sort, DEFAULT_ROWS), console.cluster_status());
+    let mut client = caller.client().await?;
+    let mut survey = Survey::new(&mut client);
+    let (traffic, cluster) = tokio::join!(survey.traffic(query.sort, DEFAULT_ROWS), console.cluster_status());
     let mut traffic = traffic?;
     let cluster = cluster.unwrap_or_else(|cause| {
         traffic.missing.push(format!("The state of balancing is missing: {cause}."));
@@ -77,12 +77,16 @@ async fn page(
     });
     // Brokers report only to accounts that may describe the cluster. The operator's messages need the same permission.
     let is_reported = traffic.brokers.iter().any(|broker| broker.rates.is_some());
+    let state = match cluster {
+        Some(cluster) if is_reported => hide_partitions(&mut survey, cluster).await?.balancing,
+        _ => None,
+    };
     let content = html! {
         (missing(&traffic.missing))
         @if is_reported {
             (section("Brokers", brokers(&traffic)))
             (busiest(&traffic, query.sort))
-            @if let Some(state) = cluster.and_then(|cluster| cluster.balancing) { (balancing(&state)) }
+            @if let Some(state) = &state { (balancing(state)) }
             (section("Load over time", charts(&traffic, &history, &query)))
         }
     };

@@ -194,6 +194,16 @@ impl Survey<'_> {
         summaries.collect()
     }
 
+    /// Those of these topics that exist and that the account may describe.
+    ///
+    /// # Errors
+    /// Fails if no broker returns the cluster's metadata.
+    pub async fn visible_topics(&mut self, names: &BTreeSet<String>) -> Result<BTreeSet<String>, Error> {
+        let names = names.iter().map(String::as_str).collect();
+        let topics = self.layout(Some(names)).await?.topics;
+        Ok(topics.iter().filter(|topic| topic.error_code == 0).map(|topic| name_of(topic).to_owned()).collect())
+    }
+
     /// What the account may do with a topic.
     ///
     /// # Errors
