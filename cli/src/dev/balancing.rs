@@ -122,10 +122,6 @@ impl Balancer {
         self.status = round.status;
         let message = self.status.message.as_ref().map(|message| format!(": {message}")).unwrap_or_default();
         self.print_if_new(format!("balancing: {}{message}", self.status.reason));
-        let throttle = self.spec.throttle_bytes_per_sec;
-        if throttle.is_some() && round.step.charge.replica_bytes > 0 {
-            self.kafka.limit_copying(&self.key, throttle).await?;
-        }
         for planned in &round.step.moves {
             print(&format!("moving {}", planned.describe()));
         }

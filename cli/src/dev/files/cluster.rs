@@ -34,6 +34,8 @@ use crate::dev::{BROKER_DEFAULTS, MAX_BROKERS};
 const USED_FIELDS: [&str; 6] = ["replicas", "listeners", "config", "clientMetrics", "authorization", "access"];
 /// Fields of `spec` that every Cluster has, so a note about them would say nothing.
 const REQUIRED_FIELDS: [&str; 2] = ["version", "storage"];
+/// The broker setting for `spec.rebalance.throttleBytesPerSec`.
+const COPY_RATE: &str = "follower.replication.throttled.rate";
 
 /// A Cluster whose brokers run in this process.
 #[derive(Clone, Debug)]
@@ -104,6 +106,10 @@ impl LocalCluster {
         let config = &mut cluster.spec.config;
         for (name, value) in BROKER_DEFAULTS {
             config.entry(name.to_owned()).or_insert_with(|| json!(value));
+        }
+        // A dynamic setting, as the operator uses, would stay in the data directory and throttle later runs.
+        if let Some(rate) = rebalance.and_then(|rebalance| rebalance.throttle_bytes_per_sec) {
+            config.insert(COPY_RATE.to_owned(), json!(rate));
         }
         // This setting decides whether `odradek dev` provides a store. The operator would reject it.
         let given = overrides.settings.iter().filter(|(name, _)| name != TIERED_STORAGE_ENABLE);
@@ -334,12 +340,15 @@ spec:
 
     #[test]
     fn the_rebalance_of_the_spec_applies_only_with_the_option() {
-        let yaml = format!("{CLUSTER}  rebalance: {{paused: true}}");
+        let yaml = format!("{CLUSTER}  rebalance: {{throttleBytesPerSec: 5000}}");
         let resources = Resources::parse(&[("f.yaml".into(), yaml)]).unwrap();
         for rebalances in [false, true] {
             let (overrides, mut notes) = (Overrides { rebalances, ..Overrides::default() }, Vec::new());
             let local = LocalCluster::new(&resources, &overrides, &mut notes).unwrap();
             assert_eq!(local.cluster.spec.rebalance.is_some(), rebalances);
+            let folder = tempfile::tempdir().unwrap();
+            let configs = local.configurations(folder.path(), &["localhost".to_owned()]).unwrap();
+            assert_eq!(configs[0].settings.number(COPY_RATE), if rebalances { 5000 } else { i64::MAX });
             assert_eq!(notes[0].contains("spec.rebalance"), !rebalances, "{notes:?}");
         }
     }
