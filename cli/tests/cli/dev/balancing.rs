@@ -107,8 +107,10 @@ fn write_and_read(bootstrap: &str, sizes: [usize; PARTITIONS], stop: &Receiver<(
     }
     consumer.assign(&assignment).unwrap();
     let mut counts = [0_u64; PARTITIONS];
+    let mut end = Instant::now();
     let mut read_for_an_interval = || {
-        let end = Instant::now() + WRITE_INTERVAL;
+        // The time for writing is part of the interval, but the consumer always gets at least half of it.
+        end = (end + WRITE_INTERVAL).max(Instant::now() + WRITE_INTERVAL / 2);
         while let Some(left) = end.checked_duration_since(Instant::now()) {
             // librdkafka retries after an error. An error that lasts leaves records unread, which fails the test.
             let Some(Ok(record)) = consumer.poll(left) else { continue };
@@ -158,6 +160,8 @@ fn leaders_spread_without_a_lost_record_and_top_names_the_hot_partition() {
 fn balancing_long_evens_out_six_leaders_and_then_moves_nothing() {
     const REST: Duration = Duration::from_mins(2);
     let scenario = Scenario::start(60, [1000; PARTITIONS]);
+    // Leaders stay for the first minute. Broker 0 has 1.5 times the mean by the writes alone, and 1.67 with the reads.
+    wait_until("the counters show the skew", || scenario.imbalance().is_some_and(|load| (1.5..1.8).contains(&load)));
     let is_even = || scenario.imbalance().is_some_and(|imbalance| imbalance <= 1.2);
     let (moves, leaders) = eventually(5 * TIMEOUT, || {
         let (moves, leaders) = (scenario.moves(), scenario.leaders());
