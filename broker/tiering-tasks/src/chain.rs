@@ -249,8 +249,11 @@ pub(crate) async fn read_object(
 ) -> Result<(Bytes, Footer), RemoteError> {
     let name = entry.name;
     let decode = move |object: Bytes| {
+        if topic != key.topic {
+            return rebind_object(key, &name, &object, topic);
+        }
         let (_, footer) = decode_object(key, &name, &object)?;
-        Ok((if topic == key.topic { object } else { rebind_object(key, &name, &object, topic)? }, footer))
+        Ok((object, footer))
     };
     ObjectReader::new(bucket, key, name).decode(0..entry.size, decode).await
 }

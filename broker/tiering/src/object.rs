@@ -143,8 +143,8 @@ pub fn decode_object(key: TopicIdPartition, name: &ObjectName, object: &Bytes) -
     Ok((batches, footer))
 }
 
-/// Checks every byte of an object, and returns a copy for the same partition of another topic. The copy has the same name
-/// and size, so the lists of later objects remain valid.
+/// Checks every byte of an object, and returns a copy for the same partition of another topic, and the original's footer.
+/// The copy has the same name and size, so the lists of later objects remain valid.
 ///
 /// # Errors
 /// Fails if the object is damaged, or is not the object with this name in this partition.
@@ -153,13 +153,13 @@ pub fn rebind_object(
     name: &ObjectName,
     object: &Bytes,
     topic: TopicId,
-) -> Result<Bytes, FormatError> {
-    let (batches, _) = decode_object(key, name, object)?;
+) -> Result<(Bytes, Footer), FormatError> {
+    let (batches, footer) = decode_object(key, name, object)?;
     let mut copy = object.to_vec();
     for position in [batches.len(), object.len() - TRAILER_BYTES] {
         FooterHeader::set_topic_id(&mut copy[position..], topic);
     }
-    Ok(copy.into())
+    Ok((copy.into(), footer))
 }
 
 #[cfg(test)]
@@ -176,7 +176,7 @@ mod tests {
             builder.push(&batch(10..12, 1)).unwrap();
             builder.finish(key, name, &ObjectList::new(4), footer_state(), 1000).unwrap().0
         });
-        assert_eq!(rebind_object(KEY, &name, &object, other.topic), Ok(expected));
+        assert_eq!(rebind_object(KEY, &name, &object, other.topic).unwrap().0, expected);
         // A new checksum must not hide damage.
         for position in 0..object.len() {
             let mut flipped = object.to_vec();

@@ -108,9 +108,9 @@ fn edit_one_part(input: &mut Unstructured<'_>, name: &ObjectName, valid: &[u8]) 
 /// Returns `None` if the object is rejected.
 fn check_rebinding(name: &ObjectName, object: &Bytes) -> Option<()> {
     let other = TopicIdPartition { topic: TopicId(Uuid::from_bytes([7; 16])), ..KEY };
-    let rebound = rebind_object(KEY, name, object, other.topic).ok()?;
+    let (rebound, _) = rebind_object(KEY, name, object, other.topic).ok()?;
     assert!(decode_object(KEY, name, &rebound).is_err(), "the copy still belongs to the old topic");
-    assert_eq!(rebind_object(other, name, &rebound, KEY.topic).as_ref(), Ok(object));
+    assert_eq!(rebind_object(other, name, &rebound, KEY.topic).map(|(copy, _)| copy).as_ref(), Ok(object));
     Some(())
 }
 
