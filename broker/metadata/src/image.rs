@@ -44,7 +44,10 @@ use odradek_model::{
 use odradek_security::acl::AclIndex;
 use odradek_security::quota::QuotaIndex;
 use recent_changes::RecentChanges;
-pub use restores::{ClusterRestore, RestoreOrigin, RestoreStage, TopicRestore, begin_restore};
+pub use restores::{
+    ClusterRestore, MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, RestoreOrigin, RestoreStage, TopicRestore,
+    begin_restore,
+};
 use rpds::{RedBlackTreeMapSync, VectorSync};
 pub use scram_credentials::ScramUsers;
 use scram_credentials::UserCredentials;

@@ -53,8 +53,9 @@ pub use dead_letter_topic::{ACCEPTS_DEAD_LETTERS, creates_dead_letter_topic, dea
 pub use feature::{Feature, SUPPORTED_FEATURE_LEVEL};
 pub use image::{
     ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, BucketImage, ClusterRestore, ControllerImage,
-    DeletedTieredTopic, Doubt, Endpoint, Image, KeptTopic, LastKnownReplica, MAX_SNAPSHOT_NAMES, PartitionImage,
-    RestoreOrigin, RestoreStage, ScramUsers, StallReason, TieringStall, TopicImage, TopicRestore, apply, begin_restore,
+    DeletedTieredTopic, Doubt, Endpoint, Image, KeptTopic, LastKnownReplica, MAX_RESTORE_MESSAGE_CHARS,
+    MAX_RESTORE_MESSAGES, MAX_SNAPSHOT_NAMES, PartitionImage, RestoreOrigin, RestoreStage, ScramUsers, StallReason,
+    TieringStall, TopicImage, TopicRestore, apply, begin_restore,
 };
 pub use log::{
     ExpectedMetadata, MAX_BATCH_BYTES, MAX_VOTERS_BYTES, MetadataBatch, MetadataLog, MetadataLogError,

@@ -12,9 +12,9 @@ use super::{ApplyError, Image};
 use crate::records::{ClusterRestoreRecord, Record, SnapshotNameRecord, TopicRestoreRecord};
 
 /// Maximum number of messages of a restore, as many as a status shows. Together they take at most 20 KB.
-const MAX_MESSAGES: usize = 10;
-/// Maximum length of a message: the longest topic name, two offsets and a sentence.
-const MAX_MESSAGE_CHARS: usize = 500;
+pub const MAX_RESTORE_MESSAGES: usize = 10;
+/// Maximum length of a restore's message: the longest topic name, two offsets and a sentence.
+pub const MAX_RESTORE_MESSAGE_CHARS: usize = 500;
 /// Maximum number of partitions whose restored ends are stored. They take 16 KB in a record or a response.
 const MAX_ENDS: usize = 1_000;
 
@@ -220,9 +220,9 @@ impl Image {
 }
 
 fn first_messages(messages: &[String]) -> Vec<String> {
-    messages.iter().take(MAX_MESSAGES).map(String::as_str).map(shorten).collect()
+    messages.iter().take(MAX_RESTORE_MESSAGES).map(String::as_str).map(shorten).collect()
 }
 
 fn shorten(text: &str) -> String {
-    text.chars().take(MAX_MESSAGE_CHARS).collect()
+    text.chars().take(MAX_RESTORE_MESSAGE_CHARS).collect()
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use odradek_metadata::records::{TieredClusterRecord, TieredPartitionRecord};
-use odradek_metadata::{AlterBackup, AlterBucket, Image, Record, RestoreOrigin};
+use odradek_metadata::{
+    AlterBackup, AlterBucket, Image, MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, Record, RestoreOrigin,
+};
 use odradek_model::{MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SnapshotName, TopicId, TopicIdPartition};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
@@ -21,10 +23,6 @@ use crate::chain::GIVEN_UP_TEXT;
 use crate::collector::requests::{Listing, alter_backup, execute};
 use crate::collector::snapshots::list_and_check;
 use crate::collector::{CollectorError, CollectorParts, ObjectCollector};
-
-/// The metadata stores this number of losses, each with at most [`MAX_MESSAGE_CHARS`].
-const MAX_MESSAGES: usize = 10;
-const MAX_MESSAGE_CHARS: usize = 500;
 
 /// Copies the chosen backup into the cluster's own prefix, and commits the plan.
 pub(super) async fn copy_cluster(collector: &ObjectCollector) -> Result<(), CollectorError> {
@@ -211,9 +209,9 @@ fn describe_unaccepted_losses(outcome: &WalkOutcome, option: &str) -> String {
 }
 
 fn loss_messages(outcome: &WalkOutcome) -> Vec<String> {
-    outcome.losses.iter().take(MAX_MESSAGES).map(|loss| truncate(&loss.to_string())).collect()
+    outcome.losses.iter().take(MAX_RESTORE_MESSAGES).map(|loss| truncate(&loss.to_string())).collect()
 }
 
 fn truncate(message: &str) -> String {
-    message.chars().take(MAX_MESSAGE_CHARS).collect()
+    message.chars().take(MAX_RESTORE_MESSAGE_CHARS).collect()
 }
