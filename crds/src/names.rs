@@ -61,6 +61,8 @@ pub const EARLIER_REQUESTS_ANNOTATION: &str = "odradek.dev/earlier-requests";
 pub const LISTENER_ANNOTATION: &str = "odradek.dev/listener";
 /// Annotation of a User's Secret with the salt of the password.
 pub const SALT_ANNOTATION: &str = "odradek.dev/salt";
+/// Annotation of a User's Secret whose password the brokers may not have yet. Its value is the salt of that password.
+pub const PENDING_ANNOTATION: &str = "odradek.dev/password-pending";
 /// Annotation of a Cluster that replaces the key of its CA in steps: `publish`, then `use`, then `finish`; or `cancel`.
 pub const REPLACE_CLUSTER_CA_ANNOTATION: &str = "odradek.dev/replace-cluster-ca";
 /// As [`REPLACE_CLUSTER_CA_ANNOTATION`], for the CA that signs the certificates of clients.

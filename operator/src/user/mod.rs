@@ -217,7 +217,7 @@ async fn manage(
             // During an outage the Secret keeps the password that works.
             alter(user, valid, None, context).await?;
             let (proof, mut marked) = (Proof::Password(&credential.password, mechanism), credential.annotations());
-            marked.insert(password::PENDING_ANNOTATION.to_owned(), credential.salt.clone());
+            marked.insert(names::PENDING_ANNOTATION.to_owned(), credential.salt.clone());
             write_secret(user, proof, marked, cluster, live.as_ref(), context).await?;
             view = alter(user, valid, Some(&credential), context).await.map_err(|error| password::pending(&error))?;
             live = own_secret::read(user, context).await?;

@@ -17,9 +17,6 @@ use super::own_secret;
 use crate::context::Context;
 use crate::random;
 
-/// Annotation of a User's Secret whose password the brokers may not have yet. Its value is the salt of that password.
-pub(super) const PENDING_ANNOTATION: &str = "odradek.dev/password-pending";
-
 /// Determines the password that a User should have now. `present` is the User's own Secret.
 pub(super) async fn determine(
     user: &User,
@@ -51,8 +48,9 @@ pub(super) fn pending(error: &KafkaError) -> UserOutcome {
 /// Otherwise its clients could not log in with the Secret. Returns the Secret as it is afterwards.
 pub(super) async fn complete_change(user: &User, live: Secret, context: &Context) -> Result<Secret, UserOutcome> {
     let annotations = live.annotations();
-    let salt =
-        annotations.get(PENDING_ANNOTATION).filter(|salt| Some(*salt) == annotations.get(names::SALT_ANNOTATION));
+    let salt = annotations
+        .get(names::PENDING_ANNOTATION)
+        .filter(|salt| Some(*salt) == annotations.get(names::SALT_ANNOTATION));
     let password = text_of(&live, client_files::PASSWORD).filter(|password| !client_files::is_edited(&live, password));
     let (Some(salt), Some(password), Some(name)) = (salt, password, validate::managed_name(user)) else {
         return Ok(live);
@@ -64,5 +62,5 @@ pub(super) async fn complete_change(user: &User, live: Secret, context: &Context
         let changes = UserChanges { password, ..UserChanges::default() };
         context.kafka.alter_user(&cluster, name, &changes).await.map_err(|error| pending(&error))?;
     }
-    own_secret::patch(&live, json!({"metadata": {"annotations": {PENDING_ANNOTATION: null}}}), context).await
+    own_secret::patch(&live, json!({"metadata": {"annotations": {names::PENDING_ANNOTATION: null}}}), context).await
 }
