@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_disk::DiskError;
-use odradek_log::LogError;
+use odradek_log::{LogError, ReadError};
 use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{LeaderEpoch, TopicIdPartition, TopicPartition, TopicSettings};
 use odradek_platform::health::VitalThread;
@@ -398,6 +398,10 @@ impl ReplicaManager {
 
     /// Handles the error of a log that could not be opened.
     fn fail_open(&self, change: &PartitionDelta<'_>, error: LogError, is_new: bool, is_retry: bool) {
+        if matches!(&error, LogError::Disk(error) | LogError::Read(ReadError::Disk(error)) if error.is_gate_closed()) {
+            // `odradek dev` has killed this broker, which says nothing about the log.
+            return;
+        }
         let (topic, partition) = (&change.topic.name, change.key.partition);
         if is_shortage(&error) {
             if !is_retry {
