@@ -95,7 +95,7 @@ impl Measurement {
 
     /// The bytes by which a volume grows at this rate until the end of the forecast.
     pub(super) fn forecast_growth(self, rate: i128) -> i128 {
-        self.bytes_within(FORECAST_PERIOD, rate)
+        if rate == 0 { 0 } else { self.bytes_within(FORECAST_PERIOD, rate) }
     }
 }
 

@@ -141,6 +141,11 @@ fn spread(planner: &mut Planner<'_>) {
 /// Position of a broker in [`Planner::brokers`].
 type Broker = usize;
 
+/// The position of a broker among these ascending ids. It normally equals the id.
+fn find_broker(ids: &[i32], id: i32) -> Option<Broker> {
+    usize::try_from(id).ok().filter(|at| ids.get(*at) == Some(&id)).or_else(|| ids.binary_search(&id).ok())
+}
+
 /// A move between two brokers. If the target already holds a replica, it gets the leadership. Otherwise it gets the
 /// source's replica, at the same position of the list.
 #[derive(Clone, Copy)]
@@ -202,7 +207,10 @@ impl<'a> Planner<'a> {
         // Replicas may be on brokers that are no longer registered: those leave too.
         let registered: BTreeMap<i32, _> = layout.brokers.iter().map(|broker| (broker.id, broker)).collect();
         let assigned = layout.partitions.iter().flat_map(|partition| partition.replicas.iter().copied());
-        let ids: Vec<i32> = registered.keys().copied().chain(assigned).collect::<BTreeSet<_>>().into_iter().collect();
+        let mut ids: Vec<i32> = registered.keys().copied().collect();
+        let unregistered: BTreeSet<i32> = assigned.filter(|id| find_broker(&ids, *id).is_none()).collect();
+        ids.extend(unregistered);
+        ids.sort_unstable();
         let rack_of = |id: &i32| registered.get(id).and_then(|broker| broker.rack.as_deref());
         let racks: Vec<Option<&str>> = ids.iter().map(rack_of).collect::<BTreeSet<_>>().into_iter().collect();
         let brokers = ids.iter().map(|id| PlannedBroker {
@@ -220,7 +228,7 @@ impl<'a> Planner<'a> {
                 .and_then(|broker| broker.space)
                 .map(|space| space.free.saturating_sub(space.reserve())),
         });
-        let position = |id: &i32| ids.binary_search(id).unwrap_or_default();
+        let position = |id: &i32| find_broker(&ids, *id).unwrap_or_default();
         let replicas = layout.partitions.iter().map(|partition| partition.replicas.iter().map(position).collect());
         let zone = |partition: &LayoutPartition| racks.binary_search(&Some(partition.leader_rack.as_deref()?)).ok();
         let measurement = layout.measurement.unwrap_or_default();
@@ -251,7 +259,7 @@ impl<'a> Planner<'a> {
     fn read_volumes(&mut self, ids: &[i32]) {
         let mut held = vec![Vec::new(); ids.len()];
         for partition in &self.layout.partitions {
-            for at in partition.replicas.iter().chain(&partition.removing).filter_map(|id| ids.binary_search(id).ok()) {
+            for at in partition.replicas.iter().chain(&partition.removing).filter_map(|id| find_broker(ids, *id)) {
                 held[at].push(partition);
                 let broker = &mut self.brokers[at];
                 broker.outgoing_copies += usize::from(partition.removing.contains(&broker.id));

@@ -12,7 +12,7 @@ use odradek_wire::messages::{LoadAverages, LoadReport, PartitionLoadReport, Topi
 
 use super::load::{BrokerSums, DAILY, HOURLY, Load, SHORT, exceeds, relative_loads};
 use super::policy::{UNEVEN_PERCENT, is_filling};
-use super::{BrokerLoad, Layout, Measurement, PartitionLoad, Policy, Rates, Rule, Space};
+use super::{BrokerLoad, Layout, LayoutPartition, Measurement, PartitionLoad, Policy, Rates, Rule, Space};
 use crate::planted::{Planted, PlantedBug};
 
 /// A terabyte per second, which no broker reaches.
@@ -124,18 +124,16 @@ pub fn attach_loads(layout: &mut Layout, reports: &Reports) -> Result<(), Report
         }
     }
 
-    let mut positions: HashMap<Arc<str>, BTreeMap<i32, usize>> = HashMap::new();
-    for (at, partition) in layout.partitions.iter().enumerate() {
-        positions.entry(Arc::clone(&partition.topic)).or_default().insert(partition.index, at);
-    }
+    let positions = positions_by_topic(&layout.partitions);
     let mut sums = vec![PartitionSums::default(); layout.partitions.len()];
     for broker in layout.brokers.iter_mut().filter(|broker| broker.is_alive) {
         let Some(report) = reports.get(&broker.id) else { continue };
         broker.rack_reads = rates(widen(report.load.rack_reads));
         for topic in &report.load.topics {
             let Some(positions) = positions.get(topic.name.as_str()) else { continue };
+            let position = |index: i32| find_position(positions, index);
             for entry in &topic.partitions {
-                let Some(&at) = positions.get(&entry.partition) else { continue };
+                let Some(at) = position(entry.partition) else { continue };
                 let is_forgotten = planted.has(PlantedBug::LoadForgottenAtLeaderChange)
                     && layout.partitions[at].replicas.first() != Some(&broker.id);
                 if !is_forgotten {
@@ -143,7 +141,7 @@ pub fn attach_loads(layout: &mut Layout, reports: &Reports) -> Result<(), Report
                 }
             }
             for moved in &topic.moved {
-                let Some(&at) = positions.get(&moved.partition) else { continue };
+                let Some(at) = position(moved.partition) else { continue };
                 let lowest = |known: Option<u64>, age: i64| known.into_iter().chain(u64::try_from(age).ok()).min();
                 let load = &mut sums[at].unweighted;
                 load.moved_ms_ago = lowest(load.moved_ms_ago, moved.moved_ms_ago);
@@ -156,6 +154,25 @@ pub fn attach_loads(layout: &mut Layout, reports: &Reports) -> Result<(), Report
     }
     layout.measurement = Some(measurement);
     Ok(())
+}
+
+/// By topic, the index of each partition and its position in the layout, in ascending order.
+fn positions_by_topic(partitions: &[LayoutPartition]) -> HashMap<&str, Vec<(i32, usize)>> {
+    let (mut positions, mut start) = (HashMap::<_, Vec<_>>::new(), 0);
+    for topic in partitions.chunk_by(|one, next| one.topic == next.topic) {
+        positions.entry(&*topic[0].topic).or_default().extend(topic.iter().map(|state| state.index).zip(start..));
+        start += topic.len();
+    }
+    for topic in positions.values_mut() {
+        topic.sort_unstable();
+    }
+    positions
+}
+
+/// Looks up a partition in its topic's list, which normally has no gaps.
+fn find_position(topic: &[(i32, usize)], index: i32) -> Option<usize> {
+    let direct = topic.get(usize::try_from(index).ok()?).filter(|entry| entry.0 == index);
+    direct.or_else(|| topic.get(topic.binary_search_by_key(&index, |entry| entry.0).ok()?)).map(|entry| entry.1)
 }
 
 /// Enters zones and pins. Each broker reports them for all topics, so one report is enough.
@@ -286,7 +303,7 @@ fn are_within(averages: LoadAverages, highest: i64) -> bool {
     [averages.short, averages.hour, averages.day].iter().all(|figure| (0..=highest).contains(figure))
 }
 
-fn are_distinct<T: Ord>(keys: impl ExactSizeIterator<Item = T>) -> bool {
+fn are_distinct<T: Ord>(keys: impl ExactSizeIterator<Item = T> + Clone) -> bool {
     let count = keys.len();
-    count < 2 || keys.collect::<BTreeSet<T>>().len() == count
+    keys.clone().is_sorted_by(|one, next| one < next) || keys.collect::<BTreeSet<T>>().len() == count
 }

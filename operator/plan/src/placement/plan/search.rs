@@ -33,7 +33,7 @@ const PAYBACK_PERIOD: Duration = Duration::from_hours(7 * 24);
 pub(super) enum Purpose {
     /// Automatic balancing. Each move keeps the margin.
     Relief,
-    /// The question whether such moves would help. The search ends as soon as it has gained enough.
+    /// The question whether such moves would help. The search takes any move that fits, until it has gained enough.
     Probe,
     /// Scaling, or a request. Each move brings the loads closer to the band around the mean.
     Spread,
@@ -80,16 +80,25 @@ impl Search {
     fn run(self, planner: &mut Planner<'_>, from: Broker, partitions: &[usize]) -> Vec<Transfer> {
         let before = planner.brokers[from].load[HOURLY];
         let mut candidates: Vec<_> = partitions.iter().filter_map(|at| self.candidate(planner, from, *at)).collect();
+        // A broker with one hot partition stays busy for good, and must not cost a whole search in every round.
+        if self.purpose != Purpose::Spread {
+            let lowest = planner.brokers.iter().map(|broker| broker.load[HOURLY]).min().unwrap_or(0);
+            let loads = candidates.iter().map(|candidate| candidate.load[HOURLY]);
+            if !is_worthwhile(planner, loads.filter(|load| lowest + load < before).sum()) {
+                return Vec::new();
+            }
+        }
         let promise = |candidate: &Candidate| candidate.load[HOURLY] as f64 / candidate.price;
         // The bits of floats that are not negative have the order of their values.
         candidates.sort_by_cached_key(|candidate| (!candidate.ends_locks, promise(candidate).to_bits()));
         let mut targets: Vec<Broker> = (0..planner.brokers.len()).filter(|to| planner.is_available(*to)).collect();
+        let width = if self.purpose == Purpose::Probe { 1 } else { MAX_COMPARED };
         let (mut transfers, mut compared) = (Vec::new(), Vec::new());
         while self.is_above(planner, from, self.goal_percent) {
             if self.copies {
                 targets.sort_by_key(|to| planner.brokers[*to].load[HOURLY]);
             }
-            while compared.len() < MAX_COMPARED
+            while compared.len() < width
                 && let Some(candidate) = candidates.pop()
             {
                 if let Some(to) = self.best_target(planner, from, &candidate, &targets) {
