@@ -173,6 +173,8 @@ struct PlannedBroker {
     volume: Volume,
     /// The number of its replicas that reassignments in progress will remove.
     outgoing_copies: usize,
+    /// The number of replicas that it is copying.
+    incoming_copies: usize,
     /// Bytes that reassignments may still add; `None` if unknown.
     room: Option<u64>,
 }
@@ -223,6 +225,7 @@ impl<'a> Planner<'a> {
             load: registered.get(id).map_or([0; 3], |broker| broker.rack_reads.as_load()),
             volume: Volume::default(),
             outgoing_copies: 0,
+            incoming_copies: 0,
             room: registered
                 .get(id)
                 .and_then(|broker| broker.space)
@@ -263,6 +266,7 @@ impl<'a> Planner<'a> {
                 held[at].push(partition);
                 let broker = &mut self.brokers[at];
                 broker.outgoing_copies += usize::from(partition.removing.contains(&broker.id));
+                broker.incoming_copies += usize::from(partition.adding.contains(&broker.id));
                 // What is being copied takes space that the broker still reports as free.
                 broker.room = broker.room.map(|room| room.saturating_sub(partition.bytes_to_arrive(broker.id)));
             }

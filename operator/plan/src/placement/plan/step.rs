@@ -10,7 +10,7 @@ use super::{Plan, Stage};
 use crate::placement::{Layout, Move};
 
 /// Bytes that a broker copies at a time, unless a single partition is larger. Some ten seconds on a usual network.
-const MAX_COPYING_BYTES: u64 = 1024 * 1024 * 1024;
+pub(super) const MAX_COPYING_BYTES: u64 = 1024 * 1024 * 1024;
 /// Partitions that a broker copies at a time. Small ones take about a tenth of a second each.
 const MAX_COPYING_PARTITIONS: usize = 50;
 /// Partitions that change without a copy at a time. Each may move a leadership, of which clients have to learn.
@@ -24,9 +24,9 @@ struct Copying {
 }
 
 impl Copying {
-    fn has_room_for(self, bytes: u64) -> bool {
+    fn has_room_for(self, bytes: u64, max_bytes: u64) -> bool {
         self.partitions == 0
-            || (self.partitions < MAX_COPYING_PARTITIONS && self.bytes.saturating_add(bytes) <= MAX_COPYING_BYTES)
+            || (self.partitions < MAX_COPYING_PARTITIONS && self.bytes.saturating_add(bytes) <= max_bytes)
     }
 
     fn add(&mut self, bytes: u64) {
@@ -38,6 +38,11 @@ impl Copying {
 /// The moves that may start now, besides those in progress. Leaves out partitions without a leader, and those that
 /// would be copied to a broker that is not alive.
 pub fn next_step<'a>(layout: &Layout, plan: &'a Plan) -> Vec<&'a Move> {
+    next_step_within(layout, plan, MAX_COPYING_BYTES)
+}
+
+/// Like [`next_step`], with another limit for the bytes that a broker copies at a time.
+pub(super) fn next_step_within<'a>(layout: &Layout, plan: &'a Plan, max_bytes: u64) -> Vec<&'a Move> {
     let alive: BTreeMap<i32, bool> = layout.brokers.iter().map(|broker| (broker.id, broker.is_alive)).collect();
     let mut copying: BTreeMap<i32, Copying> = BTreeMap::new();
     for partition in &layout.partitions {
@@ -63,8 +68,9 @@ pub fn next_step<'a>(layout: &Layout, plan: &'a Plan) -> Vec<&'a Move> {
             reordered += 1;
             return reordered <= MAX_REORDERED;
         }
-        let has_room =
-            |broker: &i32| copying.get(broker).copied().unwrap_or_default().has_room_for(next.partition_bytes);
+        let has_room = |broker: &i32| {
+            copying.get(broker).copied().unwrap_or_default().has_room_for(next.partition_bytes, max_bytes)
+        };
         let fits = added.iter().all(|broker| alive.get(broker) == Some(&true) && has_room(broker));
         if fits {
             for broker in added {

@@ -7,7 +7,7 @@
 use crate::placement::{LayoutPartition, Space};
 
 /// The target of a copy stays below this percentage, so that it does not need relief itself.
-const MAX_TARGET_PERCENT: i128 = 75;
+pub(super) const MAX_TARGET_PERCENT: i128 = 75;
 
 /// A volume in bytes.
 #[derive(Clone, Copy, Default)]

@@ -41,7 +41,6 @@ fn growth_moves_with_its_partition() {
 #[test]
 fn the_verdict_says_why_a_volume_gets_no_relief() {
     assert_eq!(reason_after(filled(&[17; 5], 58), |_| ()), "NoSpace");
-    assert_eq!(reason_after(filled(&[42; 2], 0), |_| ()), "LimitReached");
     assert_eq!(reason_after(filled(&[17; 5], 0), |state| state.load.copied_ms_ago = Some(HOUR_MS - 1)), "Waiting");
     assert_eq!(reason_after(filled(&[17; 5], 0), |state| state.uploaded_bytes = 10 * GIB), "Complete");
     // The files of other programs fill this volume.
@@ -51,4 +50,28 @@ fn the_verdict_says_why_a_volume_gets_no_relief() {
 #[test]
 fn evening_out_does_not_fill_a_volume() {
     assert_eq!(plan(&filled(&[5; 6], 72), &balanced()).moves, []);
+}
+
+#[test]
+fn a_partition_that_fits_on_a_target_fits_into_the_daily_bound() {
+    let after = |spent: u64| {
+        let spent = Spent { volume_bytes: spent * GIB, ..Spent::default() };
+        automatic_step(&filled(&[42; 2], 0), &Policy { spent, ..everything() })
+    };
+    assert_eq!(after(33).charge.volume_bytes, 42 * GIB);
+    assert_eq!((after(34).moves.len(), after(34).verdict.reason()), (0, "LimitReached"));
+}
+
+#[test]
+fn each_target_takes_two_percent_of_a_volume_in_a_step() {
+    assert_eq!(moved(&filled(&[1; 85], 0), &everything()).len(), 4);
+}
+
+#[test]
+fn relief_does_not_wait_for_an_unrelated_copy_to_the_emptiest_volume() {
+    let mut layout = filled(&[17; 5], 30);
+    layout.brokers[1].space = Some(Space { total: 100 * GIB, free: 100 * GIB });
+    let slow = partition("slow", 0, &[2, 1], 5 * GIB);
+    layout.partitions.push(LayoutPartition { adding: vec![1], bytes_to_copy: 5 * GIB, ..slow });
+    assert_eq!(automatic_step(&layout, &everything()).moves[0].replicas, [2]);
 }

@@ -273,7 +273,10 @@ impl Oracle {
         let recent = self.moves.iter().filter(|done| done.rule == rule && cluster.now - done.at < DAY);
         let (count, bytes) = recent.fold((0, 0.0), |(count, bytes), done| (count + 1, bytes + done.bytes));
         let is_within = match rule {
-            Rule::Volume => bytes <= cluster.brokers.iter().map(|broker| broker.capacity).sum::<f64>() / 10.0,
+            Rule::Volume => {
+                let sizes = || cluster.brokers.iter().map(|broker| broker.capacity);
+                bytes <= sizes().sum::<f64>() / 10.0 || sizes().any(|size| bytes <= 0.75 * size)
+            }
             Rule::Zone => count <= 1000,
             Rule::Leaders => count <= (100 * cluster.brokers.len()).max(cluster.partitions.len() / 10),
             Rule::Replicas => bytes <= planned.bytes.iter().sum::<f64>() / 10.0,

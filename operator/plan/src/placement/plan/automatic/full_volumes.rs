@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use super::{Balancer, COPY_COOLDOWN, MOVE_COOLDOWN, limit_reached, measuring, moving};
 use crate::placement::load::{HOURLY, exceeds, percent};
-use crate::placement::plan::step::next_step;
+use crate::placement::plan::step::{MAX_COPYING_BYTES, next_step_within};
 use crate::placement::plan::transfer::MIN_COPY_BYTES;
+use crate::placement::plan::volume::MAX_TARGET_PERCENT;
 use crate::placement::plan::{Broker, Plan, Transfer};
 use crate::placement::policy::{BUSY_PERCENT, FULL_PERCENT, is_filling};
 use crate::placement::{MoveReason, Rule, Verdict};
@@ -19,13 +20,16 @@ use crate::placement::{MoveReason, Rule, Verdict};
 const GOAL_PERCENT: i128 = 70;
 /// The uptime before which the growth may be only the backlog that producers send after a restart.
 const MIN_UPTIME: Duration = Duration::from_mins(15);
+/// A target copies up to this percentage of an average volume at a time, which is about a quarter of it in an hour.
+/// Rounds are five minutes apart, so the limit that suits scaling would relieve a volume by less than 4 MB a second.
+const STEP_PERCENT: i128 = 2;
 /// What a person can do for a volume that gets no relief.
 const REMEDY: &str = "enlarge the volumes, add a broker, or shorten the retention";
 
 impl Balancer<'_> {
     pub(super) fn relieve_volumes(&mut self) {
         let sources = self.filling_volumes();
-        if !self.has_uptime(MIN_UPTIME) {
+        if sources.is_empty() || !self.has_uptime(MIN_UPTIME) {
             for from in sources {
                 self.report(measuring(&self.describe_filling(from)));
             }
@@ -36,7 +40,11 @@ impl Balancer<'_> {
             |to: &Broker| self.planner.is_available(*to) && !sources.contains(to) && brokers[*to].volume.can_take(0, 0);
         let targets: Vec<Broker> = (0..brokers.len()).filter(is_target).collect();
         let capacity: i128 = brokers.iter().map(|broker| broker.volume.capacity).sum();
-        let mut allowed = self.remaining(capacity / 10, self.policy.spent.volume_bytes);
+        let step_bytes = u64::try_from(capacity * STEP_PERCENT / 100 / brokers.len() as i128).unwrap_or(u64::MAX);
+        // Any partition that fits on a target must also fit into the bound, or it could never move in a small cluster.
+        let largest = brokers.iter().map(|broker| broker.volume.capacity).max().unwrap_or(0);
+        let bound = (capacity / 10).max(largest * MAX_TARGET_PERCENT / 100);
+        let mut allowed = self.remaining(bound, self.policy.spent.volume_bytes);
         let (mut plan, mut transfers) = (Plan::default(), Vec::new());
         for from in sources {
             let proposed = self.propose_relief(from, &targets, allowed);
@@ -56,7 +64,7 @@ impl Balancer<'_> {
                 }
             }
         }
-        for next in next_step(self.planner.layout, &plan) {
+        for next in next_step_within(self.planner.layout, &plan, step_bytes.max(MAX_COPYING_BYTES)) {
             self.step.charge.volume_bytes += next.bytes().max(MIN_COPY_BYTES);
             self.step.moves.push(next.clone());
             if let MoveReason::Volume { broker, .. } = next.reason {
@@ -166,7 +174,9 @@ impl Balancer<'_> {
             let to = &planner.brokers[transfer.to];
             let load = to.load[HOURLY] + planner.moved_load(*transfer)[HOURLY];
             let used = percent(to.volume.forecast_with(0, 0), to.volume.capacity);
-            (exceeds(load, BUSY_PERCENT, planner.mean[HOURLY]), used, load)
+            // Relief must not wait for an unrelated copy, which may take days.
+            let may_wait = to.incoming_copies > 0 && planner.brokers[from].outgoing_copies == 0;
+            (may_wait, exceeds(load, BUSY_PERCENT, planner.mean[HOURLY]), used, load)
         })
     }
 
