@@ -30,6 +30,8 @@ pub enum PlantedBug {
     GrowthStaysBehind,
     /// Pinned partitions move like all others.
     PinIgnored,
+    /// Replicas are copied although leader moves would suffice after their cooldown.
+    CopiedBeforeLeaders,
 }
 
 /// The planted bug that is switched on, if any.

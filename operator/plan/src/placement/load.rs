@@ -55,11 +55,14 @@ impl PartitionLoad {
     /// The load that the leader has in addition to a follower's: it sends the records to followers and consumers.
     pub(super) fn leadership_cost(&self, replicas: usize) -> Load {
         let (written, read) = (self.written.as_load(), self.read.as_load());
-        let cost = |window: usize| replicas.saturating_sub(1) as i128 * written[window] + read[window];
+        // A narrow factor spares the multiplication its check for overflow.
+        let followers = i128::from(u16::try_from(replicas.saturating_sub(1)).unwrap_or(u16::MAX));
+        let cost = |window: usize| followers * written[window] + read[window];
         [cost(SHORT), cost(HOURLY), cost(DAILY)]
     }
 
     /// The load of the replica at this position of the list. Each replica receives the records and stores them.
+    #[inline]
     pub(super) fn replica_cost(&self, slot: usize, replicas: usize) -> Load {
         let leadership = if slot == 0 { self.leadership_cost(replicas) } else { [0; 3] };
         let written = self.written.as_load();

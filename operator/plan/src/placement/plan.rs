@@ -29,6 +29,8 @@ use crate::planted::{Planted, PlantedBug};
 /// How often weights and loads are evened out in turns. Each turn only uses what the previous one has made possible,
 /// and the next plan continues where this one ends.
 const MAX_TURNS: usize = 8;
+/// The partitions that all turns visit together, so that a large cluster is planned in time. One turn always runs.
+const MAX_VISITED_PARTITIONS: usize = 80_000;
 
 /// What the placement has to achieve.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -125,7 +127,7 @@ fn spread(planner: &mut Planner<'_>) {
     }
     balance::spread_over_racks(planner);
     zones::move_leaders(planner);
-    for _ in 0..MAX_TURNS {
+    for _ in 0..(MAX_VISITED_PARTITIONS / planner.replicas.len().max(1)).clamp(1, MAX_TURNS) {
         let is_busy = planner.update_band();
         let mut has_moved = balance::even_out(planner);
         has_moved |= leaders::balance(planner, true);
@@ -316,10 +318,6 @@ impl<'a> Planner<'a> {
         let result = change(&mut self.replicas[partition]);
         self.count_load(partition, 1);
         result
-    }
-
-    fn topic(&self, partition: usize) -> &'a str {
-        &self.layout.partitions[partition].topic
     }
 
     /// The share of a replica of this partition in the stored weight of its broker.

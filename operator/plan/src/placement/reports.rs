@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use odradek_wire::messages::{LoadAverages, LoadReport, PartitionLoadReport, TopicLoadReport};
 
-use super::load::{BrokerSums, DAILY, HOURLY, Load, SHORT, exceeds, relative_loads};
+use super::load::{BrokerSums, DAILY, HOURLY, SHORT, exceeds, relative_loads};
 use super::policy::{UNEVEN_PERCENT, is_filling};
 use super::{BrokerLoad, Layout, LayoutPartition, Measurement, PartitionLoad, Policy, Rates, Rule, Space};
 use crate::planted::{Planted, PlantedBug};
@@ -129,7 +129,7 @@ pub fn attach_loads(layout: &mut Layout, reports: &Reports) -> Result<(), Report
     for broker in layout.brokers.iter_mut().filter(|broker| broker.is_alive) {
         let Some(report) = reports.get(&broker.id) else { continue };
         broker.rack_reads = rates(widen(report.load.rack_reads));
-        for topic in &report.load.topics {
+        for topic in measured_topics(&report.load) {
             let Some(positions) = positions.get(topic.name.as_str()) else { continue };
             let position = |index: i32| find_position(positions, index);
             for entry in &topic.partitions {
@@ -196,17 +196,17 @@ fn attach_settings(layout: &mut Layout, reports: &Reports) {
 /// The rates of a partition, each multiplied by the time for which its reporter was the leader.
 #[derive(Clone, Default)]
 struct PartitionSums {
-    weight: Load,
-    written: Load,
-    read: Load,
-    growth: i128,
+    weight: [f64; 3],
+    written: [f64; 3],
+    read: [f64; 3],
+    growth: f64,
     /// The fields that are not averaged.
     unweighted: PartitionLoad,
 }
 
 impl PartitionSums {
     fn add(&mut self, entry: &PartitionLoadReport, planted: Planted) {
-        let full = [i128::from(LoadReport::FULL_WEIGHT); 3];
+        let full = [LoadReport::FULL_WEIGHT as f64; 3];
         let weight = if planted.has(PlantedBug::AveragesSummed) { full } else { widen(entry.weight) };
         let (written, read) = (widen(entry.written), widen(entry.read));
         for window in [SHORT, HOURLY, DAILY] {
@@ -217,25 +217,25 @@ impl PartitionSums {
         if planted.has(PlantedBug::AveragesSummed) || planted.has(PlantedBug::LoadForgottenAtLeaderChange) {
             self.weight = full;
         }
-        self.growth += i128::from(entry.growth) * weight[HOURLY];
+        self.growth += entry.growth as f64 * weight[HOURLY];
         self.unweighted.rack_reads = self.unweighted.rack_reads.max(entry.rack_reads as u64);
         self.unweighted.has_locks |= entry.has_locks;
     }
 
     fn mean(&self) -> PartitionLoad {
-        let mean = |sums: &Load| rates(std::array::from_fn(|window| sums[window] / self.weight[window].max(1)));
-        let growth = (self.growth / self.weight[HOURLY].max(1)) as i64;
+        let mean = |sums: &[f64; 3]| rates(std::array::from_fn(|window| sums[window] / self.weight[window].max(1.0)));
+        let growth = (self.growth / self.weight[HOURLY].max(1.0)).round() as i64;
         PartitionLoad { written: mean(&self.written), read: mean(&self.read), growth, ..self.unweighted }
     }
 }
 
-fn widen(averages: LoadAverages) -> Load {
-    [averages.short.into(), averages.hour.into(), averages.day.into()]
+fn widen(averages: LoadAverages) -> [f64; 3] {
+    [averages.short as f64, averages.hour as f64, averages.day as f64]
 }
 
-/// Converts figures that have been checked.
-fn rates([short, hour, day]: Load) -> Rates {
-    Rates { short: short as u64, hour: hour as u64, day: day as u64 }
+/// Rounds figures that have been checked. A float holds [`MAX_RATE`] with twelve bits to spare.
+fn rates([short, hour, day]: [f64; 3]) -> Rates {
+    Rates { short: (short + 0.5) as u64, hour: (hour + 0.5) as u64, day: (day + 0.5) as u64 }
 }
 
 /// Checks that each of these brokers has sent a usable report.
@@ -268,6 +268,11 @@ fn check_reports(brokers: &BTreeSet<i32>, reports: &Reports) -> Result<Measureme
     Ok(combined.unwrap_or_default())
 }
 
+/// The topics for which a report contains more than the settings, which all brokers repeat.
+fn measured_topics(load: &LoadReport) -> impl Iterator<Item = &TopicLoadReport> + Clone {
+    load.topics.iter().filter(|topic| !topic.partitions.is_empty() || !topic.moved.is_empty())
+}
+
 fn is_valid(load: &LoadReport) -> bool {
     let current = load.current;
     [load.uptime_ms, load.age_ms, load.min_load, load.misplaced_leaders.into()].iter().all(|figure| *figure >= 0)
@@ -276,7 +281,7 @@ fn is_valid(load: &LoadReport) -> bool {
         && [current.bytes_in, current.bytes_out, current.writes, current.reads].into_iter().all(is_rate)
         && load.caused.iter().all(|on| is_rate(on.short) && is_rate(on.hour) && is_rate(on.growth.saturating_abs()))
         && are_distinct(load.caused.iter().map(|on| on.broker_id))
-        && are_distinct(load.topics.iter().map(|topic| topic.name.as_str()))
+        && are_distinct(measured_topics(load).map(|topic| topic.name.as_str()))
         && load.topics.iter().all(is_valid_topic)
 }
 
@@ -303,7 +308,6 @@ fn are_within(averages: LoadAverages, highest: i64) -> bool {
     [averages.short, averages.hour, averages.day].iter().all(|figure| (0..=highest).contains(figure))
 }
 
-fn are_distinct<T: Ord>(keys: impl ExactSizeIterator<Item = T> + Clone) -> bool {
-    let count = keys.len();
-    keys.clone().is_sorted_by(|one, next| one < next) || keys.collect::<BTreeSet<T>>().len() == count
+fn are_distinct<T: Ord>(keys: impl Iterator<Item = T> + Clone) -> bool {
+    keys.clone().is_sorted_by(|one, next| one < next) || keys.clone().count() == keys.collect::<BTreeSet<T>>().len()
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use super::step::MAX_REORDERED;
 use super::{Broker, Planner, Wish};
+use crate::placement::load::Load;
 use crate::placement::{Layout, Measurement, Policy, Rule, Step, Verdict};
 use crate::planted::{Planted, PlantedBug};
 
@@ -41,7 +42,9 @@ pub fn automatic_step(layout: &Layout, policy: &Policy) -> Step {
     }
     let avoid = layout.brokers.iter().filter(|broker| broker.is_cordoned).map(|broker| broker.id).collect();
     let planner = Planner::new(layout, &Wish { avoid, ..Wish::default() });
-    let mut balancer = Balancer { partitions_on: planner.partitions_by_broker(), planner, policy, measurement, step };
+    let peak = busy_brokers::peak_load(layout);
+    let mut balancer =
+        Balancer { partitions_on: planner.partitions_by_broker(), planner, policy, measurement, peak, step };
     balancer.apply_rules();
     if planted.has(PlantedBug::ElectionWithoutReordering) {
         balancer.step.moves.retain(|next| !next.is_reordering());
@@ -66,6 +69,8 @@ struct Balancer<'a> {
     planner: Planner<'a>,
     policy: &'a Policy,
     measurement: Measurement,
+    /// The highest load that one partition causes on its leader. No placement takes the busiest broker below it.
+    peak: Load,
     /// The partitions on each broker before the step.
     partitions_on: Vec<Vec<usize>>,
     step: Step,

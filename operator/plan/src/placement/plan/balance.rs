@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use super::{Broker, Planner, Transfer};
 use crate::placement::MoveReason;
+use crate::placement::load::HOURLY;
 
 /// Weights within this part of the mean count as even: 1/20. New records and topics change the weights all the time.
 const TOLERANCE: u128 = 20;
@@ -23,6 +24,10 @@ pub(super) fn even_out(planner: &mut Planner<'_>) -> bool {
     for pass in 0..MAX_PASSES {
         if !(even_out_racks(planner) | even_out_brokers(planner)) {
             return pass > 0;
+        }
+        // A plan that weighs loads repeats this in its next turn.
+        if planner.stages.is_some() {
+            break;
         }
     }
     true
@@ -64,25 +69,25 @@ fn crowded_replica(planner: &Planner<'_>, partition: usize, racks: &[Vec<Broker>
     Some((from, receivers.min_by_key(|broker| planner.brokers[*broker].stored)?))
 }
 
+/// Whether one weight is above its mean and the other below, and at least one of them by more than the tolerance.
+fn is_uneven(from: (u128, u128), to: (u128, u128)) -> bool {
+    from.0 > from.1 && to.0 < to.1 && ((from.0 - from.1) * TOLERANCE > from.1 || (to.1 - to.0) * TOLERANCE > to.1)
+}
+
 /// The distance of two weights to their means, before and after a move of this weight from one to the other. Returns
 /// whether the move reduces it by at least half of the weight.
 fn is_worthwhile(weight: u128, from: (u128, u128), to: (u128, u128)) -> bool {
-    let is_uneven = from.0 > from.1 + from.1 / TOLERANCE || to.0 + to.1 / TOLERANCE < to.1;
     let before = from.0.abs_diff(from.1) + to.0.abs_diff(to.1);
     let after = from.0.saturating_sub(weight).abs_diff(from.1) + (to.0 + weight).abs_diff(to.1);
-    is_uneven && after + weight / 2 < before
+    is_uneven(from, to) && after + weight / 2 < before
 }
 
-/// The partitions with a replica on each broker, mixed: the first of them are then a sample of all sizes and topics.
+/// Mixes the partitions of a broker: the first of them are then a sample of all sizes and topics.
 /// The order differs between brokers, so that not all replicas of a partition move.
-fn mixed_partitions(planner: &Planner<'_>) -> Vec<Vec<usize>> {
-    let mut on = planner.partitions_by_broker();
+fn mix(partitions: &mut [usize], broker: Broker) {
     // Multiplication by an odd number with many different bits (2^64 divided by the golden ratio).
     let mixed = |partition: usize| (partition as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    for (broker, partitions) in on.iter_mut().enumerate() {
-        partitions.sort_by_key(|partition| mixed(*partition).rotate_left(broker as u32 * 11));
-    }
-    on
+    partitions.sort_unstable_by_key(|partition| mixed(*partition).rotate_left(broker as u32 * 11));
 }
 
 fn by_weight(planner: &Planner<'_>, brokers: &[Broker]) -> Vec<Broker> {
@@ -105,10 +110,16 @@ fn even_out_racks(planner: &mut Planner<'_>) -> bool {
     let total: u128 = used.iter().map(|rack| weight_of(planner, *rack)).sum();
     let mut weights: Vec<u128> = (0..racks.len()).map(|rack| weight_of(planner, rack)).collect();
     let means: Vec<u128> = racks.iter().map(|rack| total / brokers * rack.len() as u128).collect();
-    let on = mixed_partitions(planner);
+    let can_give =
+        |from: usize| used.iter().any(|to| is_uneven((weights[from], means[from]), (weights[*to], means[*to])));
+    if !used.iter().copied().any(can_give) {
+        return false;
+    }
+    let mut on = planner.partitions_by_broker();
     let mut has_moved = false;
     for from_rack in used.iter().copied() {
         for from in by_weight(planner, &racks[from_rack]) {
+            mix(&mut on[from], from);
             for partition in on[from].iter().copied() {
                 if weights[from_rack] <= means[from_rack] {
                     break;
@@ -145,11 +156,11 @@ struct TopicSpread {
 impl TopicSpread {
     fn new(planner: &Planner<'_>) -> Self {
         let mut topics = BTreeMap::new();
-        let counts_of = (0..planner.replicas.len()).map(|partition| {
+        let mut counts_of = Vec::with_capacity(planner.replicas.len());
+        for topic in planner.layout.partitions.chunk_by(|one, next| one.topic == next.topic) {
             let next = topics.len() * planner.brokers.len();
-            *topics.entry(planner.topic(partition)).or_insert(next)
-        });
-        let counts_of: Vec<usize> = counts_of.collect();
+            counts_of.extend(std::iter::repeat_n(*topics.entry(&*topic[0].topic).or_insert(next), topic.len()));
+        }
         let mut spread = Self { counts_of, counts: vec![0; topics.len() * planner.brokers.len()] };
         for (partition, replicas) in planner.replicas.iter().enumerate() {
             for broker in replicas {
@@ -164,22 +175,42 @@ impl TopicSpread {
     }
 }
 
+/// Those of `brokers` whose weight is low enough to take replicas from `from`, by ascending load.
+fn lighter_brokers(planner: &Planner<'_>, from: Broker, brokers: &[Broker], mean: u128) -> Vec<Broker> {
+    let weight = |broker: Broker| (planner.brokers[broker].stored, mean);
+    let mut lighter = brokers.to_vec();
+    lighter.retain(|to| is_uneven(weight(from), weight(*to)));
+    lighter.sort_by_key(|to| planner.brokers[*to].load[HOURLY]);
+    lighter
+}
+
 /// Moves replicas between the brokers of each rack; true if any has moved. Of the brokers with too little weight, the one
 /// with the fewest replicas of the topic gets a replica, so that the traffic of a topic is spread too.
 fn even_out_brokers(planner: &mut Planner<'_>) -> bool {
     let racks = brokers_by_rack(planner);
-    let on = mixed_partitions(planner);
+    let mut on = planner.partitions_by_broker();
     let mut spread = TopicSpread::new(planner);
     let mut has_moved = false;
     for rack in racks.iter().filter(|rack| rack.len() > 1) {
         let mean = rack.iter().map(|broker| planner.brokers[*broker].stored).sum::<u128>() / rack.len() as u128;
         for from in by_weight(planner, rack) {
+            let mut targets = lighter_brokers(planner, from, rack, mean);
+            if !targets.is_empty() {
+                mix(&mut on[from], from);
+            }
             for partition in on[from].iter().copied() {
-                let stored = planner.brokers[from].stored;
-                if stored <= mean {
+                if targets.is_empty() {
                     break;
                 }
-                if !planner.replicas[partition].contains(&from) {
+                let Some(slot) = planner.slot(partition, from) else { continue };
+                let stored = planner.brokers[from].stored;
+                let load =
+                    planner.layout.partitions[partition].load.replica_cost(slot, planner.replicas[partition].len());
+                // If the load rules out one target, it rules out the busier ones too.
+                let keeps_load = |to: &Broker| {
+                    planner.layout.measurement.is_none() || planner.excess_change(from, *to, load[HOURLY]) <= 0
+                };
+                if !keeps_load(&targets[0]) {
                     continue;
                 }
                 let weight = planner.weight(partition);
@@ -189,13 +220,14 @@ fn even_out_brokers(planner: &mut Planner<'_>) -> bool {
                         && planner.may_add(partition, *to)
                         && planner.may_even_out(Transfer { partition, from, to: *to })
                 };
-                let possible = rack.iter().copied().filter(is_better);
-                let Some(to) = possible.min_by_key(|to| (*spread.count(partition, *to), weight_of(*to))) else {
+                let possible = targets[..targets.partition_point(keeps_load)].iter().copied().filter(is_better);
+                let Some(to) = possible.min_by_key(|to| (*spread.count(partition, *to), weight_of(*to), *to)) else {
                     continue;
                 };
                 planner.commit(Transfer { partition, from, to }, MoveReason::Spread);
                 *spread.count(partition, from) -= 1;
                 *spread.count(partition, to) += 1;
+                targets = lighter_brokers(planner, from, &targets, mean);
                 has_moved = true;
             }
         }

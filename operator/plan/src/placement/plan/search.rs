@@ -18,11 +18,17 @@ use crate::planted::PlantedBug;
 /// The partitions that are compared for one move. They are the most promising ones that still fit somewhere, so a
 /// higher number would mostly cost time.
 const MAX_COMPARED: usize = 32;
+/// Scaling ends a comparison at a load below the mean divided by this number. It may plan tens of thousands of such
+/// moves, and their order hardly matters.
+const SMALL_DIVISOR: i128 = 500;
 /// The target ends at least this percentage of the mean below the source's previous load, so that noise does not
 /// reverse the move.
 const MARGIN_PERCENT: i128 = 10;
 /// A plan that gains less than this percentage of the mean is not worth disturbing clients.
-const MIN_GAIN_PERCENT: i128 = 2;
+pub(super) const MIN_GAIN_PERCENT: i128 = 2;
+/// Scaling takes up no further broker after this number of transfers, and leaves the rest to the next plan. A step starts
+/// at most 50 copies for each broker, so this covers two steps of 100 brokers.
+const MAX_SPREAD_TRANSFERS: usize = 10_000;
 /// A leader with locks leaves only a broker above this percentage of the mean, since its jobs then run twice.
 const LOCKED_PERCENT: i128 = 150;
 /// A copy must be smaller than the load that it moves within this period.
@@ -49,6 +55,10 @@ pub(super) struct Search {
     pub(super) windows: &'static [usize],
     /// The search ends when the source is at this percentage of the mean in one of these averages.
     pub(super) goal_percent: i128,
+    /// A load that takes the place of the mean in the thresholds, if it is higher.
+    pub(super) min_baseline: Load,
+    /// The percentage of the mean that a proposal must gain.
+    pub(super) min_gain_percent: i128,
 }
 
 /// A leadership or a replica that could leave the source.
@@ -63,7 +73,9 @@ struct Candidate {
 impl Search {
     /// Whether the broker is above this percentage of the mean in all averages of the search.
     pub(super) fn is_above(self, planner: &Planner<'_>, broker: Broker, percent: i128) -> bool {
-        self.windows.iter().all(|at| exceeds(planner.brokers[broker].load[*at], percent, planner.mean[*at]))
+        self.windows.iter().all(|at| {
+            exceeds(planner.brokers[broker].load[*at], percent, planner.mean[*at].max(self.min_baseline[*at]))
+        })
     }
 
     /// The transfers of these partitions that relieve the broker, or none if they gain too little in total. The
@@ -73,18 +85,21 @@ impl Search {
         let transfers = self.run(planner, from, partitions);
         let gain = before - planner.brokers[from].load[HOURLY];
         planner.undo(&transfers);
-        if is_worthwhile(planner, gain) { transfers } else { Vec::new() }
+        if is_worthwhile(planner, self.min_gain_percent, gain) { transfers } else { Vec::new() }
     }
 
     /// Tries out transfers until the broker is at its goal or no transfer is left, and returns them.
     fn run(self, planner: &mut Planner<'_>, from: Broker, partitions: &[usize]) -> Vec<Transfer> {
+        if !self.is_above(planner, from, self.goal_percent) {
+            return Vec::new();
+        }
         let before = planner.brokers[from].load[HOURLY];
         let mut candidates: Vec<_> = partitions.iter().filter_map(|at| self.candidate(planner, from, *at)).collect();
-        // A broker with one hot partition stays busy for good, and must not cost a whole search in every round.
+        // A broker with one hot partition stays busy permanently, and must not cost a whole search in every round.
         if self.purpose != Purpose::Spread {
             let lowest = planner.brokers.iter().map(|broker| broker.load[HOURLY]).min().unwrap_or(0);
             let loads = candidates.iter().map(|candidate| candidate.load[HOURLY]);
-            if !is_worthwhile(planner, loads.filter(|load| lowest + load < before).sum()) {
+            if !is_worthwhile(planner, self.min_gain_percent, loads.filter(|load| lowest + load < before).sum()) {
                 return Vec::new();
             }
         }
@@ -103,7 +118,11 @@ impl Search {
             {
                 if let Some(to) = self.best_target(planner, from, &candidate, &targets) {
                     let rank = (!candidate.ends_locks, self.gain(planner, from, to, &candidate).to_bits());
+                    let is_small = candidate.load[HOURLY] * SMALL_DIVISOR < planner.mean[HOURLY];
                     compared.push((rank, candidate, to));
+                    if is_small && self.purpose == Purpose::Spread {
+                        break;
+                    }
                 }
             }
             let Some(best) = (0..compared.len()).max_by_key(|at| compared[*at].0) else { break };
@@ -112,7 +131,9 @@ impl Search {
             let transfer = Transfer { partition: candidate.partition, from, to };
             planner.try_out(transfer);
             transfers.push(transfer);
-            if self.purpose == Purpose::Probe && is_worthwhile(planner, before - planner.brokers[from].load[HOURLY]) {
+            if self.purpose == Purpose::Probe
+                && is_worthwhile(planner, self.min_gain_percent, before - planner.brokers[from].load[HOURLY])
+            {
                 break;
             }
         }
@@ -164,8 +185,15 @@ impl Search {
         let helps = |to: Broker| self.windows.iter().all(|window| helps_in(to, *window));
         let transfer = |to: Broker| Transfer { partition: candidate.partition, from, to };
         if self.copies {
-            let helpful = &targets[..targets.partition_point(|to| helps_in(*to, HOURLY))];
-            return helpful.iter().copied().find(|to| planner.may_copy(transfer(*to)) && helps(*to));
+            // The racks of the other replicas usually rule out most targets, so they are checked first.
+            let racks = planner.replicas[candidate.partition].iter().map(|broker| planner.brokers[*broker].rack);
+            let closed: Vec<usize> =
+                racks.filter(|rack| !planner.keeps_racks(candidate.partition, from, *rack)).collect();
+            let open =
+                targets.iter().copied().filter(|to| closed.iter().all(|rack| *rack != planner.brokers[*to].rack));
+            return open
+                .take_while(|to| helps_in(*to, HOURLY))
+                .find(|to| planner.may_copy(transfer(*to)) && helps(*to));
         }
         let followers = planner.replicas[candidate.partition].iter().copied().skip(1);
         let possible =
@@ -185,8 +213,8 @@ fn gap_after(planner: &Planner<'_>, from: Broker, to: Broker, candidate: &Candid
     planner.brokers[from].load[window] - planner.brokers[to].load[window] - candidate.load[window]
 }
 
-fn is_worthwhile(planner: &Planner<'_>, gain: i128) -> bool {
-    gain > 0 && gain * 100 >= planner.mean[HOURLY] * MIN_GAIN_PERCENT
+fn is_worthwhile(planner: &Planner<'_>, percent: i128, gain: i128) -> bool {
+    gain > 0 && gain * 100 >= planner.mean[HOURLY] * percent
 }
 
 /// The staying brokers, the busiest first.
@@ -209,7 +237,7 @@ pub(super) fn load_reason(planner: &Planner<'_>, transfer: Transfer, broker: Bro
 pub(super) fn spread_load(planner: &mut Planner<'_>) -> bool {
     let total_excess = |planner: &Planner<'_>| (0..planner.brokers.len()).map(|at| planner.excess(at, 0)).sum::<i128>();
     let before = total_excess(planner);
-    if !is_worthwhile(planner, before) {
+    if !is_worthwhile(planner, MIN_GAIN_PERCENT, before) {
         return false;
     }
     let mut transfers = Vec::new();
@@ -217,8 +245,20 @@ pub(super) fn spread_load(planner: &mut Planner<'_>) -> bool {
         let on = planner.partitions_by_broker();
         // A broker goes below the mean only for a target that the busier brokers could not fill.
         for goal_percent in [100, LOW_PERCENT] {
-            let search = Search { purpose: Purpose::Spread, copies, windows: &[HOURLY], goal_percent };
+            let search = Search {
+                purpose: Purpose::Spread,
+                copies,
+                windows: &[HOURLY],
+                goal_percent,
+                min_baseline: [0; 3],
+                min_gain_percent: MIN_GAIN_PERCENT,
+            };
             for from in busiest_first(planner) {
+                if transfers.len() >= MAX_SPREAD_TRANSFERS
+                    && is_worthwhile(planner, MIN_GAIN_PERCENT, before - total_excess(planner))
+                {
+                    break;
+                }
                 let helps = |to: Broker| planner.is_available(to) && planner.excess_change(from, to, 1) < 0;
                 if search.is_above(planner, from, goal_percent) && (0..planner.brokers.len()).any(helps) {
                     transfers.extend(search.run(planner, from, &on[from]));
@@ -228,7 +268,7 @@ pub(super) fn spread_load(planner: &mut Planner<'_>) -> bool {
     }
     let gain = before - total_excess(planner);
     planner.undo(&transfers);
-    if !is_worthwhile(planner, gain) {
+    if !is_worthwhile(planner, MIN_GAIN_PERCENT, gain) {
         return false;
     }
     for transfer in transfers {

@@ -141,11 +141,16 @@ impl Planner<'_> {
         if self.has_bytes(partition, broker) { 0 } else { self.layout.partitions[partition].bytes }
     }
 
+    /// Whether the replicas are spread over racks at least as evenly if one moves from this broker to that rack.
+    pub(super) fn keeps_racks(&self, partition: usize, from: Broker, to_rack: usize) -> bool {
+        let from_rack = self.brokers[from].rack;
+        from_rack == to_rack || self.count_in_rack(partition, to_rack) < self.count_in_rack(partition, from_rack)
+    }
+
     /// Whether racks, the zone and the target's volume allow this copy.
     pub(super) fn may_copy(&self, transfer: Transfer) -> bool {
         let Transfer { partition, from, to } = transfer;
-        let (from_rack, to_rack) = (self.brokers[from].rack, self.brokers[to].rack);
-        (from_rack == to_rack || self.count_in_rack(partition, to_rack) < self.count_in_rack(partition, from_rack))
+        self.keeps_racks(partition, from, self.brokers[to].rack)
             && self.may_add(partition, to)
             && self.keeps_zone(transfer)
             && self.brokers[to].volume.can_take(self.new_bytes(partition, to), self.growth[partition])

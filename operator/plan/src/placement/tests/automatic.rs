@@ -69,6 +69,14 @@ fn replicas_are_copied_one_at_a_time_and_only_if_allowed() {
 }
 
 #[test]
+fn the_broker_of_a_hot_partition_is_not_emptied_for_a_small_gain() {
+    let beside_hot =
+        |count| measured(3, (0..=count).map(|i| busy(i, &[0], if i == 0 { 100_000_000 } else { 1_000_000 })));
+    assert_eq!(reason_after(beside_hot(19), |_| ()), "HotPartition");
+    assert_eq!(automatic_step(&beside_hot(21), &everything()).moves.len(), 1);
+}
+
+#[test]
 fn a_missed_election_is_made_up() {
     let mut layout = measured(2, (0..2).map(|i| LayoutPartition { awaits_election: true, ..busy(i, &[0, 1], 0) }));
     layout.partitions[1].load.moved_ms_ago = Some(1000);

@@ -1,33 +1,48 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Takes load off busy brokers: first by moving leaders, which costs no copy, and then by moving replicas.
+//!
+//! If one partition alone costs more than the mean, the thresholds for copies refer to that partition. Otherwise its
+//! brokers would be emptied of all other replicas, although the highest load in the cluster would hardly fall.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::{Balancer, COPY_COOLDOWN, MOVE_COOLDOWN, limit_reached, measuring, moving};
-use crate::placement::load::{DAILY, HOURLY, SHORT, exceeds};
-use crate::placement::plan::search::{Purpose, Search, busiest_first, load_reason};
+use crate::placement::load::{DAILY, HOURLY, Load, SHORT, exceeds};
+use crate::placement::plan::search::{MIN_GAIN_PERCENT, Purpose, Search, busiest_first, load_reason};
 use crate::placement::plan::step::MAX_REORDERED;
 use crate::placement::plan::{Broker, Transfer};
 use crate::placement::policy::{BUSY_PERCENT, HIGH_PERCENT, UNEVEN_PERCENT};
-use crate::placement::{LayoutPartition, Rule, Verdict};
+use crate::placement::{Layout, LayoutPartition, Rule, Verdict};
 use crate::planted::PlantedBug;
 
 /// The uptime before which the daily average says too little to justify a copy.
 const COPY_UPTIME: Duration = Duration::from_hours(6);
 /// Copies need this multiple of the floor.
 const COPY_FLOOR_FACTOR: i128 = 10;
+/// Copies begin only if they gain this percentage of the mean. That is more than they need to continue, so that a slow
+/// drift of the traffic does not start them again and again.
+const COPY_START_GAIN_PERCENT: i128 = 5;
 /// The daily bound of leader moves for each broker, unless a tenth of the partitions is more.
 const MAX_DAILY_MOVES_PER_BROKER: usize = 100;
 /// What a person can do when a daily bound is used up.
 const REMEDY: &str = "run `odradek rebalance` to balance the load now";
 
+/// In each average, the highest load that one partition causes on its leader.
+pub(super) fn peak_load(layout: &Layout) -> Load {
+    let costs = layout.partitions.iter().map(|partition| partition.load.replica_cost(0, partition.replicas.len()));
+    costs.fold([0; 3], |peak, cost| std::array::from_fn(|window| peak[window].max(cost[window])))
+}
+
 impl Balancer<'_> {
     pub(super) fn move_leaders(&mut self) {
         let (rule, layout) = (Rule::Leaders, self.planner.layout);
-        let sources = self.sources(rule);
+        let mut sources = self.sources(rule);
         if !self.has_uptime(MOVE_COOLDOWN) {
             return;
         }
+        // A broker that will get a hot partition must not get small ones first, which it would have to give back.
+        sources.sort_by_cached_key(|from| Reverse(self.load_that_makes_target_busy(*from)));
         let bound = (MAX_DAILY_MOVES_PER_BROKER * layout.brokers.len()).max(layout.partitions.len() / 10);
         let allowed = self.remaining(bound as i128, self.policy.spent.leader_moves).min(MAX_REORDERED as u64) as usize;
         for from in sources {
@@ -50,17 +65,33 @@ impl Balancer<'_> {
         }
     }
 
+    /// The load of the largest leadership that the broker can give up, if that takes the target above the trigger.
+    fn load_that_makes_target_busy(&mut self, from: Broker) -> Option<i128> {
+        let partitions = self.partitions_past_cooldown(Rule::Leaders, from);
+        let probe = Search { purpose: Purpose::Probe, ..self.search(Rule::Leaders) };
+        let transfer = *probe.propose(&mut self.planner, from, &partitions).first()?;
+        let load = self.planner.moved_load(transfer)[HOURLY];
+        let after = self.planner.brokers[transfer.to].load[HOURLY] + load;
+        exceeds(after, BUSY_PERCENT, self.planner.mean[HOURLY]).then_some(load)
+    }
+
     pub(super) fn move_replica(&mut self) {
         let (rule, layout) = (Rule::Replicas, self.planner.layout);
         let sources = self.sources(rule);
-        if !self.has_uptime(COPY_UPTIME) || layout.partitions.iter().any(LayoutPartition::is_moving) {
+        if sources.is_empty()
+            || !self.has_uptime(COPY_UPTIME)
+            || layout.partitions.iter().any(LayoutPartition::is_moving)
+        {
             return;
         }
         let stored = layout.partitions.iter().map(|state| i128::from(state.bytes) * state.replicas.len() as i128);
         let allowed = self.remaining(stored.sum::<i128>() / 10, self.policy.spent.replica_bytes);
-        let search = self.search(rule);
         for from in sources {
-            if self.would_leaders_suffice(from) {
+            let mut search = self.search(rule);
+            if self.is_unfinished(rule, from) {
+                search.min_gain_percent = MIN_GAIN_PERCENT;
+            }
+            if self.would_leaders_suffice(from) && !self.planner.planted.has(PlantedBug::CopiedBeforeLeaders) {
                 self.set_unfinished(rule, from, false);
                 continue;
             }
@@ -90,7 +121,14 @@ impl Balancer<'_> {
 
     /// Reports why the busy brokers keep their load.
     pub(super) fn explain_loads(&mut self) {
-        for broker in busiest_first(&self.planner) {
+        for broker in 0..self.planner.brokers.len() {
+            // Each explanation costs searches, and one reason to wait is enough.
+            if matches!(self.step.verdict, Verdict::Waiting(_) | Verdict::Moving(_)) {
+                return;
+            }
+            if !self.planner.brokers[broker].is_staying {
+                continue;
+            }
             let load = self.planner.brokers[broker].load[HOURLY];
             let is_still_uneven = self.policy.was_uneven
                 && (self.policy.moves_leaders || self.policy.moves_replicas)
@@ -113,7 +151,10 @@ impl Balancer<'_> {
             return Verdict::Waiting(format!("{problem}; if that lasts, leaders move when their cooldown has ended"));
         }
         let load = self.planner.brokers[broker].load[HOURLY];
-        let would_copy_help = !self.propose_without_waiting(Rule::Replicas, Purpose::Probe, broker).is_empty();
+        let peak = self.peak[HOURLY];
+        let is_near_peak = peak > self.planner.mean[HOURLY] && !exceeds(load, BUSY_PERCENT, peak);
+        let would_copy_help =
+            !is_near_peak && !self.propose_without_waiting(Rule::Replicas, Purpose::Probe, broker).is_empty();
         let is_above_floor = load > self.floor(Rule::Replicas);
         if would_copy_help && is_above_floor && self.policy.moves_replicas {
             if !self.has_uptime(COPY_UPTIME) {
@@ -131,6 +172,13 @@ impl Balancer<'_> {
         {
             return Verdict::HotPartition(format!(
                 "{problem} because of {}, and no move can even that out; spread its records over more partitions",
+                hottest.name()
+            ));
+        }
+        if is_near_peak && let Some(hottest) = self.planner.layout.partitions.iter().find(|state| cost(state) == peak) {
+            return Verdict::HotPartition(format!(
+                "the load is uneven, but copies would gain little while {} alone exceeds a broker's share; spread its \
+                 records over more partitions",
                 hottest.name()
             ));
         }
@@ -162,7 +210,10 @@ impl Balancer<'_> {
             _ => &[SHORT, HOURLY],
         };
         let goal_percent = self.threshold(HIGH_PERCENT);
-        Search { purpose: Purpose::Relief, copies: rule == Rule::Replicas, windows, goal_percent }
+        let copies = rule == Rule::Replicas;
+        let min_baseline = if copies { self.peak } else { [0; 3] };
+        let min_gain_percent = if copies { COPY_START_GAIN_PERCENT } else { MIN_GAIN_PERCENT };
+        Search { purpose: Purpose::Relief, copies, windows, goal_percent, min_baseline, min_gain_percent }
     }
 
     fn threshold(&self, percent: i128) -> i128 {
@@ -215,7 +266,9 @@ impl Balancer<'_> {
         let transfers = self.propose_without_waiting(Rule::Leaders, Purpose::Relief, broker);
         let gain: i128 = transfers.iter().map(|transfer| self.planner.moved_load(*transfer)[HOURLY]).sum();
         let (load, mean) = (self.planner.brokers[broker].load[HOURLY], self.planner.mean[HOURLY]);
-        exceeds(load, BUSY_PERCENT, mean) && !exceeds(load - gain, BUSY_PERCENT, mean)
+        let suffices =
+            |baseline| exceeds(load, BUSY_PERCENT, baseline) && !exceeds(load - gain, BUSY_PERCENT, baseline);
+        suffices(mean) || suffices(mean.max(self.peak[HOURLY]))
     }
 
     fn start(&mut self, rule: Rule, transfer: Transfer) {
