@@ -36,10 +36,19 @@ pub(super) struct Broker {
 pub(super) struct Meter {
     pub(super) broker: usize,
     pub(super) led_at: u32,
+    /// Whether another broker has led the partition before.
+    pub(super) is_taken_over: bool,
     pub(super) weight: [f64; 3],
     pub(super) written: [f64; 3],
     pub(super) read: [f64; 3],
     pub(super) growth: f64,
+}
+
+impl Meter {
+    /// An idle partition is reported only after a change of its leader, so that the former leader's rate fades.
+    pub(super) fn is_reported(&self) -> bool {
+        self.is_taken_over || self.written[DAILY] + self.read[DAILY] > 0.0
+    }
 }
 
 /// What one broker remembers about the moves of a partition.
@@ -59,6 +68,10 @@ pub(super) struct Partition {
     pub(super) removing: Vec<usize>,
     pub(super) leader: usize,
     pub(super) bytes: f64,
+    /// The part of `bytes` that is in the bucket too. A new replica does not copy it, but takes that space afterwards.
+    pub(super) uploaded: f64,
+    /// Bytes a second that each complete replica serves to the consumers of its rack. The model does not average them.
+    pub(super) rack_reads: f64,
     /// The bytes that each replica in `adding` has copied.
     pub(super) copied: f64,
     pub(super) zone: Option<usize>,
@@ -89,7 +102,7 @@ impl Partition {
 
     /// The replicas that store all records.
     pub(super) fn complete_replicas(&self) -> impl Iterator<Item = usize> {
-        self.replicas.iter().chain(&self.removing).copied().filter(|id| !self.adding.contains(id))
+        self.replicas.iter().chain(&self.removing).copied().filter(|id| self.adding.iter().all(|new| new != id))
     }
 
     pub(super) fn is_out_of_sync(&self, brokers: &[Broker]) -> bool {
@@ -132,7 +145,7 @@ impl Partition {
             return;
         }
         self.copied += COPIED_BYTES_PER_MINUTE;
-        if self.copied >= self.bytes {
+        if self.copied >= self.bytes - self.uploaded {
             self.record_move(now, true);
             if self.removing.contains(&self.leader) {
                 self.leader = self.replicas[0];
@@ -143,24 +156,28 @@ impl Partition {
 
     /// Adds one minute to the averages, of which the shares `kept` remain.
     fn measure(&mut self, kept: [f64; 3], now: u32) {
-        self.meters.retain(|meter| now - meter.led_at < 2 * DAY);
-        if self.meters.iter().all(|meter| meter.broker != self.leader) {
-            self.meters.push(Meter { broker: self.leader, ..Meter::default() });
+        if now.is_multiple_of(HOUR) {
+            self.meters.retain(|meter| now - meter.led_at < 2 * DAY);
         }
+        // The leader's meter is the first one.
+        if self.meters.first().is_none_or(|meter| meter.broker != self.leader) {
+            let known = self.meters.iter().position(|meter| meter.broker == self.leader);
+            let meter = known.map(|at| self.meters.remove(at)).unwrap_or_default();
+            self.meters.insert(0, Meter { broker: self.leader, is_taken_over: !self.meters.is_empty(), ..meter });
+        }
+        let (written, read) = (self.written * (1.0 + self.noise), self.read * (1.0 + self.noise));
+        let mut added = [1.0 - kept[SHORT], 1.0 - kept[HOURLY], 1.0 - kept[DAILY]];
+        self.meters[0].led_at = now;
         for meter in &mut self.meters {
-            let is_leader = meter.broker == self.leader;
-            if is_leader {
-                meter.led_at = now;
-            }
-            let add = |sum: &mut f64, window: usize, value: f64| {
-                *sum = *sum * kept[window] + if is_leader { value * (1.0 - kept[window]) } else { 0.0 };
+            let add = |sums: &mut [f64; 3], value: f64| {
+                let next = |window: usize| sums[window] * kept[window] + value * added[window];
+                *sums = [next(SHORT), next(HOURLY), next(DAILY)];
             };
-            for window in [SHORT, HOURLY, DAILY] {
-                add(&mut meter.weight[window], window, 1.0);
-                add(&mut meter.written[window], window, self.written * (1.0 + self.noise));
-                add(&mut meter.read[window], window, self.read * (1.0 + self.noise));
-            }
-            add(&mut meter.growth, HOURLY, self.growth);
+            add(&mut meter.weight, 1.0);
+            add(&mut meter.written, written);
+            add(&mut meter.read, read);
+            meter.growth = meter.growth * kept[HOURLY] + self.growth * added[HOURLY];
+            added = [0.0; 3];
         }
     }
 }
@@ -243,9 +260,8 @@ impl Cluster {
     pub(super) fn used(&self) -> Vec<f64> {
         let mut used = vec![0.0; self.brokers.len()];
         for partition in &self.partitions {
-            for id in partition.replicas.iter().chain(&partition.removing) {
-                used[*id] += if partition.adding.contains(id) { partition.copied } else { partition.bytes };
-            }
+            partition.replicas.iter().chain(&partition.removing).for_each(|id| used[*id] += partition.bytes);
+            partition.adding.iter().for_each(|id| used[*id] -= partition.bytes - partition.copied);
         }
         used
     }
@@ -255,9 +271,18 @@ impl Cluster {
         volumes.map(|(total, used)| Space { total: total as u64, free: (total - used) as u64 }).collect()
     }
 
+    /// The bytes a second that each broker serves to the consumers of its rack.
+    pub(super) fn rack_reads(&self) -> Vec<f64> {
+        let mut reads = vec![0.0; self.brokers.len()];
+        for partition in self.partitions.iter().filter(|partition| partition.rack_reads > 0.0) {
+            partition.complete_replicas().for_each(|id| reads[id] += partition.rack_reads);
+        }
+        reads
+    }
+
     /// The real load of each broker, with the current leaders and without this minute's noise.
     pub(super) fn loads(&self) -> Vec<f64> {
-        let mut loads = vec![0.0; self.brokers.len()];
+        let mut loads = self.rack_reads();
         for partition in &self.partitions {
             partition.complete_replicas().for_each(|id| loads[id] += 2.0 * partition.written);
             loads[partition.leader] += (partition.replicas.len() - 1) as f64 * partition.written + partition.read;
@@ -269,7 +294,7 @@ impl Cluster {
     pub(super) fn imbalance(&self) -> f64 {
         let loads = self.loads();
         let mean = loads.iter().sum::<f64>() / loads.len() as f64;
-        let all = self.partitions.iter().flat_map(|found| costs(&found.replicas, found.written, found.read));
+        let all = self.partitions.iter().filter_map(|found| costs(&found.replicas, found.written, found.read).next());
         loads.into_iter().fold(0.0, f64::max) / all.map(|(_, cost)| cost).fold(mean, f64::max)
     }
 
@@ -292,7 +317,9 @@ impl Cluster {
             removing: ids(&partition.removing),
             has_leader: true,
             bytes: partition.bytes as u64,
-            bytes_to_copy: (partition.bytes - partition.copied) as u64 * partition.adding.len() as u64,
+            uploaded_bytes: partition.uploaded as u64,
+            bytes_to_copy: (partition.bytes - partition.uploaded - partition.copied) as u64
+                * partition.adding.len() as u64,
             is_out_of_sync: partition.is_out_of_sync(&self.brokers),
             awaits_election: partition.awaits_election(&self.brokers),
             ..LayoutPartition::default()

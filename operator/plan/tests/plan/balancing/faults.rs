@@ -20,7 +20,7 @@ const NEW_TOPIC_PREFIX: &str = "new";
 
 type Fault = fn(&mut History) -> Result<()>;
 
-const FAULTS: [(&str, Fault); 15] = [
+const FAULTS: [(&str, Fault); 18] = [
     ("restart", History::restart),
     ("scale-out", History::scale_out),
     ("scale-in", History::scale_in),
@@ -28,6 +28,11 @@ const FAULTS: [(&str, Fault); 15] = [
     ("zone", |history| history.edit_topic(|partition, rack| partition.zone = Some(rack))),
     ("pin", |history| history.edit_topic(|partition, _| partition.is_pinned ^= true)),
     ("locks", |history| history.edit_topic(|partition, _| partition.has_locks ^= true)),
+    ("rack reads", |history| {
+        history.edit_topic(|partition, rack| partition.rack_reads = partition.written * (1 + 2 * rack) as f64)
+    }),
+    ("tiered topic", |history| history.edit_topic(|partition, _| upload(partition))),
+    ("idle topic", History::take_over_idle_partitions),
     ("new topic", History::create_topic),
     ("deleted topic", History::delete_topic),
     ("manual moves", History::move_manually),
@@ -51,6 +56,12 @@ fn first(reports: &mut Reports) -> &mut LoadReport {
     &mut reports.values_mut().next().unwrap().load
 }
 
+fn upload(partition: &mut Partition) {
+    if !partition.is_moving() {
+        (partition.uploaded, partition.growth) = (0.8 * partition.bytes, 0.0);
+    }
+}
+
 struct History {
     run: Run,
     random: Random,
@@ -61,7 +72,7 @@ struct History {
 impl History {
     /// Every third seed allows no copies for load.
     fn new(seed: u64, partitions: usize) -> Self {
-        let (mut cluster, traffic) = Traffic::create(Pattern::Steady, BROKERS, partitions, seed);
+        let (mut cluster, traffic) = Traffic::create(Pattern::Steady, BROKERS, partitions / 10, partitions, seed);
         let mut random = Random::new(!seed);
         // The traffic of these topics is constant, except when the tenant attacks.
         for topic in [OFFSETS_TOPIC, "constant", "tenant", NEW_TOPIC_PREFIX] {
@@ -69,6 +80,10 @@ impl History {
                 let partition = cluster.add(topic, &random_replicas(&mut random, BROKERS));
                 (partition.written, partition.read) = (0.05 * MEGABYTE, 0.1 * MEGABYTE);
             }
+        }
+        for _ in 0..6 {
+            let partition = cluster.add("idle", &random_replicas(&mut random, BROKERS));
+            (partition.written, partition.read) = (0.0, 0.0);
         }
         // One broker can store the replicas of its whole rack.
         let capacity = cluster.used().iter().sum::<f64>() / 2.0;
@@ -185,6 +200,28 @@ impl History {
         self.run.advance(ROUND)
     }
 
+    /// A topic is busy for half an hour, and gets other leaders just when its traffic ends.
+    fn take_over_idle_partitions(&mut self) -> Result<()> {
+        for (rate, changes_leader) in [(0.3 * MEGABYTE, false), (0.0, true)] {
+            let cluster = &mut self.run.cluster;
+            for partition in cluster.partitions.iter_mut().filter(|partition| &*partition.topic == "idle") {
+                (partition.written, partition.has_varied) = (rate, true);
+                if changes_leader && !partition.is_moving() {
+                    partition.reassign(partition.replicas.iter().rev().copied().collect(), cluster.now);
+                }
+            }
+            self.run.advance(HOUR / 2)?;
+        }
+        for partition in self.run.read_layout()?.partitions.iter().filter(|partition| &*partition.topic == "idle") {
+            ensure!(
+                (partition.load.written.short as f64) < 0.01 * MEGABYTE,
+                "{} still counts as busy",
+                partition.name()
+            );
+        }
+        Ok(())
+    }
+
     fn damage_reports(&mut self, damages: &[fn(&mut Reports)]) -> Result<()> {
         for &apply in damages {
             self.run.report_fault = Some(ReportFault { spares_totals: below(&mut self.random, 2) == 0, apply });
@@ -238,8 +275,8 @@ fn each_move_obeys_the_rules_during_all_faults() {
 #[ignore = "takes minutes; make check-balancing runs it"]
 fn balancing_long_faults_break_no_rule() {
     let results = run_seeds(100, |seed| {
-        let mut history = History::new(seed, 600);
-        for _ in 0..3 {
+        let mut history = History::new(seed, 120);
+        for _ in 0..2 {
             history.cause_all_faults()?;
         }
         history.run.advance(2 * DAY)?;

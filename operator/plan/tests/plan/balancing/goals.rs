@@ -35,9 +35,9 @@ struct Outcome {
 }
 
 fn simulate(pattern: Pattern, brokers: usize, partitions: usize, days: u32, seed: u64) -> Result<Outcome> {
-    let (mut unmoved, traffic) = Traffic::create(pattern, brokers, partitions, seed);
+    let (mut unmoved, traffic) = Traffic::create(pattern, brokers, 1, partitions, seed);
     let (mut run, half) = (Run::new(unmoved.clone()), days * DAY / 2);
-    run.traffic = Some(traffic);
+    (run.traffic, run.skips_quiet_rounds) = (Some(traffic), days > 1);
     run.advance(half)?;
     let (mut imbalance, mut unbalanced, samples) = (0.0, 0.0, half / SAMPLE_INTERVAL);
     for _ in 0..samples {

@@ -35,8 +35,10 @@ pub(super) struct Oracle {
 
 /// The average of a figure over all the time for which any broker remembers leading the partition.
 fn average(partition: &Partition, window: usize, sum: impl Fn(&Meter) -> f64) -> f64 {
-    let weight: f64 = partition.meters.iter().map(|meter| meter.weight[window]).sum();
-    partition.meters.iter().map(sum).sum::<f64>() / weight
+    let reported = partition.meters.iter().filter(|meter| meter.is_reported());
+    let (total, weight) =
+        reported.fold((0.0, 0.0), |(total, weight), meter| (total + sum(meter), weight + meter.weight[window]));
+    if weight > 0.0 { total / weight } else { 0.0 }
 }
 
 /// The brokers' loads and volumes when all moves so far are complete.
@@ -45,14 +47,15 @@ struct Planned<'a> {
     cluster: &'a Cluster,
     loads: Vec<[f64; 3]>,
     bytes: Vec<f64>,
+    uploaded: Vec<f64>,
     growth: Vec<f64>,
 }
 
 impl<'a> Planned<'a> {
     fn new(cluster: &'a Cluster) -> Self {
-        let count = cluster.brokers.len();
-        let mut planned =
-            Self { cluster, loads: vec![[0.0; 3]; count], bytes: vec![0.0; count], growth: vec![0.0; count] };
+        let zeros = || vec![0.0; cluster.brokers.len()];
+        let loads = cluster.rack_reads().into_iter().map(|reads| [reads; 3]).collect();
+        let mut planned = Self { cluster, loads, bytes: zeros(), uploaded: zeros(), growth: zeros() };
         for partition in &cluster.partitions {
             planned.add(partition, &partition.replicas, 1.0);
         }
@@ -68,6 +71,7 @@ impl<'a> Planned<'a> {
         let growth = average(partition, HOURLY, |meter| meter.growth).round();
         for id in replicas {
             self.bytes[*id] += sign * partition.bytes;
+            self.uploaded[*id] += sign * partition.uploaded;
             self.growth[*id] += sign * growth;
         }
     }
@@ -83,8 +87,9 @@ impl<'a> Planned<'a> {
         self.loads[broker][window] * self.loads.len() as f64 / total
     }
 
+    /// The used share of a volume, without the bytes that the broker can delete because they are in the bucket.
     fn used(&self, broker: usize) -> f64 {
-        self.bytes[broker] / self.cluster.brokers[broker].capacity
+        (self.bytes[broker] - self.uploaded[broker]) / self.cluster.brokers[broker].capacity
     }
 
     fn forecast(&self, broker: usize) -> f64 {
@@ -97,6 +102,32 @@ impl<'a> Planned<'a> {
         }
         let floor = if rule == Rule::Replicas { 10.0 * MIN_LOAD } else { MIN_LOAD };
         windows(rule).iter().all(|at| self.load(broker, *at) > 1.2 - ROUNDING && self.loads[broker][*at] > floor)
+    }
+
+    /// Whether leader moves can take a broker from above the trigger to 1.15 without taking another one above 1.1. The slack
+    /// allows for a search that chooses other moves.
+    fn would_leaders_suffice(&self, source: usize) -> bool {
+        let (cluster, mut planned) = (self.cluster, self.clone());
+        for partition in cluster.partitions.iter().filter(|partition| partition.replicas[0] == source) {
+            if partition.is_pinned
+                || partition.has_locks
+                || partition.zone.is_some()
+                || &*partition.topic == OFFSETS_TOPIC
+            {
+                continue;
+            }
+            for slot in 1..partition.replicas.len() {
+                let (mut replicas, mut after) = (partition.replicas.clone(), planned.clone());
+                replicas.swap(0, slot);
+                after.apply(partition, &replicas);
+                let highest = (planned.load(source, HOURLY) - 0.1).min(1.1);
+                if after.load(replicas[0], HOURLY) < highest && !cluster.brokers[replicas[0]].is_cordoned {
+                    planned = after;
+                    break;
+                }
+            }
+        }
+        self.load(source, HOURLY) > 1.2 + ROUNDING && planned.load(source, HOURLY) < 1.15
     }
 
     /// The sum of the brokers' distances from the band between 0.9 and 1.1 times the hourly mean.
@@ -184,7 +215,13 @@ impl<'a> Change<'a> {
     /// Checks that the move is needed, and that it helps.
     fn check_effect(&self, before: &Planned<'_>, after: &Planned<'_>) -> Result<()> {
         let Self { partition, rule, source, target, .. } = *self;
-        ensure!(!self.is_copy() || after.forecast(target) < 0.75 + ROUNDING, "the target's volume becomes too full");
+        let taken = after.forecast(target) + after.uploaded[target] / after.cluster.brokers[target].capacity;
+        if rule == Rule::Replicas {
+            let written = average(partition, HOURLY, |meter| meter.written[HOURLY]);
+            ensure!(partition.rack_reads <= 2.0 * (written + 1.0), "the partition is mostly read within racks");
+            ensure!(!before.would_leaders_suffice(source), "leader moves would suffice");
+        }
+        ensure!(!self.is_copy() || taken < 0.75 + ROUNDING, "the target's volume becomes too full");
         match rule {
             Rule::Volume => ensure!(before.forecast(source) > 0.7 - ROUNDING, "the volume is already at its goal"),
             Rule::Zone => {
@@ -199,7 +236,10 @@ impl<'a> Change<'a> {
                     ensure!(!ends_locks || load > 1.5 - ROUNDING, "the move ends locks without need");
                     ensure!(load - after.load(target, window) > 0.1 - ROUNDING, "the target ends within the margin");
                     let payback = WEEK_SECONDS * (before.loads[source][window] - after.loads[source][window]);
-                    ensure!(!self.is_copy() || partition.bytes < payback * 1.001, "the copy is too large for its load");
+                    ensure!(
+                        !self.is_copy() || partition.bytes - partition.uploaded < payback * 1.001,
+                        "the copy is too large for its load"
+                    );
                 }
             }
         }
@@ -222,6 +262,10 @@ fn check_placement<'a>(cluster: &'a Cluster, next: &Move) -> Result<(&'a Partiti
 impl Oracle {
     /// Checks and records a step that has not started yet. Each move must be justified after those before it.
     pub(super) fn check_step(&mut self, cluster: &Cluster, policy: &Policy, step: &Step) -> Result<()> {
+        if step.moves.is_empty() && step.unfinished.is_empty() {
+            self.triggered.clear();
+            return check_elections(cluster, step, &[]);
+        }
         let start = Planned::new(cluster);
         for rule in [Rule::Volume, Rule::Leaders, Rule::Replicas] {
             let brokers = (0..cluster.brokers.len()).filter(|id| start.is_triggered(rule, *id));
@@ -264,7 +308,7 @@ impl Oracle {
             is_return = self.departures.get(&(name.clone(), change.target)).is_some_and(|at| now - at < 3 * HOUR);
             self.departures.insert((name, change.source), now);
         }
-        let bytes = if change.is_copy() { change.partition.bytes } else { 0.0 };
+        let bytes = if change.is_copy() { change.partition.bytes - change.partition.uploaded } else { 0.0 };
         self.moves.push(CheckedMove { at: now, rule: change.rule, bytes, is_return });
     }
 

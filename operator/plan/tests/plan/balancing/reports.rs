@@ -12,7 +12,8 @@ use super::cluster::{Cluster, DAILY, DAY, HOURLY, MIN_LOAD, Meter, Partition, SH
 /// The reports of all brokers that are not fenced. `detail` is `LoadReport::TOTALS` or `LoadReport::ALL`.
 pub(super) fn reports(cluster: &Cluster, detail: i8) -> Reports {
     let ids = 0..cluster.brokers.len() as i32;
-    let loads = cluster.brokers.iter().map(|broker| LoadReport {
+    let loads = cluster.brokers.iter().zip(cluster.rack_reads()).map(|(broker, rack_reads)| LoadReport {
+        rack_reads: averages(|_| rack_reads),
         is_reported: true,
         uptime_ms: ms_since(cluster, broker.started_at),
         time_divisor: 1,
@@ -25,7 +26,7 @@ pub(super) fn reports(cluster: &Cluster, detail: i8) -> Reports {
         add_to_totals(cluster, partition, &mut loads[partition.leader]);
     }
     if detail == LoadReport::ALL {
-        for topic in cluster.partitions.chunk_by(|one, next| one.topic == next.topic) {
+        for topic in cluster.partitions.chunk_by(|one, next| next.index > one.index) {
             add_topic(cluster, topic, &mut loads);
         }
     }
@@ -37,9 +38,13 @@ fn ms_since(cluster: &Cluster, minute: u32) -> i64 {
     i64::from(cluster.now - minute) * 60_000
 }
 
+/// Rounds a figure that is not negative, much faster than `f64::round`.
+fn round(value: f64) -> i64 {
+    (value + 0.5) as i64
+}
+
 fn averages(value: impl Fn(usize) -> f64) -> LoadAverages {
-    let [short, hour, day] = [SHORT, HOURLY, DAILY].map(|window| value(window).round() as i64);
-    LoadAverages { short, hour, day }
+    LoadAverages { short: round(value(SHORT)), hour: round(value(HOURLY)), day: round(value(DAILY)) }
 }
 
 fn entry(partition: &Partition, meter: &Meter) -> PartitionLoadReport {
@@ -48,7 +53,7 @@ fn entry(partition: &Partition, meter: &Meter) -> PartitionLoadReport {
         weight: averages(|window| meter.weight[window] * LoadReport::FULL_WEIGHT as f64),
         written: averages(|window| meter.written[window] / meter.weight[window]),
         read: averages(|window| meter.read[window] / meter.weight[window]),
-        growth: (meter.growth / meter.weight[HOURLY]).round() as i64,
+        growth: round(meter.growth / meter.weight[HOURLY]),
         has_locks: partition.has_locks && meter.broker == partition.leader,
         ..PartitionLoadReport::default()
     }
@@ -56,21 +61,22 @@ fn entry(partition: &Partition, meter: &Meter) -> PartitionLoadReport {
 
 fn add_to_totals(cluster: &Cluster, partition: &Partition, of_leader: &mut LoadReport) {
     let is_in_zone = |id: &usize| Some(cluster.brokers[*id].rack) == partition.zone;
-    let may_move = !partition.is_pinned && &*partition.topic != OFFSETS_TOPIC;
+    let may_move = partition.zone.is_some() && !partition.is_pinned && &*partition.topic != OFFSETS_TOPIC;
     if may_move && !is_in_zone(&partition.leader) && partition.replicas.iter().any(is_in_zone) {
         of_leader.misplaced_leaders += 1;
     }
     let Some(meter) = partition.meters.iter().find(|meter| meter.broker == partition.leader) else { return };
-    let PartitionLoadReport { written, read, growth, .. } = entry(partition, meter);
+    let (short, hour) = (1.0 / meter.weight[SHORT], 1.0 / meter.weight[HOURLY]);
+    let written = [round(meter.written[SHORT] * short), round(meter.written[HOURLY] * hour)];
     for id in &partition.replicas {
         let caused = &mut of_leader.caused[*id];
-        caused.short += 2 * written.short;
-        caused.hour += 2 * written.hour;
-        caused.growth += growth;
+        caused.short += 2 * written[SHORT];
+        caused.hour += 2 * written[HOURLY];
+        caused.growth += round(meter.growth * hour);
     }
     let (own, followers) = (&mut of_leader.caused[partition.leader], partition.replicas.len() as i64 - 1);
-    own.short += followers * written.short + read.short;
-    own.hour += followers * written.hour + read.hour;
+    own.short += followers * written[SHORT] + round(meter.read[SHORT] * short);
+    own.hour += followers * written[HOURLY] + round(meter.read[HOURLY] * hour);
 }
 
 fn add_topic(cluster: &Cluster, partitions: &[Partition], loads: &mut [LoadReport]) {
@@ -83,8 +89,19 @@ fn add_topic(cluster: &Cluster, partitions: &[Partition], loads: &mut [LoadRepor
     };
     let mut by_broker = vec![settings; loads.len()];
     for partition in partitions {
-        for meter in &partition.meters {
+        for meter in partition.meters.iter().filter(|meter| meter.is_reported()) {
             by_broker[meter.broker].partitions.push(entry(partition, meter));
+        }
+        if partition.rack_reads > 0.0 {
+            for id in partition.complete_replicas() {
+                let entries = &mut by_broker[id].partitions;
+                let entry = entries.pop_if(|last| last.partition == partition.index).unwrap_or_default();
+                entries.push(PartitionLoadReport {
+                    partition: partition.index,
+                    rack_reads: round(partition.rack_reads),
+                    ..entry
+                });
+            }
         }
         for (id, seen) in partition.seen_moves.iter().filter(|(_, seen)| cluster.now - seen.moved_at < DAY) {
             by_broker[*id].moved.push(MovedPartition {

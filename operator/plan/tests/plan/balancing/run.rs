@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
-use odradek_plan::placement::{self, Layout, Move, Policy, ReportProblem, Reports, Rule, Spent, Step, Verdict, Wish};
+use odradek_plan::placement::{
+    self, Layout, Move, Policy, ReportProblem, Reports, Rule, Spent, Step, Totals, Verdict, Wish,
+};
 use odradek_wire::messages::LoadReport;
 
 use super::cluster::{Cluster, DAY, HOUR, Partition, positions};
@@ -30,10 +32,15 @@ pub(super) struct Run {
     pub(super) report_fault: Option<ReportFault>,
     /// What scaling has to achieve. Automatic balancing waits meanwhile. Only the last broker can leave.
     pub(super) wish: Option<Wish>,
+    /// Saves time in long runs without faults: while the totals show no broker at the trigger and nothing is unfinished, the
+    /// layout is read only every six hours. While the same brokers stay busy and no move can help, it is read every half hour.
+    pub(super) skips_quiet_rounds: bool,
     pub(super) oracle: Oracle,
     pub(super) verdict: Verdict,
     /// How often each verdict and each fault has occurred.
     pub(super) counts: BTreeMap<String, usize>,
+    /// The brokers that were at the trigger in the previous totals.
+    busy: Vec<i32>,
     /// The time and the charge of each step with moves.
     charges: Vec<(u32, Spent)>,
 }
@@ -47,9 +54,11 @@ impl Run {
             policy: Policy { moves_leaders: true, moves_replicas: true, relieves_volumes: true, ..Policy::default() },
             report_fault: None,
             wish: None,
+            skips_quiet_rounds: false,
             oracle: Oracle::default(),
             verdict: Verdict::Even,
             counts: BTreeMap::new(),
+            busy: Vec::new(),
             charges: Vec::new(),
         }
     }
@@ -104,7 +113,7 @@ impl Run {
         Ok(None)
     }
 
-    fn read_layout(&self) -> Result<Layout> {
+    pub(super) fn read_layout(&self) -> Result<Layout> {
         let mut layout = self.cluster.layout();
         if self.read(LoadReport::ALL, |reports| placement::attach_loads(&mut layout, reports))?.is_some() {
             oracle::check_estimates(&self.cluster, &layout)?;
@@ -147,6 +156,10 @@ impl Run {
             let unfinished = self.policy.unfinished.clone();
             return Ok(Step { verdict: Verdict::Measuring(String::new()), unfinished, ..Step::default() });
         };
+        if self.skips_quiet_rounds && self.may_skip_round(&totals) {
+            let verdict = if self.busy.is_empty() { Verdict::Even } else { self.verdict.clone() };
+            return Ok(Step { verdict, ..Step::default() });
+        }
         if totals.needs_layout {
             let step = placement::automatic_step(&self.read_layout()?, &self.policy);
             self.oracle.check_step(&self.cluster, &self.policy, &step)?;
@@ -157,6 +170,17 @@ impl Run {
             self.read_layout()?;
         }
         Ok(Step::default())
+    }
+
+    fn may_skip_round(&mut self, totals: &Totals) -> bool {
+        let busy = totals.brokers.iter().filter(|broker| broker.load_percent >= 120).map(|broker| broker.id);
+        let before = std::mem::replace(&mut self.busy, busy.collect());
+        let interval = match self.verdict {
+            _ if self.busy.is_empty() => 6 * HOUR,
+            Verdict::HotPartition(_) | Verdict::Constrained(_) if before == self.busy => HOUR / 2,
+            _ => ROUND,
+        };
+        self.policy.unfinished.is_empty() && !self.cluster.now.is_multiple_of(interval)
     }
 
     fn scale(&mut self, wish: &Wish) -> Result<()> {

@@ -25,6 +25,7 @@ pub(super) const SCENARIOS: &[(PlantedBug, Scenario, &str)] = &[
     (PlantedBug::SpreadIgnoresLoad, a_rebalance_keeps_an_even_load, "makes the load less even"),
     (PlantedBug::GrowthStaysBehind, growth_leaves_with_its_replica, "the volume is already at its goal"),
     (PlantedBug::PinIgnored, pinned_leaders_stay, "the partition is pinned"),
+    (PlantedBug::CopiedBeforeLeaders, no_copy_replaces_a_leader_move, "leader moves would suffice"),
 ];
 
 #[test]
@@ -177,4 +178,18 @@ fn pinned_leaders_stay() -> Result<Run> {
     }
     run.advance(HOUR)?;
     finish(run, Rule::Leaders, 0, "Constrained")
+}
+
+/// The leaders of broker 0 are in their cooldown, while its other replicas could be copied at once.
+fn no_copy_replaces_a_leader_move() -> Result<Run> {
+    let mut run = with_leaders([6, 0, 0]);
+    run.cluster.now = 6 * HOUR;
+    for partition in &mut run.cluster.partitions {
+        partition.reassign(vec![0, 2, 1], 6 * HOUR);
+    }
+    for id in 0..3 {
+        run.cluster.add("single", &[id]);
+    }
+    run.advance(2 * HOUR)?;
+    finish(run, Rule::Leaders, 4, "Complete")
 }

@@ -15,7 +15,7 @@ const PLAN_GOAL: Duration = Duration::from_secs(2);
 
 /// A cluster whose brokers have run for a day. Its traffic is the same for all partitions, or falls with their rank.
 pub(super) fn large_cluster(is_equal: bool) -> Cluster {
-    let (mut cluster, _) = Traffic::create(Pattern::Constant, BROKERS, 100_000, 0);
+    let (mut cluster, _) = Traffic::create(Pattern::Constant, BROKERS, 10_000, 100_000, 0);
     cluster.now = DAY;
     if is_equal {
         for partition in &mut cluster.partitions {
@@ -53,7 +53,7 @@ fn measure(name: &str, mut cluster: Cluster, plan: impl Fn(&Layout) -> Vec<Move>
     let moves = plan(&layout);
     let time = begun.elapsed();
     let first = moves.first().unwrap_or_else(|| panic!("{name}: nothing moves"));
-    println!("  {name:<12} {time:>8.0?} for {} moves, such as {}", moves.len(), first.describe());
+    println!("  {name:<12} {time:>8.2?} for {} moves, such as {}", moves.len(), first.describe());
     time
 }
 

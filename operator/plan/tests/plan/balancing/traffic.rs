@@ -8,7 +8,6 @@ use odradek_harness::Random;
 use super::cluster::{Cluster, DAY, HOUR, MEGABYTE};
 
 pub(super) const RACKS: usize = 3;
-const PARTITIONS_PER_TOPIC: usize = 10;
 /// Bytes a second that are written to the busiest partition.
 const HIGHEST_RATE: f64 = 2.0 * MEGABYTE;
 
@@ -18,7 +17,7 @@ pub(super) fn below(random: &mut Random, end: usize) -> usize {
 
 /// A number between 0 and 1.
 pub(super) fn fraction(random: &mut Random) -> f64 {
-    random.next_u64() as f64 / u64::MAX as f64
+    f64::from((random.next_u64() >> 32) as u32) / 2_f64.powi(32)
 }
 
 pub(super) fn shuffle<T>(random: &mut Random, items: &mut [T]) {
@@ -56,12 +55,19 @@ pub(super) struct Traffic {
     random: Random,
     rates: Vec<f64>,
     readers: Vec<f64>,
-    drift_phases: Vec<f64>,
+    /// The sine and cosine of each phase.
+    drift_phases: Vec<(f64, f64)>,
 }
 
 impl Traffic {
     /// A cluster with three replicas of each partition in three racks, placed at random.
-    pub(super) fn create(pattern: Pattern, brokers: usize, partitions: usize, seed: u64) -> (Cluster, Self) {
+    pub(super) fn create(
+        pattern: Pattern,
+        brokers: usize,
+        topics: usize,
+        partitions: usize,
+        seed: u64,
+    ) -> (Cluster, Self) {
         let (mut cluster, mut random) = (Cluster::new(brokers, RACKS), Random::new(seed));
         let mut rates: Vec<f64> = (1..=partitions).map(|rank| HIGHEST_RATE / rank as f64).collect();
         if pattern == Pattern::OneHasHalf {
@@ -69,9 +75,9 @@ impl Traffic {
         }
         shuffle(&mut random, &mut rates);
         let readers: Vec<f64> = (0..partitions).map(|_| [1.0, 1.0, 2.0, 5.0][below(&mut random, 4)]).collect();
-        let drift_phases = (0..partitions).map(|_| fraction(&mut random)).collect();
+        let drift_phases = (0..partitions).map(|_| (TAU * fraction(&mut random)).sin_cos()).collect();
         for (at, rate) in rates.iter().enumerate() {
-            let topic = format!("topic{}", at / PARTITIONS_PER_TOPIC);
+            let topic = format!("topic{}", at * topics / partitions);
             let partition = cluster.add(&topic, &random_replicas(&mut random, brokers));
             let retention_days = [1.0, 3.0, 7.0][below(&mut random, 3)];
             partition.bytes = rate * retention_days * 86_400.0;
@@ -91,10 +97,11 @@ impl Traffic {
         let days = f64::from(cluster.now) / f64::from(DAY);
         let amplitude = if self.pattern == Pattern::Waves { 0.8 } else { 0.0 };
         let waves = [0.0, 1.0, 2.0].map(|phase: f64| 1.0 + amplitude * (TAU * (days + phase / 3.0)).sin());
+        let (sine, cosine) = (TAU * days / 2.0).sin_cos();
         for (at, (partition, rate)) in cluster.partitions.iter_mut().zip(&self.rates).enumerate() {
             (partition.noise, partition.has_varied) = (fraction(&mut self.random) - 0.5, true);
             if cluster.now.is_multiple_of(5) {
-                let drift = 1.0 + 0.1 * (TAU * (days / 2.0 + self.drift_phases[at])).sin();
+                let drift = 1.0 + 0.1 * (sine * self.drift_phases[at].1 + cosine * self.drift_phases[at].0);
                 partition.written = rate * drift * waves[at % 3];
                 partition.read = partition.written * self.readers[at];
             }
