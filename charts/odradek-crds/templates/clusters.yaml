@@ -1311,6 +1311,18 @@ spec:
               rebalance:
                 description: How replicas move between brokers.
                 properties:
+                  onFullVolume:
+                    description: >-
+                      Whether replicas move off a volume that is filling up and cannot grow. Defaults
+                      to true.
+                    type: boolean
+                  onLoad:
+                    description: What moves automatically when the brokers' load is uneven.
+                    enum:
+                    - None
+                    - Leaders
+                    - Replicas
+                    type: string
                   onScale:
                     description: Whether new brokers get their share of the existing replicas. Defaults to true.
                     type: boolean
@@ -2611,6 +2623,107 @@ spec:
               rebalance:
                 description: Progress of replica moves between brokers.
                 properties:
+                  automatic:
+                    description: The state of automatic balancing.
+                    properties:
+                      loads:
+                        description: The approximate load of each broker. Absent while there is little traffic.
+                        items:
+                          description: The load of a broker.
+                          properties:
+                            id:
+                              description: Broker id.
+                              format: int32
+                              type: integer
+                            loadPercent:
+                              description: Hourly load in percent of the brokers' mean.
+                              format: int32
+                              type: integer
+                            volumePercent:
+                              description: Used part of the volume in percent. Only in previews.
+                              format: int32
+                              type: integer
+                          required:
+                          - id
+                          type: object
+                        maxItems: 200
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      message:
+                        description: Details, and the next step.
+                        maxLength: 2048
+                        type: string
+                      moves:
+                        description: The latest automatic moves, newest first.
+                        items:
+                          description: An automatic move.
+                          properties:
+                            description:
+                              description: What moves, and why.
+                              maxLength: 512
+                              type: string
+                            time:
+                              description: When the move was planned.
+                              format: date-time
+                              type: string
+                          required:
+                          - description
+                          type: object
+                        maxItems: 10
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      reason:
+                        description: >-
+                          Complete, Measuring, Waiting, Moving, HotPartition, NeedsReplicaMoves, NoSpace,
+                          LimitReached or Constrained.
+                        maxLength: 32
+                        type: string
+                      spent:
+                        description: What counts against the daily limits, for each hour with moves.
+                        items:
+                          description: The automatic moves of one hour.
+                          properties:
+                            lastStepMs:
+                              description: Unix time of the last move in milliseconds.
+                              format: int64
+                              type: integer
+                            leaderMoves:
+                              default: 0
+                              description: Leaders moved because of load.
+                              format: int64
+                              type: integer
+                            replicaBytes:
+                              default: 0
+                              description: Bytes copied because of load.
+                              format: int64
+                              type: integer
+                            volumeBytes:
+                              default: 0
+                              description: Bytes copied to relieve volumes.
+                              format: int64
+                              type: integer
+                            zoneMoves:
+                              default: 0
+                              description: Leaders moved to their preferred zone.
+                              format: int64
+                              type: integer
+                          required:
+                          - lastStepMs
+                          type: object
+                        maxItems: 25
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      unfinished:
+                        description: The rules that are still relieving a broker, such as Volume/2.
+                        items:
+                          maxLength: 32
+                          type: string
+                        maxItems: 600
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - reason
+                    type: object
                   brokers:
                     description: The brokers over which the replicas were last spread.
                     items:
@@ -2652,12 +2765,58 @@ spec:
                   preview:
                     description: The result of the last dry run.
                     properties:
+                      after:
+                        description: The brokers after the moves.
+                        items:
+                          description: The load of a broker.
+                          properties:
+                            id:
+                              description: Broker id.
+                              format: int32
+                              type: integer
+                            loadPercent:
+                              description: Hourly load in percent of the brokers' mean.
+                              format: int32
+                              type: integer
+                            volumePercent:
+                              description: Used part of the volume in percent. Only in previews.
+                              format: int32
+                              type: integer
+                          required:
+                          - id
+                          type: object
+                        maxItems: 200
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      before:
+                        description: The brokers before the moves.
+                        items:
+                          description: The load of a broker.
+                          properties:
+                            id:
+                              description: Broker id.
+                              format: int32
+                              type: integer
+                            loadPercent:
+                              description: Hourly load in percent of the brokers' mean.
+                              format: int32
+                              type: integer
+                            volumePercent:
+                              description: Used part of the volume in percent. Only in previews.
+                              format: int32
+                              type: integer
+                          required:
+                          - id
+                          type: object
+                        maxItems: 200
+                        type: array
+                        x-kubernetes-list-type: atomic
                       bytes:
                         description: Number of bytes that would be copied.
                         format: int64
                         type: integer
                       moves:
-                        description: The first few planned moves.
+                        description: The first few planned moves, with their reasons.
                         items:
                           maxLength: 512
                           type: string
