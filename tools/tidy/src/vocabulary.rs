@@ -106,7 +106,9 @@ pub fn numbered_rules(files: &[SourceFile]) -> Vec<String> {
     let mut complaints = Vec::new();
     for file in files.iter().filter(|file| file.path != "CHANGELOG.md") {
         for (number, line) in file.text.lines().enumerate() {
-            let mut words = line.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).peekable();
+            // A semicolon or a closing parenthesis stays with its word, so that code such as `[Rule; 4]` is no reference.
+            let is_separator = |c: char| !c.is_ascii_alphanumeric() && !";)".contains(c);
+            let mut words = line.split(is_separator).filter(|word| !word.is_empty()).peekable();
             while let Some(word) = words.next() {
                 let is_rule = word.eq_ignore_ascii_case("rule") || word.eq_ignore_ascii_case("rules");
                 if is_rule && words.peek().is_some_and(|next| next.starts_with(|c: char| c.is_ascii_digit())) {
@@ -199,6 +201,7 @@ mod tests {
     fn numbers_of_rules_are_found_wherever_they_are() {
         let reference = |number: &str| ["see ru", "le ", number].concat();
         assert_eq!(numbered_rules(&[file("a.rs", &reference("10"))]).len(), 1);
+        assert_eq!(numbered_rules(&[file("a.rs", "[Rule; 4]"), file("b.rs", "(name(rule), 1)")]).len(), 0);
         assert_eq!(numbered_rules(&[file("a.md", &["Ru", "les 1 and 2"].concat())]).len(), 1);
         assert_eq!(numbered_rules(&[file("a.rs", "the rule of ten"), file("CHANGELOG.md", &reference("1"))]).len(), 0);
     }
