@@ -175,6 +175,14 @@ impl<W> ShareLeader<W> {
         self.sessions.of_connection(connection).into_iter().any(|owner| self.held_until(owner, now).is_some())
     }
 
+    /// The partitions in which a member has jobs to acknowledge, once for each group. Scans no ranges.
+    pub fn partitions_with_held_jobs(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.entries.iter().filter_map(|(key, entry)| match &entry.phase {
+            Phase::Loaded(partition) if partition.totals().has_owners() => Some(key.partition),
+            _ => None,
+        })
+    }
+
     fn held_until(&self, owner: Owner, now: Now) -> Option<MonotonicTime> {
         let held_until = |key: ShareKey| match &self.entries.get(&key)?.phase {
             Phase::Loaded(partition) if partition.totals().has_owners() => partition.held_until(owner, now),

@@ -11,8 +11,10 @@ mod driver;
 mod report;
 mod tasks;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use odradek_model::TopicIdPartition;
 use odradek_share::ShareError;
 use odradek_share_state::{ShareKey, StateEpoch, StateError};
 use odradek_wire::ErrorCode;
@@ -64,6 +66,15 @@ pub(crate) async fn count_stored(queues: &Arc<Queues>, key: ShareKey) -> Result<
     let counted =
         Driver::of(queues, &key.group).call(|leader, now| leader.count_stored(&stored, log.bounds(), config, now));
     report::complete(queues, counted, log, deadline).await
+}
+
+/// The partitions in which a worker of any group has jobs to acknowledge.
+pub(crate) fn partitions_with_held_jobs(queues: &Arc<Queues>) -> BTreeSet<TopicIdPartition> {
+    let mut partitions = BTreeSet::new();
+    for driver in Driver::all(queues) {
+        driver.call(|leader, _| partitions.extend(leader.partitions_with_held_jobs()));
+    }
+    partitions
 }
 
 /// Whether this broker has the share partition in memory.

@@ -51,6 +51,7 @@ fn locks_outlive_a_connection_that_the_broker_closes() {
         queue.sleep(600_000);
         queue.leader.close_unused_session(a, queue.now);
         assert_eq!([1, 2].map(|connection| queue.leader.holds_jobs(connection, queue.now)), [false, true]);
+        assert_eq!(queue.leader.partitions_with_held_jobs().count(), 1);
     }
 }
 

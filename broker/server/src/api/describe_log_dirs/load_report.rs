@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use odradek_metadata::{Image, TopicImage};
 use odradek_model::{BALANCE_MIN_LOAD, BALANCE_TIME_DIVISOR, MonotonicTime, TopicId};
 use odradek_replication_tasks::Traffic;
-use odradek_replication_tasks::load::{LoadMeter, LoadSnapshot};
+use odradek_replication_tasks::load::LoadSnapshot;
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_wire::messages::{CurrentTraffic, LoadReport, TopicLoadReport};
 
 use crate::authorization::Access;
 use crate::broker::Broker;
+use crate::queues::leader::partitions_with_held_jobs;
 
 /// Returns `None` if the client asks for no report or for an unknown one, or if the meter does not run.
 pub(super) fn load_report(broker: &Broker, access: &Access, detail: i8) -> Option<LoadReport> {
@@ -36,7 +37,7 @@ pub(super) fn load_report(broker: &Broker, access: &Access, detail: i8) -> Optio
     };
     match detail {
         LoadReport::BUSIEST => add_busiest(&mut report, &snapshot, &image, access),
-        LoadReport::ALL => report.topics = all_topics(&broker.replicas.load, &image, access, now),
+        LoadReport::ALL => report.topics = all_topics(broker, &image, access, now),
         _ => {}
     }
     Some(report)
@@ -89,12 +90,15 @@ fn busiest(mut candidates: Vec<Candidate<'_>>, elapsed_ms: i64) -> Vec<CurrentTr
     candidates.into_iter().take(LoadReport::MAX_BUSIEST).map(report).collect()
 }
 
-fn all_topics(meter: &LoadMeter, image: &Image, access: &Access, now: MonotonicTime) -> Vec<TopicLoadReport> {
+fn all_topics(broker: &Broker, image: &Image, access: &Access, now: MonotonicTime) -> Vec<TopicLoadReport> {
     // Every broker lists these topics, so that the planner learns of a pin even if the topic's own brokers do not answer.
     let with_settings = image.topics().filter(|topic| topic.is_pinned() || topic.leader_rack().is_some());
     let mut topics: BTreeMap<TopicId, TopicLoadReport> =
         with_settings.map(|topic| (topic.id, TopicLoadReport::default())).collect();
-    for (key, partition) in meter.partitions() {
+    let (meter, held) = (&broker.replicas.load, partitions_with_held_jobs(&broker.queues));
+    for (key, mut partition) in meter.partitions() {
+        // The meter knows only of recent share fetches, but a job can run for hours.
+        partition.has_locks |= held.contains(&key);
         topics.entry(key.topic).or_default().partitions.push(partition);
     }
     for (id, moved) in meter.moves(now) {
