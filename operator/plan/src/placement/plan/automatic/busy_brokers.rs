@@ -184,8 +184,8 @@ impl Balancer<'_> {
         }
         if !would_copy_help {
             return Verdict::Constrained(format!(
-                "{problem}, but pins, zones, racks, locks of queues or sizes prevent each move that would help; find \
-                 its busiest partitions with `odradek top`, and check their topics"
+                "{problem}, but pins, zones, racks, locks of queues, sizes or a lack of free space prevent each move \
+                 that would help; find its busiest partitions with `odradek top`, and check their topics"
             ));
         }
         let setting = match (self.policy.moves_replicas, is_above_floor) {
