@@ -112,6 +112,8 @@ async fn read(client: &mut Client, arguments: &Arguments, default_rows: usize) -
     let limit = arguments.limit.map_or(default_rows, usize::from);
     let listed = if arguments.table == Some(Table::Brokers) { 0 } else { limit };
     let mut traffic = Survey::new(client).traffic(order, listed).await?;
+    let has_figures = traffic.brokers.iter().any(|broker| broker.rates.is_some());
+    anyhow::ensure!(has_figures, "no broker has reported its traffic. {}", traffic.missing.join(" "));
     // Brokers without a report come first, since they could be the busiest.
     traffic.brokers.sort_by_key(|broker| broker.rates.map(|rates| rates.sort_key(order)));
     if traffic.brokers.len() > limit && matches!(arguments.table, None | Some(Table::Brokers)) {
