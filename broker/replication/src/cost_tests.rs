@@ -116,6 +116,16 @@ impl Cluster {
         self.check_delta("memory for a start", &Image::empty())
     }
 
+    /// Uses up the replicas that are left, as far as the metadata has room. Random commands rarely hit the limit exactly.
+    fn fill(&mut self, commands: &mut Commands) -> Result<(), String> {
+        for power in (0..=MAX_REPLICAS.ilog2()).rev() {
+            let mut create = commands.create(&format!("filler-{power}"), 1 << power);
+            create.topics[0].replication_factor = BROKERS.len() as i16;
+            self.execute(&create.into())?;
+        }
+        self.check_start()
+    }
+
     /// However full the cluster is, it gets its coordinators, and topics can be deleted.
     fn check_usable(&mut self, commands: &mut Commands) -> Result<(), String> {
         for name in MANAGED_TOPICS {
@@ -129,17 +139,18 @@ impl Cluster {
     }
 }
 
-/// Runs one history. Returns the highest size of the metadata, and the most replicas of a broker.
+/// Runs one history. Returns the highest size of the metadata, and the replicas of a broker at its end.
 fn run(seed: u64, controller_bug: Option<ControllerBug>, bug: Option<PlantedBug>) -> Result<(usize, usize), String> {
     let (mut cluster, mut commands) = (Cluster::new(controller_bug, bug)?, Commands(seed));
-    let (mut size, mut replicas) = (0, 0);
+    let mut size = 0;
     for step in 0..STEPS {
         let command = commands.next(&cluster.image, seed as usize % Commands::KINDS);
         let outcome = cluster.execute(&command).and_then(|()| cluster.check_start());
         outcome.map_err(|violation| format!("seed {seed}, step {step}: {violation}"))?;
         size = size.max(cluster.image.size());
-        replicas = replicas.max(cluster.image.replica_count(BROKERS[0]));
     }
+    cluster.fill(&mut commands).map_err(|violation| format!("seed {seed}: {violation}"))?;
+    let replicas = cluster.image.replica_count(BROKERS[0]);
     cluster.check_usable(&mut commands).map_err(|violation| format!("seed {seed}: {violation}"))?;
     Ok((size, replicas))
 }
