@@ -9,7 +9,6 @@ use crate::volumes::client::Client;
 use crate::volumes::sweep::in_directory;
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::backups::{COMMAND_POLL_INTERVAL, wait_until_backed_up};
-use odradek_client_tests::native;
 use odradek_client_tests::tiered::check_no_alerts;
 use odradek_harness::{ClusterOptions, JavaTools, TIMEOUT, eventually};
 use serde_json::json;
@@ -94,12 +93,12 @@ fn a_bucket_can_be_restored_before_and_after_the_feature_level_of_backups() -> R
             check_restore(&directory.join("upgraded"), &store, 1, [20, 0])?;
             raise("odradek.level=10")?;
         }
-        let pin = || native::set_topic_settings(&bootstrap, PLAIN, &[("placement.pinned", "true")]);
+        let mut pin = || client.set_topic_setting(PLAIN, "placement.pinned", "true");
         if !had_placement {
             ensure!(pin().is_err(), "a topic was pinned below feature level 11");
             raise("odradek.level=11")?;
         }
-        pin()?;
+        eventually(TIMEOUT, pin)?;
         wait_until_backed_up(&brokers, TIMEOUT)?;
         // Each broker must start with the new phase in its metadata, and other leaders must continue the backup.
         restart_in_turn(&mut brokers)?;
