@@ -202,8 +202,8 @@ async fn converge(test: &TestEnvironment, mut operator: Arc<Context>, writes: &W
         let cluster = test.cluster("c").await;
         let observed = cluster.status.as_ref().and_then(|status| status.observed_generation);
         // Balancing still waits in the reconciliation that deletes a broker's last object, and must resume in the next.
-        let is_waiting = cluster_condition(&cluster, "Balanced") == "Unknown/Waiting";
-        if observed == Some(generation) && cluster_condition(&cluster, "Ready") == "True/Reconciled" && !is_waiting {
+        let is_waiting = || cluster_condition(&cluster, "Balanced") == "Unknown/Waiting";
+        if observed == Some(generation) && cluster_condition(&cluster, "Ready") == "True/Reconciled" && !is_waiting() {
             return;
         }
         assert!(begun.elapsed() < PATIENCE, "{}: {:#?}", test.namespace, cluster.status);
