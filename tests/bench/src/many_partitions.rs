@@ -60,7 +60,7 @@ pub(crate) fn measure(runs: u32, quick: bool) -> Result<(Vec<String>, Vec<Measur
             .of(&results, &[], |run| run.ready)
             .with_floor(&results, |run| run.floor)
             .with_key("many-ready")
-            .with_goal(Goal::MedianAtMost(10.0)),
+            .with_goal(Goal::MedianAtMost(5.0)),
         measure("created and written", "s").of(&[creation_seconds], &[], |seconds| *seconds),
         measure("clean stop", "s").of(&results, &[], |run| run.stop),
         measure("all written after a start", "s").of(&results, &[], |run| run.write),

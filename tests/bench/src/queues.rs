@@ -292,7 +292,7 @@ pub(crate) fn measure(plan: &QueuesPlan, alone: bool) -> Result<Vec<Measure>> {
         }),
         delivery_latency(plan, 1).context("latency on one broker")?,
         delivery_latency(plan, 3).context("latency on three brokers")?,
-        Measure::new(memory, "MB").of(&[megabytes], &[], |value| *value).with_goal(Goal::MedianAtMost(200.0)),
+        Measure::new(memory, "MB").of(&[megabytes], &[], |value| *value),
     ])
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Draws bar charts as SVG. Each row has its own linear scale from zero. Pure functions.
 
-use crate::figures::{Goal, Measure, median, rounded};
+use crate::figures::{Measure, median, rounded};
 use crate::report::Report;
 
 // Positions in pixels. GitHub shows a README about 840 wide.
@@ -99,7 +99,7 @@ fn draw_row((_, name, detail): Row, measure: &Measure, top: usize) -> Vec<String
         elements.push(rectangle("floor", BARS_LEFT + floor - 1.5, top + 8, 3.0, 20));
     }
     if let Some(ratio) = measure.ratio_to(&measure.kafka) {
-        let is_more_better = measure.goals.iter().any(|goal| matches!(goal, Goal::MedianAtLeastOfKafka(_)));
+        let is_more_better = measure.unit == "1/s";
         let class = if (ratio > 1.0) == is_more_better { "ratio odradek" } else { "ratio worse" };
         let decimals = if ratio < 0.1 { 3 } else { 2 };
         elements.push(right_aligned(class, top + 33, &format!("{ratio:.decimals$}")));
@@ -145,6 +145,6 @@ mod tests {
         for part in [r#"y="11" width="270.0""#, r#"y="30" width="90.0""#, "worse", "1 s (not warmed)"] {
             assert!(draw(&measure).contains(part), "{part}");
         }
-        assert!(!draw(&measure.with_goal(Goal::MedianAtLeastOfKafka(1.0))).contains("worse"));
+        assert!(!draw(&Measure { unit: "1/s".to_owned(), ..measure }).contains("worse"));
     }
 }

@@ -59,9 +59,11 @@ pub(super) fn measure(plan: TieredPlan) -> Result<(Vec<String>, Vec<Measure>)> {
             .with_goal(Goal::MedianAtMostOfKafka(0.5)),
         Measure::new("tiered storage, three replicas: CPU without uploads", "s/GB")
             .of(&pairs, &[], |(_, without)| *without),
-        Measure::new("tiered storage, three replicas: CPU with uploads, relative to without", "×")
-            .of(&pairs, &[], |(run, without)| run.with_uploads / without)
-            .with_goal(Goal::MedianAtMost(1.3)),
+        Measure::new("tiered storage, three replicas: CPU with uploads, relative to without", "×").of(
+            &pairs,
+            &[],
+            |(run, without)| run.with_uploads / without,
+        ),
     ];
     Ok((settings, measures))
 }

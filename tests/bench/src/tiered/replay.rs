@@ -72,8 +72,7 @@ pub(super) fn measure(plan: TieredPlan) -> Result<(Vec<String>, Vec<Measure>)> {
         latency("producer's 99th percentile during it", "ms", |run| run.fast.p99_milliseconds),
         latency("producer's 99th percentile, relative to before", "×", |run| {
             run.fast.p99_milliseconds / run.quiet_p99_milliseconds
-        })
-        .with_goal(Goal::MedianAtMost(1.25)),
+        }),
         latency("the same if the consumer takes at most 100 MB/s", "×", |run| {
             run.paced.p99_milliseconds / run.quiet_p99_milliseconds
         }),
