@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt::{Display, Formatter};
+use std::time::Duration;
 
 /// A goal for Odradek.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,6 +23,8 @@ pub(crate) enum Goal {
     MedianAtLeastOfKafka(f64),
     /// The median is at most this multiple of the floor.
     MedianAtMostOfFloor(f64),
+    /// The median is at most this share of Apache Kafka's, or at most this multiple of the floor.
+    MedianAtMostOfEither { kafka: f64, floor: f64 },
 }
 
 /// Median and extremes of the values of one figure.
@@ -61,6 +64,11 @@ impl Display for Spread {
 /// `None` without values.
 pub(crate) fn median(values: &[f64]) -> Option<f64> {
     Spread::of(values).map(|spread| spread.median)
+}
+
+/// The nearest rank among sorted latencies, of which there must be at least one.
+pub(crate) fn percentile_milliseconds(sorted: &[Duration], percent: usize) -> f64 {
+    sorted[(sorted.len() * percent).div_ceil(100) - 1].as_secs_f64() * 1e3
 }
 
 /// A value with three significant digits or as a whole number, and with commas between thousands.
@@ -181,7 +189,7 @@ impl Measure {
     }
 
     /// The value that a goal is about; `None` if it was not measured.
-    pub(crate) fn reached(&self, goal: Goal) -> Option<f64> {
+    fn reached(&self, goal: Goal) -> Option<f64> {
         let spread = Spread::of(&self.odradek)?;
         match goal {
             Goal::MedianAtMost(_) | Goal::MedianAtLeast(_) => Some(spread.median),
@@ -189,7 +197,19 @@ impl Measure {
             Goal::EveryAtMost(_) => Some(spread.max),
             Goal::MedianAtMostOfKafka(_) | Goal::MedianAtLeastOfKafka(_) => self.ratio_to(&self.kafka),
             Goal::MedianAtMostOfFloor(_) => self.ratio_to(&self.floor),
+            Goal::MedianAtMostOfEither { .. } => self.ratio_to(&self.kafka).or(self.ratio_to(&self.floor)),
         }
+    }
+
+    /// The values that a goal is about, as text; `None` if none was measured.
+    pub(crate) fn describe_reached(&self, goal: Goal) -> Option<String> {
+        let value = self.reached(goal)?;
+        if !matches!(goal, Goal::MedianAtMostOfEither { .. }) {
+            return Some(rounded(value));
+        }
+        let ratios = [(&self.kafka, "Kafka"), (&self.floor, "floor")].into_iter();
+        let ratios = ratios.filter_map(|(values, name)| Some(format!("{} × {name}", rounded(self.ratio_to(values)?))));
+        Some(ratios.collect::<Vec<_>>().join(", "))
     }
 
     pub(crate) fn meets(&self, goal: Goal) -> bool {
@@ -200,6 +220,9 @@ impl Measure {
             | Goal::EveryAtMost(most)
             | Goal::MedianAtMostOfKafka(most)
             | Goal::MedianAtMostOfFloor(most) => value <= most,
+            Goal::MedianAtMostOfEither { kafka, floor } => {
+                self.meets(Goal::MedianAtMostOfKafka(kafka)) || self.meets(Goal::MedianAtMostOfFloor(floor))
+            }
         })
     }
 
@@ -217,6 +240,7 @@ impl Measure {
             Goal::MedianAtMostOfKafka(most) => format!("≤ {most} × Kafka"),
             Goal::MedianAtLeastOfKafka(least) => format!("≥ {least} × Kafka"),
             Goal::MedianAtMostOfFloor(most) => format!("≤ {most} × floor"),
+            Goal::MedianAtMostOfEither { kafka, floor } => format!("≤ {kafka} × Kafka or {floor} × floor"),
         }
     }
 
@@ -228,8 +252,8 @@ impl Measure {
                 [None, None] => String::new(),
                 both => both.map(|text| text.unwrap_or_else(|| "–".to_owned())).join("; "),
             };
-        let verdict = |goal: &Goal| match self.reached(*goal) {
-            Some(value) => format!("{} ({})", if self.meets(*goal) { "yes" } else { "**no**" }, rounded(value)),
+        let verdict = |goal: &Goal| match self.describe_reached(*goal) {
+            Some(value) => format!("{} ({value})", if self.meets(*goal) { "yes" } else { "**no**" }),
             None => "not measured".to_owned(),
         };
         [
@@ -302,6 +326,8 @@ mod tests {
         assert!(met(Goal::MedianAtMostOfKafka(0.5)) && !met(Goal::MedianAtMostOfKafka(0.49)));
         assert!(met(Goal::MedianAtLeastOfKafka(0.5)) && !met(Goal::MedianAtLeastOfKafka(0.51)));
         assert!(met(Goal::MedianAtMostOfFloor(2.0)) && !met(Goal::MedianAtMostOfFloor(1.9)));
+        let either = |kafka, floor| met(Goal::MedianAtMostOfEither { kafka, floor });
+        assert!(either(0.5, 1.9) && either(0.49, 2.0) && !either(0.49, 1.9));
         assert!(!measure(&[], &[1.0], Goal::MedianAtMost(1.0)).all_met(), "no value");
         assert!(!measure(&[1.0], &[], Goal::MedianAtMostOfKafka(1.0)).all_met(), "no value of Apache Kafka");
     }

@@ -13,6 +13,7 @@ const RECOMMENDED: &str =
 const RECOMMENDED_HEAP_GIBIBYTES: f64 = 6.0;
 
 /// An installation of Java.
+#[derive(Clone)]
 pub(crate) struct Jdk {
     program: PathBuf,
     /// Such as `25.0.3`.

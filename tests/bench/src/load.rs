@@ -261,7 +261,7 @@ fn produce_until(stop: &AtomicBool, bootstrap: &str, topic: &str, partitions: i3
     Ok((counter.acknowledged.load(Ordering::Relaxed), counter.failed.load(Ordering::Relaxed)))
 }
 
-/// Reads `records` records of `topic` from the beginning, with librdkafka's default settings. Returns the time of
+/// Reads `records` records of `topic` from offset 0, with librdkafka's default settings. Returns the time of
 /// the last one.
 ///
 /// # Errors
@@ -271,7 +271,7 @@ pub(crate) fn consume(bootstrap: &str, topic: &str, partitions: i32, records: u6
         configuration(bootstrap).set("group.id", "bench").set("enable.auto.commit", "false").create()?;
     let mut assignment = TopicPartitionList::new();
     for partition in 0..partitions {
-        assignment.add_partition_offset(topic, partition, Offset::Beginning)?;
+        assignment.add_partition_offset(topic, partition, Offset::Offset(0))?;
     }
     consumer.assign(&assignment)?;
     read(&consumer, records)

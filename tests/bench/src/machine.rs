@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
+use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -104,8 +105,18 @@ pub(crate) fn pin_this_thread(processors: &Range<usize>) -> Result<()> {
 
 /// Runs `work` on a thread of its own, so that later measurements have all processors.
 pub(crate) fn on_processors<T: Send>(processors: &Range<usize>, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-    let joined = std::thread::scope(|scope| scope.spawn(|| pin_this_thread(processors).and_then(|()| work())).join());
-    joined.map_err(|_| anyhow!("the measurement panicked"))?
+    std::thread::scope(|scope| join(scope.spawn(|| pin_this_thread(processors).and_then(|()| work()))))
+}
+
+/// Waits for the result of a thread.
+pub(crate) fn join<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
+    thread.join().map_err(|_| anyhow!("a thread of the measurement panicked"))?
+}
+
+/// The processor time of the calling thread. Clock ticks would be too coarse for a sum of many short threads.
+pub(crate) fn thread_cpu_seconds() -> Result<f64> {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").context("reading /proc/thread-self/schedstat")?;
+    Ok(text.split(' ').next().unwrap_or_default().parse::<f64>()? / 1e9)
 }
 
 /// The content of a file in /proc; empty if it is missing.

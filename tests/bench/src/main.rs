@@ -5,6 +5,8 @@
 mod cleaner;
 mod cluster;
 mod counters;
+mod deadline;
+mod disk;
 mod figures;
 mod floor;
 mod groups;
@@ -13,6 +15,7 @@ mod load;
 mod machine;
 mod many_partitions;
 mod pages;
+mod production;
 mod queues;
 mod raw;
 mod registry;
@@ -37,8 +40,8 @@ use report::{PartReport, Report};
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-/// `--quick` begins no part after this time, so that it ends within ten minutes. The later parts take up to three.
-const QUICK_TIMEOUT: Duration = Duration::from_mins(7);
+/// `--quick` ends its last part after this time. The rest of its ten minutes is for removing that part's files.
+const QUICK_TIMEOUT: Duration = Duration::from_secs(570);
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Output {
@@ -51,6 +54,8 @@ enum Output {
 /// The parts of the benchmark, in the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
+    /// Three brokers: TLS, SCRAM, ACLs and three groups, without and with a lagging reader; about 14 minutes.
+    Production,
     /// One and three brokers: the Produce requests of --workloads, each beside its floor; about 25 minutes.
     Requests,
     /// Three brokers: 10,000 partitions are created and written; about 6 minutes.
@@ -69,7 +74,7 @@ enum Part {
     CatchUp,
     /// Three brokers: failover with 10,000 partitions; about 4 minutes.
     Partitions,
-    /// Three brokers: saturated processors and consumers that do not read; about 12 minutes.
+    /// Three brokers: saturated processors and consumers that do not read; about 16 minutes.
     Overload,
     /// Three brokers: slow writes to two partitions of one broker; about 8 minutes.
     Stall,
@@ -81,7 +86,7 @@ enum Part {
     LargeCluster,
     /// One broker: start and idle memory; about 2 minutes.
     Start,
-    /// One broker: processor time for a consumer; about 10 minutes.
+    /// One broker: processor time for a consumer; about 5 minutes.
     Single,
     /// One broker: compaction; about 20 minutes.
     Cleaner,
@@ -104,32 +109,30 @@ fn name_of(value: &impl ValueEnum) -> String {
     value.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
 }
 
-/// `--quick` runs these parts only with `--only`. Most of its time goes into starting Apache Kafka for each part.
-const NOT_QUICK: &[Part] = &[
-    Part::Idle,
-    Part::Creation,
-    Part::Replication,
-    Part::CatchUp,
-    Part::Partitions,
-    Part::Stall,
-    Part::Transactions,
-    Part::Cleaner,
-    Part::Secured,
-    Part::Groups,
-    Part::Queues,
-    Part::Registry,
-    Part::RestProxy,
-    Part::Tiered,
+/// The parts of `--quick`; it runs others only with `--only`.
+const QUICK: &[Part] = &[
+    Part::Production,
+    Part::Requests,
+    Part::ManyPartitions,
+    Part::Failover,
+    Part::Overload,
+    Part::Start,
+    Part::Single,
 ];
+/// The parts of `--goals`: docs/design/benchmark.md, "The goals".
+const GOALS: &[Part] = &[Part::Production, Part::Requests, Part::ManyPartitions, Part::Overload, Part::Single];
+/// The workloads of the part `requests` with `--goals` and with `--quick`.
+const MAIN_WORKLOADS: [&str; 4] = ["small-1", "large-1", "small-3", "large-3"];
 
-/// The parts of `--goals`. Only the first has goals that are relative to Apache Kafka.
-const GOALS: &[Part] = &[Part::Requests, Part::Creation, Part::Idle, Part::ManyPartitions, Part::Overload, Part::Start];
+fn workload_keys() -> Vec<&'static str> {
+    [&production::WORKLOADS[..], &requests::workload_keys()].concat()
+}
 
 const EXAMPLES: &str = "\
 Examples:
-  make bench                                    all parts, about 3 hours on 2 cores
+  make bench                                    all parts, about 4 hours on 2 cores
   make bench ARGS='--only failover,catch-up'    some parts
-  make bench ARGS=--goals                       the goals for speed and size, in about 40 minutes
+  make bench ARGS=--goals                       only the rows of the main goals, in about 35 minutes
   make bench ARGS='--workloads lz4 --alone'     one row of the part `requests`, in half a minute
   make bench ARGS='--rows replay,new-replica'   two rows of the part `tiered`
   make bench ARGS=--quick                       the main parts in 10 minutes, without warm-up
@@ -159,11 +162,11 @@ struct Arguments {
     /// Parts to measure, separated by commas [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Measure `requests`, and with only Odradek `idle`, `creation`, `many-partitions`, `overload` and `start`.
+    /// Measure only the rows of the main goals, and Apache Kafka only where a goal needs it.
     #[arg(long, conflicts_with = "only")]
     goals: bool,
-    /// Measure only these workloads of the part `requests`, separated by commas.
-    #[arg(long, value_delimiter = ',', value_parser = requests::workload_keys(), conflicts_with_all = ["only", "goals"])]
+    /// Measure only these workloads of the parts `production` and `requests`, separated by commas.
+    #[arg(long, value_delimiter = ',', value_parser = workload_keys(), conflicts_with_all = ["only", "goals"])]
     workloads: Vec<String>,
     /// Measure only these rows of the part `tiered`, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with_all = ["goals", "workloads"])]
@@ -193,11 +196,13 @@ impl Arguments {
             return GOALS.to_vec();
         }
         if !self.workloads.is_empty() {
-            return vec![Part::Requests];
+            let parts = [(Part::Production, &production::WORKLOADS[..]), (Part::Requests, &requests::workload_keys())];
+            let is_named = |keys: &[&str]| self.workloads.iter().any(|key| keys.contains(&key.as_str()));
+            return parts.into_iter().filter(|(_, keys)| is_named(keys)).map(|(part, _)| part).collect();
         }
         let all = Part::value_variants().iter().copied();
         let only = [self.only.as_slice(), (!self.rows.is_empty()).then_some(Part::Tiered).as_slice()].concat();
-        let is_default = |part: &Part| only.is_empty() && !(self.quick && NOT_QUICK.contains(part));
+        let is_default = |part: &Part| only.is_empty() && (!self.quick || QUICK.contains(part));
         all.filter(|part| is_default(part) || only.contains(part)).collect()
     }
 
@@ -213,10 +218,37 @@ impl Arguments {
             .collect()
     }
 
-    /// The arguments for one part. With `--goals`, Apache Kafka runs only if a goal needs its figure.
+    /// Whether this is `--quick` with its own choice of parts, which ends within ten minutes.
+    fn has_deadline(&self) -> bool {
+        self.quick && self.only.is_empty() && self.rows.is_empty() && self.workloads.is_empty()
+    }
+
+    /// The arguments for one part. `--goals` and `--quick` leave out the slowest measurements that no main goal needs.
     fn for_part(&self, part: Part) -> Self {
-        let omits_kafka = self.goals && !matches!(part, Part::Requests | Part::ManyPartitions);
-        Self { alone: self.alone || omits_kafka, ..self.clone() }
+        let mut arguments = self.clone();
+        if self.goals || self.has_deadline() {
+            arguments.alone |= matches!(part, Part::Overload | Part::Failover);
+            if part == Part::Requests {
+                arguments.workloads = MAIN_WORKLOADS.map(str::to_owned).to_vec();
+            }
+        }
+        arguments
+    }
+
+    /// An estimate of the most GB that a part stores at a time, from the size of its load.
+    fn disk_gigabytes(&self, part: Part) -> u64 {
+        match part {
+            // 36 replicas with two segments of 64 MiB, and what arrives between two checks of the retention.
+            Part::Overload => 12,
+            // For the broker and for the floor.
+            Part::Single => u64::from(self.single_broker_plan().megabytes) * 2 / 1_000 + 1,
+            _ if self.quick => 4,
+            Part::Tiered if self.rows == [tiered::Row::RestoreUntiered] => 30,
+            Part::Tiered => 20,
+            // About 10 MB/s during the longest warm-up and three runs, and the lagging reader's topic.
+            Part::Production if !self.alone => 10,
+            _ => 8,
+        }
     }
 
     /// Whether the results belong in the documentation: both products with the usual loads, and a build of a release.
@@ -227,6 +259,12 @@ impl Arguments {
             && self.megabytes.is_none()
             && self.seconds.is_none()
             && profile == "dist"
+    }
+
+    fn production_plan(&self, runs: u32) -> production::ProductionPlan {
+        let has_lagging_reader =
+            self.workloads.is_empty() || self.workloads.iter().any(|key| key == production::WORKLOADS[1]);
+        production::ProductionPlan { runs, quick: self.quick, alone: self.alone, has_lagging_reader }
     }
 
     fn single_broker_plan(&self) -> single::SingleBrokerPlan {
@@ -266,11 +304,13 @@ impl Arguments {
         let quick = self.quick;
         let runs = self.runs.unwrap_or(if quick { 1 } else { 3 }).max(1);
         Ok(match part {
+            Part::Production => production::measure(self.production_plan(runs))?,
             Part::Requests => requests::measure(&requests::RequestsPlan {
                 workloads: &self.workloads,
                 runs,
                 quick,
                 alone: self.alone,
+                omits_single_kafka: self.goals,
             })?,
             Part::Idle => replicas::measure_idle(runs, quick, self.alone)?,
             Part::Creation => replicas::measure_creation(runs, quick, self.alone)?,
@@ -367,15 +407,24 @@ fn main() -> Result<()> {
     }
     let (begun, jdk) = (Instant::now(), Jdk::find_newest()?);
     let (mut report, mut failed) = (Report::default(), Vec::new());
-    for (name, part, arguments) in arguments.parts().into_iter().flat_map(|part| arguments.steps(part)) {
-        if arguments.quick && arguments.only.is_empty() && begun.elapsed() > QUICK_TIMEOUT {
+    let steps: Vec<_> = arguments.parts().into_iter().flat_map(|part| arguments.steps(part)).collect();
+    steps.iter().try_for_each(|(name, part, arguments)| disk::check_space(name, arguments.disk_gigabytes(*part)))?;
+    let has_deadline = arguments.has_deadline();
+    for (name, part, arguments) in steps {
+        if has_deadline && begun.elapsed() >= QUICK_TIMEOUT {
             say(&format!("--- {name} is skipped: --quick has used its time"));
             anyhow::ensure!(!arguments.check, "the goals of {name} cannot be checked");
             continue;
         }
         say(&format!("--- {name}"));
+        let results = if has_deadline {
+            let (arguments, jdk) = (arguments.clone(), jdk.clone());
+            deadline::run_within(QUICK_TIMEOUT.saturating_sub(begun.elapsed()), move || arguments.run(part, &jdk))
+        } else {
+            arguments.run(part, &jdk)
+        };
         // A run takes hours, so each part is saved at once, and a failed one does not end it.
-        match arguments.run(part, &jdk) {
+        match results {
             Ok(results) => {
                 say(&format!("--- {name} took {:.0} s", results.seconds));
                 // In a development build of this program, the clients and floors are slow. The loads of `tiered` spend
@@ -383,6 +432,8 @@ fn main() -> Result<()> {
                 if arguments.publishes(&results.machine.profile) && (part == Part::Tiered || !cfg!(debug_assertions)) {
                     pages::publish(checkout(), &name, results.clone())?;
                     say("--- saved in docs/performance-results.md");
+                } else {
+                    say("--- not saved: that needs the whole part with its usual load, built with the profile dist");
                 }
                 report.parts.insert(name, results);
             }
@@ -481,5 +532,7 @@ mod tests {
         let parts = |line: &str| Arguments::try_parse_from(line.split(' ')).unwrap().parts();
         assert_eq!(parts("odradek-bench").len(), Part::value_variants().len());
         assert_eq!(parts("odradek-bench --only single,failover"), [Part::Failover, Part::Single]);
+        assert_eq!(parts("odradek-bench --workloads lagging-reader"), [Part::Production]);
+        assert_eq!(parts("odradek-bench --workloads lz4,production"), [Part::Production, Part::Requests]);
     }
 }

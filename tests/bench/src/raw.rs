@@ -3,7 +3,9 @@
 //! of a batch does not depend on the speed of the broker, so all brokers get the same bytes.
 
 pub(crate) mod batch;
+pub(crate) mod connection;
 pub(crate) mod consumer;
+pub(crate) mod fetch;
 pub(crate) mod messages;
 pub(crate) mod producers;
 pub(crate) mod sockets;

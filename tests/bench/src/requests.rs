@@ -35,6 +35,8 @@ pub(crate) struct RequestsPlan<'a> {
     pub(crate) runs: u32,
     pub(crate) quick: bool,
     pub(crate) alone: bool,
+    /// Apache Kafka runs only with three brokers, since the main goals for one broker are relative to the floor.
+    pub(crate) omits_single_kafka: bool,
 }
 
 #[derive(Debug)]
@@ -66,7 +68,8 @@ pub(crate) fn measure(plan: &RequestsPlan<'_>) -> Result<(Vec<String>, Vec<Measu
     for loads in loads.chunk_by(|left, right| left.workload.brokers == right.workload.brokers) {
         let (mut odradek, mut kafka) = (Vec::new(), Vec::new());
         measure_cluster(plan, Flavor::Odradek, loads, &mut odradek)?;
-        if !plan.alone {
+        let omits_kafka = plan.alone || (plan.omits_single_kafka && loads[0].workload.brokers == 1);
+        if !omits_kafka {
             results_of_kafka(measure_cluster(plan, Flavor::ApacheKafka, loads, &mut kafka), &mut settings);
         }
         for (index, load) in loads.iter().enumerate() {
@@ -148,7 +151,8 @@ fn measures_of(workload: &Workload, odradek: &[Run], kafka: &[Run]) -> Vec<Measu
     };
     let cpu = measure(name, unit, |figures| figures.cpu).warmed(odradek, kafka, |run| run.warm_up);
     let throughput = measure("requests", "1/s", |figures| figures.requests_per_second);
-    let with_goal = |measure: Measure| measure.with_key(workload.key).with_goal(workload.goal);
+    let with_goal =
+        |measure: Measure| workload.goal.into_iter().fold(measure.with_key(workload.key), Measure::with_goal);
     match workload.figure {
         Figure::CpuPerBatch | Figure::CpuPerGigabyte => vec![with_goal(cpu), throughput],
         Figure::Throughput => vec![with_goal(throughput), cpu],

@@ -3,13 +3,15 @@
 //! changes the cluster (an ISR, a fenced broker, another controller), how much memory the brokers use, and how long a
 //! client with few records waits.
 //!
-//! The load has two phases. Raw producers need little CPU, so they overload the brokers. Those of librdkafka overload the
-//! machine: an idempotent one polls without a pause while a batch waits for the one before it (`rd_kafka_toppar_producer_serve`,
-//! version 2.12), and their 180 threads leave a tenth of the processors to the brokers.
+//! The brokers run on one half of the processors, and the clients on the other. The load has two phases: raw producers, and then
+//! librdkafka. Its idempotent producer polls without a pause while a batch waits for the one before it
+//! (`rd_kafka_toppar_producer_serve`, version 2.12), so these threads get the lowest priority and yield to the quiet client.
 
 use super::{REPLICAS, TOPIC_SETTINGS, create, results_of_kafka};
-use crate::figures::{Goal, Measure};
+use crate::figures::{Goal, Measure, percentile_milliseconds};
+use crate::floor::{ProduceFloor, connect_pairs};
 use crate::load::{self, SaturatingProducers};
+use crate::machine::{join, on_processors, processor_list, split_processors};
 use crate::raw::batch::{Batch, Codec};
 use crate::raw::producers::{self, Pace, Producer};
 use crate::say;
@@ -17,9 +19,10 @@ use crate::steady::{SteadyLoad, SteadyProducer};
 use crate::warm_up::{self, WarmUp};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native;
-use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor, start_fetch};
+use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor, TestFolder, start_fetch};
 use serde::Serialize;
 use std::net::TcpStream;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 const PRODUCERS: usize = 60;
@@ -45,6 +48,9 @@ const QUIET: &str = "quiet";
 /// The quiet client sends a record in this interval.
 const QUIET_INTERVAL: Duration = Duration::from_millis(10);
 const QUIET_VALUE_BYTES: usize = 100;
+/// The floor deletes nothing, so its load ends after this time, or after 2 GB for each replica.
+const FLOOR_DURATION: Duration = Duration::from_secs(5);
+const MAX_FLOOR_REQUESTS: usize = 2_000_000_000 / (BATCH_RECORDS * load::VALUE_BYTES);
 
 /// The bound of docs/design/memory.md, "A broker", in MB: an idle broker (25 MB), clients' requests and reads (256 MiB), and
 /// a request of maximum size (100 MiB). Leaves out the small parts for threads and connections, so it is stricter.
@@ -72,7 +78,7 @@ struct Run {
     peak_megabytes: f64,
     /// The brokers limit the load.
     raw: Phase,
-    /// The producers take the processors from the brokers.
+    /// The producers saturate the clients' processors.
     spinning: Phase,
     warm_up: WarmUp,
 }
@@ -123,7 +129,7 @@ fn settings(plan: &OverloadPlan) -> String {
         "overload: during twice {} s, {PRODUCERS} producers write values of {} bytes to {PARTITIONS} partitions with {REPLICAS} \
          replicas as fast as they can, acks=all {}; {CONSUMERS} consumers have requested up to 50 MiB each and do not \
          read the responses; a quiet client sends a record of {QUIET_VALUE_BYTES} bytes every {} ms, acks=all \
-         linger.ms=0; clients and brokers share all processors; in the first phase the producers send \
+         linger.ms=0; the brokers have half of the processors and the clients the others; in the first phase the producers send \
          prepared batches without idempotence, {IN_FLIGHT} at a time to each broker; in the second (\"spinning producers\") \
          they are librdkafka, which polls without a pause",
         plan.seconds,
@@ -136,9 +142,19 @@ fn settings(plan: &OverloadPlan) -> String {
 /// Returns the settings and the measures.
 pub(crate) fn measure(plan: &OverloadPlan) -> Result<(Vec<String>, Vec<Measure>)> {
     let mut settings = vec![settings(plan)];
-    let runs = |flavor, runs| (0..runs).map(|_| one(plan, flavor)).collect::<Result<Vec<Run>>>();
+    let (servers, clients) = split_processors().context("this part needs at least two processors")?;
+    let run = |flavor| {
+        let launcher = vec!["taskset".into(), "--cpu-list".into(), processor_list(&servers).into()];
+        let options =
+            ClusterOptions { settings: &BROKER_SETTINGS, log_level: "info", launcher, ..ClusterOptions::default() };
+        let brokers = BrokerProcesses::start_local(flavor, options)?;
+        on_processors(&clients, || one(plan, brokers))
+    };
+    let runs = |flavor, runs| (0..runs).map(|_| run(flavor)).collect::<Result<Vec<Run>>>();
     let kafka = results_of_kafka(runs(Flavor::ApacheKafka, plan.kafka_runs), &mut settings);
     let odradek = runs(Flavor::Odradek, plan.runs).context("Odradek")?;
+    let floor = (0..plan.runs).map(|_| on_processors(&clients, || run_floor(&servers)));
+    let floor = floor.collect::<Result<Vec<Phase>>>().context("the floor")?;
     let measure = |name: &str, unit, figure: fn(&Run) -> f64| {
         Measure::new(format!("overload: {name}"), unit)
             .of(&odradek, &kafka, figure)
@@ -152,10 +168,13 @@ pub(crate) fn measure(plan: &OverloadPlan) -> Result<(Vec<String>, Vec<Measure>)
         measure("resident memory of the largest broker, peak", "MB", |run| run.peak_megabytes)
             .with_goal(Goal::EveryAtMost(MEMORY_BOUND_MEGABYTES)),
         measure("latency of a quiet client, 99th percentile", "ms", |run| run.raw.quiet_p99_milliseconds)
+            .with_floor(&floor, |phase| phase.quiet_p99_milliseconds)
             .with_goal(Goal::EveryAtMost(250.0))
             .with_key("overload-p99"),
-        measure("produce throughput", "MB/s", |run| run.raw.megabytes_per_second),
-        measure("CPU of the brokers", "cores", |run| run.raw.broker_cores),
+        measure("produce throughput", "MB/s", |run| run.raw.megabytes_per_second)
+            .with_floor(&floor, |phase| phase.megabytes_per_second),
+        measure("CPU of the brokers", "cores", |run| run.raw.broker_cores)
+            .with_floor(&floor, |phase| phase.broker_cores),
         measure("spinning producers: latency of a quiet client, 99th percentile", "ms", |run| {
             run.spinning.quiet_p99_milliseconds
         })
@@ -168,9 +187,8 @@ pub(crate) fn measure(plan: &OverloadPlan) -> Result<(Vec<String>, Vec<Measure>)
     Ok((settings, measures))
 }
 
-fn one(plan: &OverloadPlan, flavor: Flavor) -> Result<Run> {
-    let options = ClusterOptions { settings: &BROKER_SETTINGS, log_level: "info", ..ClusterOptions::default() };
-    let mut brokers = BrokerProcesses::start_local(flavor, options)?;
+fn one(plan: &OverloadPlan, mut brokers: BrokerProcesses) -> Result<Run> {
+    let flavor = brokers.flavor();
     let bootstrap = brokers.bootstrap();
     native::create_replicated_topic(&bootstrap, WRITTEN, PARTITIONS, REPLICAS, &WRITTEN_SETTINGS)?;
     // One partition for each broker.
@@ -222,17 +240,65 @@ fn run_raw_producers(plan: &OverloadPlan, brokers: &BrokerProcesses, quiet: &Ste
     let partitions = (0..PARTITIONS).cycle().take(PRODUCERS * brokers.ids().len());
     let mut connections =
         partitions.map(|partition| connect_to_leader(brokers, partition, &batch)).collect::<Result<Vec<_>>>()?;
+    let records_before = written_records(brokers)?;
     let cpu_before = brokers.cpu_seconds()?;
     quiet.begin_window();
     let (begun, duration) = (Instant::now(), Duration::from_secs(plan.seconds));
     let requests = producers::run(&mut connections, Pace::InFlight(IN_FLIGHT), duration, usize::MAX)?.len();
     let (window, seconds) = (quiet.window(), begun.elapsed().as_secs_f64());
+    let broker_cores = (brokers.cpu_seconds()? - cpu_before) / seconds;
+    let (written, acknowledged) = (written_records(brokers)? - records_before, (requests * BATCH_RECORDS) as i64);
+    ensure!(written == acknowledged, "{WRITTEN} has {written} new records, but {acknowledged} were acknowledged");
     Ok(Phase {
         quiet_p99_milliseconds: window.latency(0.99)?.as_secs_f64() * 1e3,
         megabytes_per_second: (requests * BATCH_RECORDS * load::VALUE_BYTES) as f64 / 1e6 / seconds,
-        broker_cores: (brokers.cpu_seconds()? - cpu_before) / seconds,
+        broker_cores,
         // A failed request of a raw producer fails the run.
         failed_records: window.failed.len(),
+    })
+}
+
+fn written_records(brokers: &BrokerProcesses) -> Result<i64> {
+    Ok(native::topic_offsets(&brokers.bootstrap(), WRITTEN, PARTITIONS)?.iter().map(|(_, end)| end).sum())
+}
+
+/// The raw producers and a quiet client against the floor, which serves requests in the order of their arrival.
+fn run_floor(processors: &Range<usize>) -> Result<Phase> {
+    let batch = Batch::new(BATCH_RECORDS, load::VALUE_BYTES, Codec::None)?;
+    let (mut streams, accepted) = connect_pairs(PRODUCERS * REPLICAS as usize + 1)?;
+    let quiet = Producer::new(streams.remove(0), QUIET, 0..1, &Batch::new(1, QUIET_VALUE_BYTES, Codec::None)?)?;
+    let busy = streams.into_iter().zip((0..PARTITIONS).cycle());
+    let busy = busy.map(|(stream, partition)| Producer::new(stream, WRITTEN, partition..partition + 1, &batch));
+    let (mut busy, mut quiet) = (busy.collect::<Result<Vec<_>>>()?, [quiet]);
+    let floor = ProduceFloor {
+        replicas: REPLICAS as usize,
+        partitions: PARTITIONS,
+        request_bytes: busy[0].request_bytes(),
+        records: BATCH_RECORDS,
+        codec: Codec::None,
+        flushes: false,
+        processors: Some(processors.clone()),
+    };
+    let load = move || {
+        std::thread::scope(|scope| {
+            let begun = Instant::now();
+            let latencies =
+                scope.spawn(|| producers::run(&mut quiet, Pace::Every(QUIET_INTERVAL), FLOOR_DURATION, usize::MAX));
+            let requests =
+                producers::run(&mut busy, Pace::InFlight(IN_FLIGHT), FLOOR_DURATION, MAX_FLOOR_REQUESTS)?.len();
+            Ok((requests, begun.elapsed().as_secs_f64(), join(latencies)?))
+        })
+    };
+    let ((requests, seconds, mut latencies), cpu_seconds) =
+        floor.serve(TestFolder::create()?.path(), accepted, load)?;
+    // Only the records that were due during the load.
+    latencies.truncate((seconds / QUIET_INTERVAL.as_secs_f64()).ceil() as usize);
+    latencies.sort_unstable();
+    Ok(Phase {
+        quiet_p99_milliseconds: percentile_milliseconds(&latencies, 99),
+        megabytes_per_second: (requests * BATCH_RECORDS * load::VALUE_BYTES) as f64 / 1e6 / seconds,
+        broker_cores: cpu_seconds / seconds,
+        failed_records: 0,
     })
 }
 
@@ -252,7 +318,12 @@ fn run_spinning_producers(plan: &OverloadPlan, brokers: &BrokerProcesses, quiet:
     let cpu_before = brokers.cpu_seconds()?;
     quiet.begin_window();
     let begun = Instant::now();
-    let producers = SaturatingProducers::start(PRODUCERS, &brokers.bootstrap(), WRITTEN, PARTITIONS);
+    let start = || {
+        // On Linux this changes only the calling thread, and the threads that it starts.
+        rustix::process::setpriority_process(None, 19)?;
+        Ok(SaturatingProducers::start(PRODUCERS, &brokers.bootstrap(), WRITTEN, PARTITIONS))
+    };
+    let producers = std::thread::scope(|scope| join(scope.spawn(start)))?;
     std::thread::sleep(Duration::from_secs(plan.seconds));
     let window = quiet.window();
     let (acknowledged, failed) = producers.finish()?;

@@ -2,11 +2,11 @@
 //! Selects the figures of the README and of docs/performance.md, and states their conditions. Pure functions.
 
 use super::chart::{Chart, Row};
-use crate::figures::rounded;
 use crate::machine::Machine;
 use crate::report::Report;
 use std::collections::BTreeSet;
 
+const PRODUCTION: Row = ("production", "Production: TLS, three groups", "CPU, with three replicas, ACLs and lz4");
 const SMALL: Row = ("small-3", "Small requests, three replicas", "CPU for a request with one record of 100 B");
 const LARGE: Row = ("large-3", "Large batches, three replicas", "CPU, records of 1 KB");
 const CONSUME: Row = ("consume", "Reading", "CPU, records of 1 KB from the page cache");
@@ -19,13 +19,14 @@ const MEMORY: Row = ("idle-memory", "Memory of an idle broker", "resident; Kafka
 pub(super) const OVERVIEW: Chart = Chart {
     file: "bench-overview.svg",
     title: "Odradek and Apache Kafka on the same machine",
-    rows: &[SMALL, LARGE, CONSUME, CONNECTIONS, FAILOVER, START, MEMORY],
+    rows: &[PRODUCTION, SMALL, LARGE, CONSUME, CONNECTIONS, FAILOVER, START, MEMORY],
 };
 
 pub(super) const CPU: Chart = Chart {
     file: "bench-cpu.svg",
     title: "Processor time of all brokers",
     rows: &[
+        PRODUCTION,
         ("small-1", "Small requests, one broker", SMALL.2),
         SMALL,
         ("wide-1", "Wide requests, one broker", "CPU for each of their 150 partitions"),
@@ -45,10 +46,12 @@ pub(super) const BEHAVIOUR: Chart = Chart {
     file: "bench-behaviour.svg",
     title: "Latency, failures and size",
     rows: &[
+        ("production-p99", "Production: write to read", "99th percentile, TLS and three replicas"),
+        ("lagging-p99", "Beside a reader from the disk", "99th percentile of the producers"),
         CONNECTIONS,
         ("replication-p99", "Latency with three replicas", "99th percentile, 1,000 records a second"),
         ("overload-p99", "Latency under overload", "99th percentile, beside 60 busy producers"),
-        ("spinning-p99", "The same, with starved brokers", "the producers take most of the CPU"),
+        ("spinning-p99", "The same, with librdkafka", "60 idempotent producers"),
         ("flush", "Odradek with fsync, Kafka without", "requests, three replicas; longer is better"),
         FAILOVER,
         ("creation", "10,000 new partitions", "created and written, three replicas"),
@@ -95,7 +98,7 @@ pub(super) fn missed_goals(report: &Report) -> Option<String> {
     let goals: Vec<_> =
         report.measures().flat_map(|measure| measure.goals.iter().map(move |goal| (measure, *goal))).collect();
     let missed = goals.iter().filter(|(measure, goal)| !measure.meets(*goal)).map(|(measure, goal)| {
-        let reached = measure.reached(*goal).map_or_else(|| "not measured".to_owned(), rounded);
+        let reached = measure.describe_reached(*goal).unwrap_or_else(|| "not measured".to_owned());
         format!("\n| {} | {} | {reached} |", measure.name, measure.describe(*goal))
     });
     let rows: Vec<String> = missed.collect();

@@ -12,6 +12,7 @@ const HEADER_BYTES: usize = 61;
 const CHECKSUM_AT: usize = 17;
 /// The checksum covers all bytes from here.
 const ATTRIBUTES_AT: usize = 21;
+const PRODUCER_AT: usize = 43;
 /// Twice the records of the largest batch of a workload.
 const MAX_RECORDS_BYTES: usize = 128 << 10;
 
@@ -60,6 +61,14 @@ impl Batch {
         bytes.extend(checked);
         Ok(Self { bytes, records })
     }
+}
+
+/// Makes an encoded batch idempotent, with the producer epoch 0.
+pub(crate) fn set_producer(batch: &mut [u8], producer_id: i64, sequence: i32) {
+    let fields = [&producer_id.to_be_bytes()[..], &[0, 0], &sequence.to_be_bytes()].concat();
+    batch[PRODUCER_AT..][..fields.len()].copy_from_slice(&fields);
+    let checksum = checksum(&batch[ATTRIBUTES_AT..]);
+    batch[CHECKSUM_AT..ATTRIBUTES_AT].copy_from_slice(&checksum);
 }
 
 fn checksum(bytes: &[u8]) -> [u8; 4] {

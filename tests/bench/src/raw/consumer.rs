@@ -59,18 +59,22 @@ fn connect(topic: &Topic) -> Result<Socket> {
 
 /// Sends one request, and advances the positions.
 fn fetch(socket: &mut Socket, topic: &Topic, positions: &mut [i64]) -> Result<()> {
-    // As a consumer, for at least one byte, with `read_uncommitted`.
-    let request = FrameWriter::request(1, 4).int32(-1).int32(MAX_WAIT_MS).int32(1).int32(MAX_BYTES).int8(0);
-    let request = request.topic(&topic.name).array(positions.iter().enumerate(), |frame, (index, position)| {
-        frame.int32(index as i32).int64(*position).int32(MAX_PARTITION_BYTES)
-    });
-    socket.stream.write_all(&request.finish())?;
+    socket.stream.write_all(&fetch_request(&topic.name, positions, MAX_PARTITION_BYTES))?;
     while socket.receive_responses()?.next().is_none() {}
     socket.frames().try_for_each(|response| advance(positions, response))
 }
 
+/// A consumer's request for at least one byte, with `read_uncommitted`.
+pub(crate) fn fetch_request(topic: &str, positions: &[i64], max_partition_bytes: i32) -> Vec<u8> {
+    let request = FrameWriter::request(1, 4).int32(-1).int32(MAX_WAIT_MS).int32(1).int32(MAX_BYTES).int8(0);
+    let request = request.topic(topic).array(positions.iter().enumerate(), |frame, (index, position)| {
+        frame.int32(index as i32).int64(*position).int32(max_partition_bytes)
+    });
+    request.finish()
+}
+
 /// Moves the position of each partition past its batches in the response.
-fn advance(positions: &mut [i64], response: &[u8]) -> Result<()> {
+pub(crate) fn advance(positions: &mut [i64], response: &[u8]) -> Result<()> {
     let mut response = FrameReader(response);
     let (_size, _correlation_id, _throttle_time) = (response.int32()?, response.int32()?, response.int32()?);
     for _ in 0..response.int32()? {

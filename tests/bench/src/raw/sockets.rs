@@ -9,7 +9,7 @@ use rustix::io::retry_on_intr;
 use std::io::Read;
 use std::net::TcpStream;
 use std::ops::Range;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 /// A connection with a receive buffer.
@@ -57,6 +57,12 @@ impl Socket {
     }
 }
 
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.stream.as_fd()
+    }
+}
+
 fn split_frames(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let size = u32::from_be_bytes(*bytes.first_chunk()?);
@@ -71,10 +77,10 @@ pub(crate) struct Poller {
 }
 
 impl Poller {
-    pub(crate) fn new<'a>(sockets: impl ExactSizeIterator<Item = &'a Socket>) -> Result<Self> {
+    pub(crate) fn new(sockets: impl ExactSizeIterator<Item = impl AsFd>) -> Result<Self> {
         let (epoll, events) = (epoll::create(epoll::CreateFlags::CLOEXEC)?, Vec::with_capacity(sockets.len()));
         for (index, socket) in (0..).zip(sockets) {
-            epoll::add(&epoll, &socket.stream, epoll::EventData::new_u64(index), epoll::EventFlags::IN)?;
+            epoll::add(&epoll, socket, epoll::EventData::new_u64(index), epoll::EventFlags::IN)?;
         }
         Ok(Self { epoll, events })
     }

@@ -3,6 +3,7 @@
 
 use super::workloads::{Figure, Workload};
 use crate::cluster::TOPIC_SETTINGS;
+use crate::figures::percentile_milliseconds;
 use crate::floor::{ProduceFloor, connect_pairs};
 use crate::raw::batch::Batch;
 use crate::raw::messages::TIMEOUT;
@@ -48,7 +49,7 @@ impl Sample {
         let requests = self.latencies.len();
         ensure!(requests > 0, "no request was sent");
         self.latencies.sort_unstable();
-        let percentile = |percent: usize| self.latencies[(requests * percent).div_ceil(100) - 1].as_secs_f64() * 1e3;
+        let percentile = |percent| percentile_milliseconds(&self.latencies, percent);
         let scale = match workload.figure {
             Figure::CpuPerGigabyte => 1e9 / (workload.records * workload.value_bytes) as f64,
             _ => 1e6,

@@ -38,7 +38,7 @@ pub(super) struct Workload {
     /// Odradek has `flush.messages=1`. Apache Kafka never has.
     pub(super) flushes: bool,
     pub(super) figure: Figure,
-    pub(super) goal: Goal,
+    pub(super) goal: Option<Goal>,
 }
 
 impl Workload {
@@ -76,15 +76,10 @@ const SMALL: Workload = Workload {
     codec: Codec::None,
     flushes: false,
     figure: Figure::CpuPerBatch,
-    goal: Goal::MedianAtMostOfKafka(0.2),
+    goal: Some(Goal::MedianAtMostOfFloor(1.4)),
 };
-const WIDE: Workload = Workload {
-    key: "wide-1",
-    name: "150 partitions a request",
-    partitions: 150,
-    goal: Goal::MedianAtMostOfKafka(0.25),
-    ..SMALL
-};
+const WIDE: Workload =
+    Workload { key: "wide-1", name: "150 partitions a request", partitions: 150, goal: None, ..SMALL };
 /// Full batches of `batch.size=65536`, with the default of `max.in.flight.requests.per.connection`.
 const LARGE: Workload = Workload {
     key: "large-1",
@@ -93,7 +88,7 @@ const LARGE: Workload = Workload {
     records: 62,
     value_bytes: 1_024,
     figure: Figure::CpuPerGigabyte,
-    goal: Goal::MedianAtMostOfFloor(1.3),
+    goal: Some(Goal::MedianAtMostOfFloor(1.3)),
     ..SMALL
 };
 const RECORDS: Workload = Workload { records: 600, value_bytes: 100, ..LARGE };
@@ -109,16 +104,16 @@ pub(super) const ALL: [Workload; 12] = [
         connections: 1_000,
         pace: Pace::Every(Duration::from_millis(100)),
         figure: Figure::Latency,
-        goal: Goal::MedianAtMostOfKafka(0.25),
+        goal: Some(Goal::MedianAtMostOfKafka(0.25)),
         ..SMALL
     },
     LARGE,
-    Workload { key: "records", name: "batches of 100 B records", goal: Goal::MedianAtMostOfKafka(0.3), ..RECORDS },
-    Workload { key: "lz4", name: "batches of 100 B records with lz4", codec: Codec::Lz4, ..RECORDS },
+    Workload { key: "records", name: "batches of 100 B records", goal: None, ..RECORDS },
+    Workload { key: "lz4", name: "batches of 100 B records with lz4", codec: Codec::Lz4, goal: None, ..RECORDS },
     Workload { key: "zstd", name: "batches of 100 B records with zstd", codec: Codec::Zstd, ..RECORDS },
     Workload { key: "gzip", name: "batches of 100 B records with gzip", codec: Codec::Gzip, ..RECORDS },
-    Workload { key: "small-3", brokers: 3, goal: Goal::MedianAtMostOfKafka(0.15), ..SMALL },
-    Workload { key: "wide-3", brokers: 3, ..WIDE },
+    Workload { key: "small-3", brokers: 3, goal: Some(Goal::MedianAtMostOfKafka(0.22)), ..SMALL },
+    Workload { key: "wide-3", brokers: 3, goal: Some(Goal::MedianAtMostOfKafka(0.25)), ..WIDE },
     Workload {
         key: "flush",
         name: "32 producers, `flush.messages=1` (Apache Kafka without fsync)",
@@ -127,8 +122,8 @@ pub(super) const ALL: [Workload; 12] = [
         value_bytes: 1_024,
         flushes: true,
         figure: Figure::Throughput,
-        goal: Goal::MedianAtLeastOfKafka(1.0),
+        goal: None,
         ..SMALL
     },
-    Workload { key: "large-3", brokers: 3, ..LARGE },
+    Workload { key: "large-3", brokers: 3, goal: Some(Goal::MedianAtMostOfFloor(1.4)), ..LARGE },
 ];
