@@ -182,6 +182,12 @@ impl LogReader {
         Self { shared: Arc::clone(shared), snapshot: None }
     }
 
+    /// Whether the log's volume is known to have space for `bytes` more records. Does no I/O, so it also returns false shortly
+    /// before the volume is measured again.
+    pub fn has_known_space(&self, bytes: u64) -> bool {
+        self.shared.reserve.as_ref().is_none_or(|reserve| reserve.has_known_space(bytes))
+    }
+
     /// A number that changes with each truncation. An offset stands for the same record only within one generation.
     pub fn generation(&self) -> u64 {
         self.shared.guard.generation()

@@ -144,6 +144,11 @@ impl VolumeReserve {
         self.check_records(disk, file, Space { bytes, inodes: 0 })
     }
 
+    /// Whether the last measurement still allows `bytes` to be written. Does no I/O.
+    pub(crate) fn has_known_space(&self, bytes: u64) -> bool {
+        self.volume.unmeasured_bytes.load(Ordering::Relaxed) >= bytes
+    }
+
     /// Checks that the volume has space for `count` empty logs, whose directories have names like `dir`.
     ///
     /// # Errors

@@ -55,10 +55,10 @@ const CLOSED_CHECK: Duration = Duration::from_secs(1);
 /// Responses up to this size are part of the memory of each connection (docs/design/memory.md, "A broker").
 const UNCHARGED_RESPONSE: usize = 64 * 1024;
 /// Number of pipelined requests after which a connection lets others run. A client can send thousands of short ones at once; each takes
-/// less than a millisecond, or is handled on another thread.
+/// less than a millisecond, or is handled on another thread. A joined write is completed first.
 const REQUESTS_IN_A_ROW: usize = 16;
 /// Acknowledgements wait for further received requests, to share a write, until their requests have this size. Appending
-/// as much takes 0.2 ms, and a write 0.01 ms.
+/// as much takes 0.2 ms, and a write 0.01 ms. Deferred writes to logs have the same two limits ([`super::joined_writes`]).
 const JOINED_BYTES: usize = 256 * 1024;
 /// Or until there are this many, which saves seven eighths of the writes.
 const JOINED_RESPONSES: usize = 8;
@@ -179,11 +179,14 @@ struct Pipeline<'a> {
     /// The newest one, until it may start.
     received: Option<(RequestEffect, Bytes)>,
     held: HeldResponses<'a>,
+    /// How many of the newest requests have deferred their writes and have not been polled yet.
+    deferred: usize,
 }
 
 impl<'a> Pipeline<'a> {
     fn new(limits: &'a ConnectionLimits, connection: &'a ConnectionContext) -> Self {
-        Self { requests: VecDeque::new(), bytes: 0, received: None, held: HeldResponses::new(limits, connection) }
+        let held = HeldResponses::new(limits, connection);
+        Self { requests: VecDeque::new(), bytes: 0, received: None, held, deferred: 0 }
     }
 
     fn has_room(&self) -> bool {
@@ -200,8 +203,12 @@ impl<'a> Pipeline<'a> {
         !self.has_room() && self.requests.front().is_some_and(is_waiting_read)
     }
 
-    /// Whether all unanswered requests are acknowledged appends, whose responses may wait for one more.
+    /// Whether one more request should start before the others continue, in order to share a write with them. That is the case
+    /// after a deferred write, or if all unanswered requests are acknowledged appends.
     fn may_join_more(&self) -> bool {
+        if self.deferred > 0 {
+            return true;
+        }
         let is_acknowledged = |request: &InFlight| {
             request.effect == RequestEffect::Appends
                 && matches!(request.state, State::Complete(RequestOutcome::Reply(_)))
@@ -217,11 +224,15 @@ impl<'a> Pipeline<'a> {
         self.requests.iter().all(|earlier| earlier.state.lets_start(earlier.effect, *effect))
     }
 
-    /// Starts the received request. Requires [`Self::may_start`].
-    fn start(&mut self, service: &impl Service, connection: &ConnectionContext) {
+    /// Starts the received request. Requires [`Self::may_start`]. `is_followed` says that the next request is already arriving.
+    fn start(&mut self, service: &impl Service, connection: &ConnectionContext, is_followed: bool) {
         let Some((effect, frame)) = self.received.take() else { return };
         let mut bytes = frame.len();
-        let state = State::from(service.start(frame, connection));
+        let deferred_bytes: usize = self.requests.iter().rev().take(self.deferred).map(|request| request.bytes).sum();
+        let may_defer = is_followed && self.deferred + 1 < JOINED_RESPONSES && deferred_bytes + bytes < JOINED_BYTES;
+        let (started, has_deferred) = connection.writes.start_request(may_defer, || service.start(frame, connection));
+        self.deferred = if has_deferred { self.deferred + 1 } else { 0 };
+        let state = State::from(started);
         if let State::Complete(outcome) = &state {
             bytes += outcome.bytes_in_memory();
         }
@@ -244,6 +255,7 @@ impl<'a> Pipeline<'a> {
         if is_guest() && !self.admits_guest() {
             return context.waker().wake_by_ref();
         }
+        self.deferred = 0;
         let mut uncharged = 0;
         for request in &mut self.requests {
             if matches!(request.state, State::Complete(_)) {
@@ -416,7 +428,7 @@ async fn serve_requests<S: Service>(
     let alarm = pin!(sleep_until(last_response + if must_authenticate { AUTHENTICATION_TIME } else { limits.idle }));
     let (stopping, reconnect) = (pin!(connection.stopping.cancelled()), pin!(service.must_reconnect(connection)));
     let mut interruptions = Interruptions { events: RareEvents::default(), alarm, reconnect, stopping };
-    // Whether the next frame was found incomplete since the last write.
+    // Whether the next frame was found incomplete since the last frame or write.
     let mut must_write = false;
     let mut in_a_row = 0;
     // Whether the connection has waited for its turn since the last frame, and may have missed the end of the socket.
@@ -424,8 +436,9 @@ async fn serve_requests<S: Service>(
     // Why no further request is read. The connection is closed after the last response.
     let mut read_end: Option<CloseReason> = None;
     loop {
+        let is_followed = reader.has_received() || transport.has_buffered();
         if pipeline.may_start() {
-            on_own_runtime(async { pipeline.start(service, connection) }).await;
+            on_own_runtime(async { pipeline.start(service, connection, is_followed) }).await;
         }
         if permit.is_new() && must_authenticate && !connection.must_authenticate() {
             permit.establish();
@@ -438,11 +451,11 @@ async fn serve_requests<S: Service>(
         let throttled = connection.throttle.remaining();
         // A frame that has begun is completed, since it already holds memory.
         let may_read = read_end.is_none() && pipeline.has_room() && (throttled.is_none() || reader.in_frame());
-        let needs_turn = may_read && !reader.in_frame() && connection.work.has_used_quantum();
+        let needs_turn = may_read && !reader.in_frame() && connection.work.has_used_quantum(pipeline.deferred > 0);
         let reading = may_read && !needs_turn;
         reader.set_read(reading);
         let sizes = frame_sizes(connection, limits);
-        let joins = reading && !must_write && reader.has_received() && pipeline.may_join_more();
+        let joins = reading && !must_write && is_followed && pipeline.may_join_more();
         tokio::select! {
             biased;
             outcome = pipeline.next(), if has_unanswered && !joins => {
@@ -474,10 +487,10 @@ async fn serve_requests<S: Service>(
                 Ok(frame) => {
                     note_request(permit, must_authenticate);
                     limits.fair_queue.count_request(&connection.work, frame.len());
-                    has_waited = false;
+                    (has_waited, must_write) = (false, false);
                     pipeline.received = Some((service.effect(&frame), frame));
                     in_a_row += usize::from(reader.has_received());
-                    if in_a_row == REQUESTS_IN_A_ROW {
+                    if in_a_row >= REQUESTS_IN_A_ROW && pipeline.deferred == 0 {
                         in_a_row = 0;
                         on_own_runtime(yield_now()).await;
                     }

@@ -41,8 +41,9 @@ impl ConnectionWork {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn has_used_quantum(&self) -> bool {
-        self.bytes.load(Ordering::Relaxed) >= QUANTUM
+    /// A connection that `has_deferred_writes` may use half a quantum more, so that a turn rarely splits a joined write.
+    pub(super) fn has_used_quantum(&self, has_deferred_writes: bool) -> bool {
+        self.bytes.load(Ordering::Relaxed) >= if has_deferred_writes { QUANTUM + QUANTUM / 2 } else { QUANTUM }
     }
 }
 
@@ -108,6 +109,6 @@ mod tests {
         let _blocked = queue.released.acquire_many(RELEASED_PER_THREAD as u32).await.unwrap();
         work.add(QUANTUM);
         timeout(Duration::from_mins(1), queue.wait_for_turn(&work)).await.unwrap();
-        assert!(!work.has_used_quantum());
+        assert!(!work.has_used_quantum(false));
     }
 }

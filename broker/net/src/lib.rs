@@ -19,6 +19,7 @@ pub mod eviction;
 pub mod fair_queue;
 mod flow;
 pub mod frame;
+pub mod joined_writes;
 mod large_frame;
 pub mod limit_warnings;
 pub mod listener;
@@ -45,6 +46,7 @@ use bytes::Bytes;
 use connection_end::ConnectionEnd;
 use eviction::Eviction;
 use fair_queue::ConnectionWork;
+use joined_writes::JoinedWrites;
 use odradek_model::{Account, Principal};
 use odradek_wire::RequestEffect;
 use tokio_util::sync::CancellationToken;
@@ -105,6 +107,8 @@ pub struct ConnectionContext {
     pub end: Arc<ConnectionEnd>,
     /// Decides when the connection lets others go first.
     pub work: Arc<ConnectionWork>,
+    /// Decides whether a request shares its write with the next requests.
+    pub writes: Arc<JoinedWrites>,
     /// Set by the service while a request waits in the memory that each connection may have without a charge.
     pub has_uncharged_wait: Arc<AtomicBool>,
     /// Why the client was refused, for the log.
@@ -133,6 +137,7 @@ impl ConnectionContext {
             eviction: Arc::default(),
             end: Arc::default(),
             work: Arc::default(),
+            writes: Arc::default(),
             has_uncharged_wait: Arc::default(),
             refusal: Arc::default(),
             names: Arc::default(),

@@ -72,13 +72,17 @@ impl Transport {
         }
     }
 
+    /// Whether TLS has taken bytes from the socket that no read has returned yet.
+    pub(super) fn has_buffered(&self) -> bool {
+        let Self::Tls(stream) = self else { return false };
+        let (socket, session) = stream.get_ref();
+        !socket.received.is_empty() || !session.wants_read()
+    }
+
     /// Whether the client has closed the connection and sent no request before that is still unread. Does not wait.
     pub(super) async fn is_closed_by_client(&self) -> bool {
-        if let Self::Tls(stream) = self {
-            let (socket, session) = stream.get_ref();
-            if !socket.received.is_empty() || !session.wants_read() {
-                return false;
-            }
+        if self.has_buffered() {
+            return false;
         }
         let is_closed = async {
             let mut unread = [0; TLS_END + 1];

@@ -38,9 +38,9 @@ pub use odradek_replication::jobs::{DamageReport, DamagedReplica};
 pub use repair::ReplaceLog;
 pub use repair_source::RepairSource;
 pub use replica::{
-    AppendFailure, ConsumerView, PendingAppend, PendingDeletion, PendingVerification, ProducerHold, Replica,
-    ReplicaContext, ReplicaParts, ReplicaStatus, ReplicaWatch, Replicator, RequestWait, StartedResponse, TieredFacts,
-    VerificationQueue,
+    AppendFailure, ConsumerView, DeferredWrite, PendingAppend, PendingDeletion, PendingVerification, ProducerHold,
+    Replica, ReplicaContext, ReplicaParts, ReplicaStatus, ReplicaWatch, Replicator, RequestWait, StartedResponse,
+    TieredFacts, VerificationQueue,
 };
 pub use replica_manager::{LOGS_PER_CREATION_STEP, ReplicaManager, ReplicaManagerParts};
 pub use replicas::{Replicas, TopicReplicas};

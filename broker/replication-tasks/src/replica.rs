@@ -54,7 +54,7 @@ pub use self::status::ReplicaStatus;
 use self::status::{PartitionGuard, PublishedStatus};
 pub use self::tiered::TieredFacts;
 pub use self::transactions::{PendingVerification, ProducerHold, VerificationQueue};
-pub use self::writes::PendingAppend;
+pub use self::writes::{DeferredWrite, PendingAppend};
 
 /// Why a produced batch is not acknowledged.
 #[derive(Debug, thiserror::Error)]

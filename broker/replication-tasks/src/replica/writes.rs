@@ -30,6 +30,35 @@ use crate::worklists::PeriodicTask;
 /// Maximum jobs that a thread runs for others after its own. More are handed over, since its clients wait.
 const JOBS_IN_PLACE: usize = 4;
 
+/// Space that a volume needs for joined writes. A connection defers up to 256 KiB, and the request that follows usually has at
+/// most 1 MiB (`max.request.size`).
+const JOINED_WRITE_SPACE: u64 = 2 << 20;
+
+/// The obligation to write a batch that [`Replica::append_deferred`] has queued. If it is dropped, for example with its
+/// connection, a disk thread writes the batch.
+#[derive(Debug)]
+#[must_use = "the batch waits for `run`"]
+pub struct DeferredWrite(Option<Arc<Replica>>);
+
+impl DeferredWrite {
+    /// Writes all batches that are still queued in the replica. Never waits for the disk if that is slow.
+    pub fn run(mut self) {
+        if let Some(replica) = self.0.take() {
+            replica.write_queued();
+        }
+    }
+}
+
+impl Drop for DeferredWrite {
+    fn drop(&mut self) {
+        let Some(replica) = self.0.take() else { return };
+        let next = replica.lock().next_write();
+        if let Some(job) = next {
+            replica.hand_over(job);
+        }
+    }
+}
+
 /// A batch with a place in the log. Dropping it stops the wait, but the batch is appended nevertheless.
 #[derive(Debug)]
 pub struct PendingAppend(AppendState);
@@ -150,6 +179,26 @@ impl Replica {
             self.run_writes(job);
         }
         Ok(pending)
+    }
+
+    /// Whether writes may be deferred. On a nearly full volume they may not, since a joined write could be rejected although
+    /// its first batches fit.
+    pub fn may_defer_writes(&self) -> bool {
+        self.reader.has_known_space(JOINED_WRITE_SPACE)
+    }
+
+    /// As [`Self::append`], but only queues the batch, so that later batches can share its write.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Self::append`].
+    pub fn append_deferred(
+        self: &Arc<Self>,
+        batch: ValidatedBatch,
+        acks: Acks,
+        now_ms: Timestamp,
+    ) -> Result<(PendingAppend, DeferredWrite), AppendError> {
+        let pending = self.enqueue(batch, acks, None, now_ms)?;
+        Ok((pending, DeferredWrite(Some(Arc::clone(self)))))
     }
 
     /// Runs a job that has only the caller's batch. That needs a waiter only if it is not committed at once. Also returns the

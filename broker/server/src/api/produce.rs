@@ -13,7 +13,7 @@ use odradek_net::direct_wake::wake_directly;
 use odradek_net::{CloseReason, ConnectionContext};
 use odradek_partition::Acks;
 use odradek_records::ProduceError;
-use odradek_replication_tasks::{AppendFailure, PendingAppend, Replica};
+use odradek_replication_tasks::{AppendFailure, DeferredWrite, PendingAppend, Replica};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_wire::messages::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
@@ -203,6 +203,15 @@ struct Producer {
     time: Duration,
 }
 
+/// A hash of the partitions of a request, in any order. `None` if a batch is invalid or has to be written at once.
+fn hash_partitions(batches: &[Result<ProducedBatch, PartitionProduceResponse>]) -> Option<u64> {
+    batches.iter().try_fold(0_u64, |hash, batch| {
+        let replica = &batch.as_ref().ok()?.replica;
+        let partition = replica.topic_id.0.as_u128() as u64 ^ replica.index as u64;
+        replica.may_defer_writes().then_some(hash.wrapping_add(partition))
+    })
+}
+
 /// Appends the valid batches.
 fn append(validation: Validation, client: Producer, connection: &ConnectionContext) -> HandlerOutcome<ProduceResponse> {
     let Validation { broker, topics, version, now_ms, transactional_id, batches, scanned_bytes, .. } = validation;
@@ -212,6 +221,9 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
     if let Some(quota) = quota {
         broker.client_quotas.record_produced(&quota, request_bytes.max(scanned_bytes));
     }
+    // With `acks=0`, a failed write has to close the connection before the next request starts.
+    let may_defer = acks != Acks::None && transactional_id.is_none();
+    let defers = may_defer && connection.writes.try_defer(|| hash_partitions(&batches));
     let mut has_failed = false;
     let mut waiting = Vec::new();
     let mut responses = Vec::with_capacity(topics.len());
@@ -225,7 +237,8 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
                 SentBatch { principal: connection.principal(), topic: &topic, data },
                 batch.as_ref().ok(),
             );
-            let outcome = batch.and_then(|batch| Appending::start(batch, transactional_id, version, acks, now_ms));
+            let outcome =
+                batch.and_then(|batch| Appending::start(batch, transactional_id, version, acks, now_ms, defers));
             let response = outcome.map_or_else(Some, |mut appending| {
                 let result = appending.append.try_result();
                 // A pending batch is counted now, since it is stored even if its request times out or its client leaves.
@@ -278,6 +291,7 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
     }
     let (listener, throttle) = (Arc::clone(&connection.listener), Arc::clone(&connection.throttle));
     HandlerOutcome::pending(async move {
+        waiting.iter_mut().filter_map(|entry| entry.appending.write.take()).for_each(DeferredWrite::run);
         let _counted = GaugeGuard::new(broker.metrics.waiting_produces.clone());
         let waiting_since = Instant::now();
         for Waiting { topic_at, partition_at, mut appending } in waiting {
@@ -334,6 +348,8 @@ struct Appending {
     bytes: usize,
     version: i16,
     append: PendingAppend,
+    /// Set if the records are only queued so far ([`odradek_net::joined_writes`]).
+    write: Option<DeferredWrite>,
 }
 
 impl Appending {
@@ -344,14 +360,16 @@ impl Appending {
         version: i16,
         acks: Acks,
         now_ms: i64,
+        defers: bool,
     ) -> Result<Self, PartitionProduceResponse> {
         let ProducedBatch { replica, batch, bytes } = batch;
         let appended = match transactional_id.filter(|_| batch.header().is_transactional()) {
-            Some(id) => replica.append_in_transaction(batch, id, acks, now_ms),
-            None => replica.append(batch, acks, now_ms),
+            Some(id) => replica.append_in_transaction(batch, id, acks, now_ms).map(|append| (append, None)),
+            None if defers => replica.append_deferred(batch, acks, now_ms).map(|(append, write)| (append, Some(write))),
+            None => replica.append(batch, acks, now_ms).map(|append| (append, None)),
         };
         match appended {
-            Ok(append) => Ok(Self { replica, bytes, version, append }),
+            Ok((append, write)) => Ok(Self { replica, bytes, version, append, write }),
             Err(error) => {
                 replica.metrics.failed_produce_requests.inc();
                 Err(append_failed(replica.index, version, &error.into()))

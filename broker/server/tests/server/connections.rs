@@ -28,9 +28,10 @@ use tokio_util::task::TaskTracker;
 /// second, `T` for longer than any test. `r`, `p` and `m` read, append and modify; they are echoed after
 /// [`Self::finish`]. `R` is like `r`, with a response of 64 MiB. `a` appends and is echoed at once, in one part.
 /// `d` appends, but starts only after 300 ms. `f` finishes all unfinished requests, and `s` stops the broker.
+/// `j` defers its write if it may. Its response contains the number of requests that had started at its first poll.
 #[derive(Default)]
 struct ByFirstByte {
-    started: AtomicUsize,
+    started: Arc<AtomicUsize>,
     /// Number of the requests that have continued after [`Self::finish`].
     finished: Arc<AtomicUsize>,
     /// The second bytes of the started requests that read, append or modify.
@@ -54,7 +55,7 @@ impl ByFirstByte {
 impl Service for ByFirstByte {
     fn effect(&self, frame: &[u8]) -> RequestEffect {
         match frame[0] {
-            b'p' | b'a' | b'd' => RequestEffect::Appends,
+            b'p' | b'a' | b'd' | b'j' => RequestEffect::Appends,
             b'm' => RequestEffect::Modifies,
             _ => RequestEffect::Reads,
         }
@@ -74,6 +75,13 @@ impl Service for ByFirstByte {
                 self.written_before.lock().unwrap().push(written);
                 let parts = vec![Bytes::from(frame(b'a', bytes[1], bytes.len())).into()];
                 StartedRequest::Complete(RequestOutcome::Reply(EncodedResponse { parts, charge: None }))
+            }
+            b'j' => {
+                peer.writes.try_defer(|| Some(1));
+                let started = Arc::clone(&self.started);
+                StartedRequest::Pending(Box::pin(
+                    async move { reply(vec![started.load(Ordering::SeqCst) as u8].into()) },
+                ))
             }
             b'w' => StartedRequest::Pending(Box::pin(async move {
                 tokio::time::sleep(Duration::from_millis(300)).await;
@@ -223,6 +231,18 @@ async fn acknowledgements_share_a_write_but_wait_for_no_incomplete_request() {
         assert_eq!(tokio::time::timeout(Duration::from_secs(20), answer(&mut stream)).await.unwrap()[1], number);
     }
     assert_eq!(*server.service.written_before.lock().unwrap(), [0; 5]);
+}
+
+#[tokio::test]
+async fn up_to_eight_requests_join_a_write_which_waits_for_no_incomplete_request() {
+    let server = Server::start(|_| {}, 100).await;
+    let mut stream = server.connect().await;
+    let requests = frame(b'j', 0, 8).repeat(12);
+    stream.write_all(&requests[..requests.len() - 1]).await.unwrap();
+    // The first request only shows the destination.
+    for started in [1_u8, 9, 9, 9, 9, 9, 9, 9, 9, 11, 11] {
+        assert_eq!(tokio::time::timeout(TIMEOUT, answer(&mut stream)).await.unwrap(), [started]);
+    }
 }
 
 /// On one thread, so that the connection has started all that it may when the test continues.

@@ -23,6 +23,7 @@ mod group_settings;
 mod groups_on_replicas;
 mod handlers;
 mod ignored_case;
+mod joined_writes;
 mod journal;
 mod large_responses;
 mod load;

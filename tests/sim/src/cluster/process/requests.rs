@@ -4,6 +4,7 @@
 //! The frames of other brokers, and the clients' requests for records and queues, go through the broker's dispatcher and handlers.
 //! Other requests for coordinators and for the controller skip their handlers, because the simulated clients use the types of those parts.
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_coordinator::journal_partition;
@@ -45,6 +46,8 @@ const TIMEOUT_MS: i32 = 3_000;
 const FORWARDING_TIMEOUT_MS: u64 = 2_000;
 /// `fetch.max.wait.ms` of consumers.
 const FETCH_MAX_WAIT_MS: i32 = 400;
+/// How long a deferred write waits. A real one waits much less, but this lets other requests and faults occur in between.
+const DEFERRED_WRITE_TIME: Duration = Duration::from_millis(3);
 /// Producer ids from here on are for transactional ids.
 const FIRST_PRODUCER_ID: u64 = 1 << 61;
 
@@ -218,7 +221,12 @@ impl Connection {
     }
 
     async fn dispatch(&self, frame: Bytes) -> Option<Bytes> {
-        let started = Dispatcher::new(Arc::clone(&self.broker)).start(frame, &self.context);
+        let may_defer = frame.starts_with(&ApiKey::Produce.code().to_be_bytes()) && self.host.per_mille(300);
+        let start = || Dispatcher::new(Arc::clone(&self.broker)).start(frame, &self.context);
+        let (started, has_deferred) = self.context.writes.start_request(may_defer, start);
+        if has_deferred {
+            tokio::time::sleep(DEFERRED_WRITE_TIME).await;
+        }
         let RequestOutcome::Reply(response) = started.outcome().await else { return None };
         let parts = response.parts.into_iter().map(|part| match part {
             ResponsePart::Bytes(bytes) => bytes,
