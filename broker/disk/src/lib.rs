@@ -238,8 +238,8 @@ pub trait DiskFile: Send + Sync + Debug {
         self.read_append(buffer, len, offset)
     }
 
-    /// Whether `len` bytes from `offset` are in the page cache. Checks samples: `false` is certain, `true` is
-    /// likely.
+    /// Whether `len` bytes from `offset` are in the page cache. Before Linux 6.5 this checks only samples, so `true`
+    /// is merely likely. A range that exceeds the file may count as not cached.
     fn is_cached(&self, _offset: u64, _len: usize) -> bool {
         false
     }

@@ -2,6 +2,8 @@
 //! The real file system: the only module that calls `std::fs` or the file functions of rustix.
 
 #[cfg(target_os = "linux")]
+mod page_cache;
+#[cfg(target_os = "linux")]
 mod volume;
 
 #[cfg(target_os = "linux")]
@@ -16,8 +18,8 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, Per
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Distance of the samples in `is_cached`. The kernel reads and evicts neighbouring pages together; the default
-/// read-ahead is 128 KiB.
+/// Distance of the samples in `is_cached`, if the kernel cannot count cached pages. It reads and evicts neighbouring pages
+/// together; the default read-ahead is 128 KiB.
 #[cfg(target_os = "linux")]
 const SAMPLE_BYTES: usize = 128 << 10;
 
@@ -261,24 +263,21 @@ impl DiskFile for RealFile {
     #[cfg(target_os = "linux")]
     fn read_cached(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<Option<usize>, DiskError> {
         let start = buffer.len();
-        buffer.resize(start + len, 0);
         let mut done = 0;
         while done < len {
-            match self.read_now(&mut buffer[start + done..], offset + done as u64) {
+            match page_cache::read(&self.file, buffer, len - done, offset + done as u64) {
                 Ok(0) => break,
                 Ok(read) => done += read,
-                Err(Errno::INTR) => {}
-                Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => {
                     buffer.truncate(start);
-                    return Ok(None);
-                }
-                Err(errno) => {
-                    buffer.truncate(start);
-                    return Err(DiskError::new(DiskOperation::Read, &self.path, errno.into()));
+                    return match Errno::from_io_error(&error) {
+                        Some(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => Ok(None),
+                        _ => Err(DiskError::new(DiskOperation::Read, &self.path, error)),
+                    };
                 }
             }
         }
-        buffer.truncate(start + done);
         Ok(Some(done))
     }
 
@@ -299,6 +298,10 @@ impl DiskFile for RealFile {
     #[cfg(target_os = "linux")]
     fn is_cached(&self, offset: u64, len: usize) -> bool {
         let last = offset + len.saturating_sub(1) as u64;
+        if let Some(has_all_pages) = page_cache::contains(&self.file, offset, len) {
+            // The count includes pages that read-ahead is still loading, and the last page is requested last.
+            return has_all_pages && matches!(self.read_now(&mut [0], last), Ok(_) | Err(Errno::OPNOTSUPP));
+        }
         let samples = (offset..last).step_by(SAMPLE_BYTES).chain(std::iter::once(last));
         // The end of the file does not block either.
         samples.into_iter().all(|at| self.read_now(&mut [0], at).is_ok())
