@@ -272,6 +272,10 @@ impl DiskFile for RealFile {
                 Err(error) => {
                     buffer.truncate(start);
                     return match Errno::from_io_error(&error) {
+                        // Some file systems, such as tmpfs, reject non-blocking reads even of cached pages.
+                        Some(Errno::OPNOTSUPP) if page_cache::contains(&self.file, offset, len) == Some(true) => {
+                            self.read_append(buffer, len, offset).map(Some)
+                        }
                         Some(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => Ok(None),
                         _ => Err(DiskError::new(DiskOperation::Read, &self.path, error)),
                     };

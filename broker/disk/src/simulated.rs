@@ -56,6 +56,8 @@ pub struct Fault {
 pub enum DiskCall<'a> {
     /// [`Disk::open`].
     Open(&'a Path, OpenMode),
+    /// A read that waits for the device, because the file with this path is not in the page cache.
+    UncachedRead(&'a Path),
     /// A write to the file with this path.
     Write(&'a Path),
     /// [`DiskFile::sync`] of the file with this path.
@@ -216,6 +218,16 @@ impl SimulatedDisk {
     /// the inode after a failed background write. Returns false, and does nothing, if the file is open or synced.
     pub fn fail_writeback_if_closed(&self, path: &Path) -> bool {
         self.state.lock().fail_writeback_if_closed(path)
+    }
+
+    /// Removes all files from the page cache. A file returns to it as a whole, with the next read that may block.
+    pub fn evict_page_cache(&self) {
+        self.state.lock().evict_page_cache();
+    }
+
+    /// Repeats [`Self::evict_page_cache`] each time that this number of writes has passed; `None` ends that.
+    pub fn set_eviction_interval(&self, writes: Option<u64>) {
+        self.state.lock().eviction_interval = writes;
     }
 
     /// Calls `work` before each [`DiskCall`], in the calling thread, to act or block there. It may use the disk.
@@ -425,10 +437,29 @@ impl SimulatedFile {
         Ok(state)
     }
 
+    fn load_into_page_cache(&self) {
+        if !self.is_cached(0, 0) {
+            run_hook(&self.state, DiskCall::UncachedRead(&self.path));
+            self.state.lock().evicted.remove(&self.inode);
+        }
+    }
+
+    fn append_to(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<usize, DiskError> {
+        let mut state = self.state(DiskOperation::Read)?;
+        state.counts.reads += 1;
+        state.check_available(DiskOperation::Read, &self.path)?;
+        let bytes = state.read(self.inode, offset, len);
+        buffer.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
     fn write_pieces(&self, pieces: &[&[u8]], offset: u64) -> Result<(), DiskError> {
         run_hook(&self.state, DiskCall::Write(&self.path));
         let mut state = self.state(DiskOperation::Write)?;
         state.counts.writes += 1;
+        if state.eviction_interval.is_some_and(|writes| state.counts.writes.is_multiple_of(writes)) {
+            state.evict_page_cache();
+        }
         let len: usize = pieces.iter().map(|piece| piece.len()).sum();
         let mutation = state.mutate(DiskOperation::Write, &self.path)?;
         let available = state.available(self.inode, offset, len);
@@ -458,6 +489,7 @@ impl SimulatedFile {
 
 impl DiskFile for SimulatedFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize, DiskError> {
+        self.load_into_page_cache();
         let mut state = self.state(DiskOperation::Read)?;
         state.counts.reads += 1;
         state.check_available(DiskOperation::Read, &self.path)?;
@@ -467,20 +499,16 @@ impl DiskFile for SimulatedFile {
     }
 
     fn read_append(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<usize, DiskError> {
-        let mut state = self.state(DiskOperation::Read)?;
-        state.counts.reads += 1;
-        state.check_available(DiskOperation::Read, &self.path)?;
-        let bytes = state.read(self.inode, offset, len);
-        buffer.extend_from_slice(bytes);
-        Ok(bytes.len())
+        self.load_into_page_cache();
+        self.append_to(buffer, len, offset)
     }
 
     fn read_cached(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<Option<usize>, DiskError> {
-        self.read_append(buffer, len, offset).map(Some)
+        self.is_cached(offset, len).then(|| self.append_to(buffer, len, offset)).transpose()
     }
 
     fn is_cached(&self, _offset: u64, _len: usize) -> bool {
-        true
+        !self.state.lock().evicted.contains(&self.inode)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {

@@ -157,6 +157,9 @@ pub enum ReadError {
     /// The log was truncated, repaired or closed during the read, or since the snapshot was taken (NOT_LEADER_OR_FOLLOWER, 6).
     #[error("the log was truncated, repaired or closed during the read")]
     Outdated,
+    /// The read needs the disk but was not allowed to wait for it. The caller repeats it on a blocking thread.
+    #[error("the records are not in the page cache")]
+    NotCached,
     /// The index of aborted transactions is not valid. Without it aborted records would look committed.
     #[error("corrupt index of aborted transactions: {}", path.display())]
     CorruptAbortedIndex {

@@ -50,6 +50,7 @@ mod cleaner;
 mod damage;
 mod damaged_ranges;
 mod directory;
+mod disk_access;
 mod epochs;
 mod error;
 mod file_names;
@@ -95,6 +96,7 @@ pub use checkpoint::{
 };
 pub use cleaner::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, CleaningStats, CleaningStep};
 pub use damage::{DamageKind, ExpectedLog, LogDamage, remove_damage_marker};
+pub use disk_access::DiskAccess;
 pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch, read_leader_epoch_at};
 pub use error::{AppendError, FlushError, LogError, ReadError};
 pub use flush::{CompletedFlush, FlushHandle};

@@ -9,7 +9,9 @@ use crate::batch_order::BatchOrder;
 use crate::cache::SegmentCache;
 use crate::damaged_ranges::{DamagedRange, DamagedRanges};
 use crate::directory::LogDirectory;
+use crate::disk_access::{DiskAccess, ReadOnlyFile};
 use crate::error::ReadError;
+use crate::index::SegmentIndexes;
 use crate::read_guard::ReadGuard;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
@@ -168,6 +170,16 @@ pub(crate) struct SegmentList {
     pub(crate) segments: Arc<[Arc<Segment>]>,
     /// The log start then. Files below it may be missing.
     start: Offset,
+}
+
+/// The arguments of [`LogReader::read_with`].
+#[derive(Clone, Copy)]
+struct BatchRead {
+    from: Offset,
+    max_bytes: usize,
+    up_to: Offset,
+    min_one_batch: bool,
+    access: DiskAccess,
 }
 
 /// The aborted transactions of a segment that overlap with a read.
@@ -367,19 +379,29 @@ impl LogReader {
         up_to: Offset,
         min_one_batch: bool,
     ) -> Result<LogSlice, ReadError> {
-        // Before the segments are listed, so that they have all records below it.
-        let up_to = up_to.min(self.log_end_offset());
-        self.with_segments(|list| self.read_from(&list.segments, from, max_bytes, up_to, min_one_batch))
+        self.read_with(from, max_bytes, up_to, min_one_batch, DiskAccess::MayBlock)
     }
 
-    fn read_from(
+    /// Like [`Self::read`], but waits for the disk only if `access` allows it. Otherwise the slice may end earlier.
+    ///
+    /// # Errors
+    /// Fails in the same cases, and with `NotCached` instead of waiting.
+    pub fn read_with(
         &self,
-        segments: &[Arc<Segment>],
         from: Offset,
         max_bytes: usize,
         up_to: Offset,
         min_one_batch: bool,
+        access: DiskAccess,
     ) -> Result<LogSlice, ReadError> {
+        // Before the segments are listed, so that they have all records below it.
+        let up_to = up_to.min(self.log_end_offset());
+        let read = BatchRead { from, max_bytes, up_to, min_one_batch, access };
+        self.with_segments(|list| self.read_from(&list.segments, read).map_err(|error| access.map_cache_miss(error)))
+    }
+
+    fn read_from(&self, segments: &[Arc<Segment>], read: BatchRead) -> Result<LogSlice, ReadError> {
+        let BatchRead { from, max_bytes, up_to, min_one_batch, .. } = read;
         self.shared.check(from)?;
         let up_to = self.shared.damage.limit_read(from, up_to)?;
         let empty = LogSlice { bytes: Bytes::new(), base_offset: from, next_offset: from };
@@ -392,7 +414,7 @@ impl LogReader {
                 break;
             }
             let order = self.shared.order(segments, segment);
-            match self.read_segment(segment, order, from, max_bytes, up_to, min_one_batch) {
+            match self.read_segment(segment, order, BatchRead { up_to, ..read }) {
                 Ok(Some(slice)) => return Ok(slice),
                 // The offset lies after the segment's last batch: compaction leaves such gaps.
                 Ok(None) => {}
@@ -417,19 +439,23 @@ impl LogReader {
         &self,
         segment: &Segment,
         mut order: BatchOrder,
-        from: Offset,
-        max_bytes: usize,
-        up_to: Offset,
-        min_one_batch: bool,
+        read: BatchRead,
     ) -> Result<Option<LogSlice>, ReadError> {
+        let BatchRead { from, max_bytes, up_to, min_one_batch, access } = read;
         let (end, bounds) = (order.size, order);
         let hint = segment.hint(from).filter(|position| *position < end);
         let is_wanted = |header: &BatchHeader| header.last_offset() >= from;
-        let (file, looked_up) =
-            segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
+        let look_up = |indexes: &SegmentIndexes| indexes.position_before(from);
+        let (handle, looked_up) = match access {
+            DiskAccess::CachedOnly => {
+                segment.look_up_if_loaded(&self.shared.cache, look_up).ok_or(ReadError::NotCached)?
+            }
+            DiskAccess::MayBlock => segment.look_up(&*self.shared.disk, &self.shared.cache, look_up)?,
+        };
+        let file = ReadOnlyFile { file: &*handle, path: &segment.path, access };
         let verify_gap = |gap: Range<Offset>| {
             if gap.end > from && !segment.is_gap_verified(&gap) {
-                segment.find_batch(&*file, looked_up, &mut { bounds }, Some(from), is_wanted)?;
+                segment.find_batch(&file, looked_up, &mut { bounds }, Some(from), is_wanted)?;
                 segment.note_verified_gap(gap);
             }
             Ok::<_, ReadError>(())
@@ -439,7 +465,7 @@ impl LogReader {
                 order.next_offset = from;
                 position
             }
-            None => match segment.find_batch(&*file, looked_up, &mut order, None, is_wanted)? {
+            None => match segment.find_batch(&file, looked_up, &mut order, None, is_wanted)? {
                 Some((position, _)) => position,
                 None => return verify_gap(order.next_offset..order.end_offset).map(|()| None),
             },

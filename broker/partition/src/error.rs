@@ -134,6 +134,7 @@ impl From<odradek_log::ReadError> for ListOffsetsError {
             odradek_log::ReadError::OffsetOutOfRange { .. } => Self::NotAvailable,
             error @ (odradek_log::ReadError::CorruptBatch { .. }
             | odradek_log::ReadError::CorruptAbortedIndex { .. }
+            | odradek_log::ReadError::NotCached
             | odradek_log::ReadError::Damaged(_)
             | odradek_log::ReadError::Disk(_)) => Self::Storage(error),
         }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_log::{AbortedTransaction, FileRegion, LogSlice, TimestampAndOffset};
+use odradek_log::{AbortedTransaction, DiskAccess, FileRegion, LogSlice, TimestampAndOffset};
 use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredPhase, TieredState, Timestamp};
 
 use crate::LogReader;
@@ -261,7 +261,7 @@ impl PartitionView {
         check_epoch(self.leader_epoch, requested)
     }
 
-    /// Whether [`Self::read`] from `offset` may wait for the disk, and so needs a thread that may block.
+    /// Whether [`Self::read`] from `offset` is likely to wait for the disk. Only [`DiskAccess::CachedOnly`] rules that out.
     pub fn may_block(&self, offset: Offset, isolation: Isolation) -> bool {
         offset < self.visible_end(isolation) && self.is_local(offset, isolation) && !self.reader.is_hot(offset)
     }
@@ -285,6 +285,21 @@ impl PartitionView {
         isolation: Isolation,
         first_batch_always: bool,
     ) -> Result<ReadOutcome<Fetched>, ReadError> {
+        self.read_with(offset, max_bytes, isolation, first_batch_always, DiskAccess::MayBlock)
+    }
+
+    /// Like [`Self::read`], but waits for the disk only if `access` allows it.
+    ///
+    /// # Errors
+    /// Fails in the same cases, and with `NotCached` instead of waiting.
+    pub fn read_with(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        isolation: Isolation,
+        first_batch_always: bool,
+        access: DiskAccess,
+    ) -> Result<ReadOutcome<Fetched>, ReadError> {
         use odradek_log::ReadError::{CorruptAbortedIndex, CorruptBatch, Damaged, OffsetOutOfRange};
         match self.source_of(offset, isolation) {
             ReadOutcome::Local(()) if offset > self.log_end_offset => return Err(self.out_of_range(offset)),
@@ -293,7 +308,7 @@ impl PartitionView {
             ReadOutcome::Pending => return Ok(ReadOutcome::Pending),
             ReadOutcome::Deleted => return Ok(ReadOutcome::Deleted),
         }
-        match self.read_visible(offset, max_bytes, isolation, first_batch_always) {
+        match self.read_visible(offset, max_bytes, isolation, first_batch_always, access) {
             // The segment has left the volume since the view was taken.
             Err(ReadError::Log(OffsetOutOfRange { .. })) if self.tiered.is_some() => Ok(ReadOutcome::Pending),
             Err(error @ ReadError::Log(Damaged(_) | CorruptBatch { .. } | CorruptAbortedIndex { .. })) => {
@@ -332,13 +347,18 @@ impl PartitionView {
         max_bytes: usize,
         isolation: Isolation,
         first_batch_always: bool,
+        access: DiskAccess,
     ) -> Result<Fetched, ReadError> {
-        let mut fetched = self.read_up_to(self.visible_end(isolation), offset, max_bytes, first_batch_always)?;
+        let mut fetched =
+            self.read_up_to(self.visible_end(isolation), offset, max_bytes, first_batch_always, access)?;
         if isolation == Isolation::ReadCommitted {
             let aborted = if fetched.records.is_empty() {
                 Vec::new()
             } else if self.planted.has(PlantedBug::AbortedFromLaterState) {
                 self.reader.snapshot(self.reader.generation()).aborted_transactions(offset, fetched.next_offset)?
+            } else if access == DiskAccess::CachedOnly {
+                let loaded = self.reader.loaded_aborted_transactions(offset, fetched.next_offset);
+                loaded.ok_or(odradek_log::ReadError::NotCached)?
             } else {
                 self.reader.aborted_transactions(offset, fetched.next_offset)?
             };
@@ -389,7 +409,21 @@ impl PartitionView {
         max_bytes: usize,
         first_batch_always: bool,
     ) -> Result<Fetched, ReadError> {
-        let fetched = self.read_up_to(self.log_end_offset, offset, max_bytes, first_batch_always)?;
+        self.read_for_follower_with(offset, max_bytes, first_batch_always, DiskAccess::MayBlock)
+    }
+
+    /// Like [`Self::read_for_follower`], but waits for the disk only if `access` allows it.
+    ///
+    /// # Errors
+    /// Fails in the same cases, and with `NotCached` instead of waiting.
+    pub fn read_for_follower_with(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        first_batch_always: bool,
+        access: DiskAccess,
+    ) -> Result<Fetched, ReadError> {
+        let fetched = self.read_up_to(self.log_end_offset, offset, max_bytes, first_batch_always, access)?;
         if self.has_new_removals(offset) {
             return Ok(Fetched { records: Bytes::new(), next_offset: offset, ..fetched });
         }
@@ -409,6 +443,7 @@ impl PartitionView {
         offset: Offset,
         max_bytes: usize,
         first_batch_always: bool,
+        access: DiskAccess,
     ) -> Result<Fetched, ReadError> {
         let (records, next_offset) = if offset < up_to && (max_bytes > 0 || first_batch_always) {
             let slice = if let Some(batch) = self.last_batch_at(offset).filter(|batch| batch.offsets.end <= up_to) {
@@ -419,7 +454,7 @@ impl PartitionView {
             } else if self.planted.has(PlantedBug::ViewOutlivesTruncation) {
                 self.reader.snapshot(self.reader.generation()).read(offset, max_bytes, up_to, first_batch_always)?
             } else {
-                self.reader.read(offset, max_bytes, up_to, first_batch_always)?
+                self.reader.read_with(offset, max_bytes, up_to, first_batch_always, access)?
             };
             (slice.bytes, slice.next_offset)
         } else {

@@ -396,6 +396,7 @@ pub(crate) fn read_code(error: &ReadError) -> ErrorCode {
         | ReadError::Log(
             odradek_log::ReadError::CorruptBatch { .. }
             | odradek_log::ReadError::CorruptAbortedIndex { .. }
+            | odradek_log::ReadError::NotCached
             | odradek_log::ReadError::Damaged(_)
             | odradek_log::ReadError::Disk(_),
         ) => ErrorCode::KafkaStorageError,

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use odradek_log::DiskAccess;
 use odradek_model::{Account, Offset, TopicIdPartition};
 use odradek_partition::{Fetched, Isolation, ListedOffset, PartitionView, ReadError, ReadOutcome, RemoteRange};
 use odradek_records::{UnreadCounter, UnreadRecords};
@@ -73,9 +74,20 @@ impl TieredReader {
         Self { wake: Some(Arc::clone(wake)), ..self }
     }
 
-    /// Blocks on the disk if [`PartitionView::may_block`] says so, but never on the store.
+    /// May block on the disk, but never on the store.
     pub(crate) fn read(&self, view: &PartitionView, request: ReadRequest) -> Result<TieredRead, ReadError> {
-        Ok(match view.read(request.offset, request.max_bytes, request.isolation, request.first_batch_always)? {
+        self.read_with(view, request, DiskAccess::MayBlock)
+    }
+
+    /// Like [`Self::read`], but fails with `NotCached` if it needs the disk and `access` forbids that.
+    pub(crate) fn read_with(
+        &self,
+        view: &PartitionView,
+        request: ReadRequest,
+        access: DiskAccess,
+    ) -> Result<TieredRead, ReadError> {
+        let ReadRequest { offset, max_bytes, isolation, first_batch_always, .. } = request;
+        Ok(match view.read_with(offset, max_bytes, isolation, first_batch_always, access)? {
             ReadOutcome::Local(fetched) => TieredRead::Local(fetched),
             ReadOutcome::Remote(range) => self.read_remote(range, request),
             ReadOutcome::Pending => TieredRead::Pending,

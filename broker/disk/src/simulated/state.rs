@@ -93,6 +93,10 @@ impl fmt::Debug for Hook {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) hook: Option<Hook>,
+    /// The files that are not in the page cache.
+    pub(super) evicted: BTreeSet<u64>,
+    /// The number of writes from one eviction to the next.
+    pub(super) eviction_interval: Option<u64>,
     names: PathMap<Node>,
     synced_names: PathMap<Node>,
     unsynced_names: Vec<NameChange>,
@@ -121,6 +125,8 @@ impl State {
         let root: PathMap<Node> = [(PathBuf::from("/"), Node::Dir), (PathBuf::new(), Node::Dir)].into_iter().collect();
         Self {
             hook: None,
+            evicted: BTreeSet::new(),
+            eviction_interval: None,
             names: root.clone(),
             synced_names: root,
             unsynced_names: Vec::new(),
@@ -141,6 +147,10 @@ impl State {
             counts: OperationCounts::default(),
             locks: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn evict_page_cache(&mut self) {
+        self.evicted = self.inodes.keys().copied().collect();
     }
 
     /// A random number below `bound`, which must not be 0 (splitmix64).

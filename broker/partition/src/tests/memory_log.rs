@@ -17,9 +17,9 @@ use bytes::Bytes;
 use odradek_disk::{DiskError, DiskOperation};
 use odradek_log::{
     AbortedTransaction, AppendError, AppendResults, CleanableLog, CleanerOptions, CleaningPass, CleaningState,
-    CompletedFlush, DeletedFiles, DeletedSegments, DeletionStep, EpochEntry, FileRegion, FlushHandle, LeaderEpochs,
-    LocalDeletion, LogAppendInfo, LogError, LogSlice, LogState, ProducerDescription, ProducerSnapshot, ReadError,
-    TimestampAndOffset, UnstableTransactions,
+    CompletedFlush, DeletedFiles, DeletedSegments, DeletionStep, DiskAccess, EpochEntry, FileRegion, FlushHandle,
+    LeaderEpochs, LocalDeletion, LogAppendInfo, LogError, LogSlice, LogState, ProducerDescription, ProducerSnapshot,
+    ReadError, TimestampAndOffset, UnstableTransactions,
 };
 use odradek_model::{LeaderEpoch, LocalStart, Offset, ProducerIdAndEpoch, Timestamp, TopicSettings};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
@@ -387,6 +387,17 @@ impl MemoryLog {
             (from..next_offset).map(|offset| stored_batch(contents.records[offset as usize], offset)).collect();
         let bytes = if let [one] = &batches[..] { one.clone() } else { batches.concat().into() };
         Ok(LogSlice { bytes, base_offset: from, next_offset })
+    }
+
+    pub fn read_with(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        up_to: Offset,
+        min_one_batch: bool,
+        _access: DiskAccess,
+    ) -> Result<LogSlice, ReadError> {
+        self.read(from, max_bytes, up_to, min_one_batch)
     }
 
     pub fn locate(

@@ -19,6 +19,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odradek_log::DiskAccess;
 use odradek_model::{BrokerId, TopicId};
 use odradek_net::direct_wake::wake_directly;
 use odradek_partition::WaitError;
@@ -32,9 +33,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::read_pass::SEND_FROM;
-use self::read_pass::{
-    DiskAccess, PartitionSource, ReadPass, ReadResult, find_sources, read_again, read_or_block, try_read,
-};
+use self::read_pass::{PartitionSource, ReadPass, ReadResult, find_sources, read_again, read_or_block, try_read};
 use self::resolved::{FetchClient, ResolvedFetch};
 use super::current_leader;
 use crate::authorization::Authorize;

@@ -2,7 +2,8 @@
 //! Reads with limits and faults, and readers that hold a result while the log changes.
 
 use odradek_disk::FileRegion;
-use odradek_log::ReadError;
+use odradek_log::{DiskAccess, LogSlice, ReadError};
+use odradek_model::Offset;
 use odradek_records::Batches;
 
 use crate::model::Verdict;
@@ -41,7 +42,22 @@ impl History<'_> {
             self.count("region held");
             self.process().held.push(HeldRead { region, bytes: slice.bytes.to_vec() });
         }
-        self.look_up_time()
+        self.look_up_time()?;
+        self.read_evicted(from, &slice)
+    }
+
+    /// A read that may not wait reports a cache miss. It neither opens a file nor takes the miss for the end of the log.
+    fn read_evicted(&mut self, from: Offset, slice: &LogSlice) -> Verdict {
+        if slice.bytes.is_empty() {
+            return Ok(());
+        }
+        self.disk.evict_page_cache();
+        let before = self.disk.counts();
+        let read =
+            self.log().reader().read_with(from, slice.bytes.len(), slice.next_offset, true, DiskAccess::CachedOnly);
+        ensure!(matches!(read, Err(ReadError::NotCached)), "a read of evicted records at {from}: {read:?}");
+        ensure!(self.disk.counts() == before, "a read of evicted records at {from} has used the disk");
+        Ok(())
     }
 
     fn look_up_time(&mut self) -> Verdict {

@@ -12,10 +12,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_disk::FileRegion;
-use odradek_log::AbortedTransaction;
+use odradek_log::ReadError::NotCached;
+use odradek_log::{AbortedTransaction, DiskAccess};
 use odradek_model::{BrokerId, LeaderEpoch, Offset};
 use odradek_net::budget::Charge;
-use odradek_partition::{Fetched, FollowerFetchOutcome, Isolation, Located, PartitionView, ReadOutcome};
+use odradek_partition::{Fetched, FollowerFetchOutcome, Isolation, Located, PartitionView, ReadError, ReadOutcome};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::Revisit;
 use odradek_replication_tasks::{ConsumerView, Replica};
@@ -147,15 +148,6 @@ fn preferred_replica(
     preferred.map_err(|error| leadership_code(&error))
 }
 
-/// Whether a read pass may wait for the disk.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum DiskAccess {
-    /// Reads only from the page cache: the thread also serves other clients.
-    CachedOnly,
-    /// Runs on a blocking thread.
-    MayBlock,
-}
-
 /// Minimum length of records that are sent from the file. Below it, reading them costs less than another system call
 /// on the socket.
 pub(in crate::api) const SEND_FROM: usize = 32 << 10;
@@ -192,7 +184,7 @@ pub(super) fn try_read(
     sources: &[PartitionSource],
     disk: DiskAccess,
 ) -> Option<ReadResult> {
-    // The cache may evict remote records once they were read, so a pass must not read some and then give up.
+    // The cache may evict remote records once they were read, so a pass that is likely to give up reads none.
     let all = || fetch.partitions.iter().zip(sources);
     if disk == DiskAccess::CachedOnly
         && all().any(|(partition, source)| is_remote(fetch, partition, source))
@@ -343,7 +335,7 @@ fn is_remote(fetch: &ResolvedFetch, partition: &ResolvedPartition, source: &Part
     view.tiered().is_some() && matches!(view.source_of(partition.offset, *isolation), ReadOutcome::Remote(_))
 }
 
-/// Whether reading may have to wait for the disk.
+/// Whether reading is likely to wait for the disk.
 fn may_block(fetch: &ResolvedFetch, partition: &ResolvedPartition, source: &PartitionSource) -> bool {
     let Ok(ReadSource::Local(view) | ReadSource::Throttled(view, 1..)) = source else { return false };
     match &fetch.client {
@@ -407,19 +399,21 @@ fn read_records(
     source: &PartitionSource,
     limits: ReadLimits,
 ) -> Option<ReadPartition> {
-    let ReadLimits { max_bytes, is_first, .. } = limits;
-    let for_follower =
-        |view: &PartitionView, max_bytes, is_first| match view.read_for_follower(partition.offset, max_bytes, is_first)
-        {
-            Ok(fetched) => from_log(fetch, partition, fetched),
-            Err(error) => failed(fetch, partition, read_code(&error)),
-        };
+    let ReadLimits { max_bytes, is_first, disk } = limits;
+    let for_follower = |view: &PartitionView, max_bytes, is_first| {
+        let read = view.read_for_follower_with(partition.offset, max_bytes, is_first, disk);
+        match read {
+            Ok(fetched) => Some(from_log(fetch, partition, fetched)),
+            Err(ReadError::Log(NotCached)) => None,
+            Err(error) => Some(failed(fetch, partition, read_code(&error))),
+        }
+    };
     Some(match source {
         Ok(ReadSource::Local(view)) => match &fetch.client {
             FetchClient::Consumer { isolation, .. } => read_for_consumer(fetch, partition, view, *isolation, limits)?,
-            FetchClient::Follower { .. } => for_follower(view, max_bytes, is_first),
+            FetchClient::Follower { .. } => for_follower(view, max_bytes, is_first)?,
         },
-        Ok(ReadSource::Throttled(view, bytes)) => for_follower(view, max_bytes.min(*bytes), is_first && *bytes > 0),
+        Ok(ReadSource::Throttled(view, bytes)) => for_follower(view, max_bytes.min(*bytes), is_first && *bytes > 0)?,
         Ok(ReadSource::Diverging(epoch, end_offset)) => {
             let diverging_epoch = FetchEpochEndOffset { epoch: *epoch, end_offset: *end_offset };
             let data = partition_data(fetch, partition, (-1, -1, -1), Bytes::new().into());
@@ -433,7 +427,7 @@ fn read_records(
     })
 }
 
-/// `None` if the records after a gap have to wait for the disk but must not.
+/// `None` if this has to wait for the disk but must not.
 fn read_for_consumer(
     fetch: &ResolvedFetch,
     partition: &ResolvedPartition,
@@ -451,7 +445,7 @@ fn read_for_consumer(
     };
     let data_with = |records: Bytes| partition_data(fetch, partition, watermarks(view), records.into());
     Some(loop {
-        match fetch.reader.read(view, request) {
+        match fetch.reader.read_with(view, request, limits.disk) {
             Ok(TieredRead::Local(fetched)) => break from_log(fetch, partition, fetched),
             Ok(TieredRead::Remote(batches)) => {
                 let aborted = (isolation == Isolation::ReadCommitted).then_some(batches.aborted);
@@ -467,10 +461,8 @@ fn read_for_consumer(
             }
             Ok(TieredRead::Unreadable(error)) => break failed(fetch, partition, remote_code(&error)),
             Ok(TieredRead::Deleted) => break failed(fetch, partition, ErrorCode::OffsetOutOfRange),
+            Err(ReadError::Log(NotCached)) => return None,
             Err(error) => break failed(fetch, partition, read_code(&error)),
-        }
-        if limits.disk == DiskAccess::CachedOnly && view.may_block(request.offset, isolation) {
-            return None;
         }
     })
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_disk::FileRegion;
-use odradek_log::AbortedTransaction;
+use odradek_log::{AbortedTransaction, DiskAccess};
 use odradek_model::Offset;
 use odradek_net::Flow;
 use odradek_net::budget::Charge;
@@ -36,14 +36,14 @@ const MAX_STEP_BYTES: usize = 128 << 10;
 /// Uncompressed batches that a connection's thread may open for one read: at most 5,000 records, 0.2 ms.
 const MAX_OPENED_IN_PLACE: usize = 32 << 10;
 
-/// Where a read runs. Each may do what the ones before may.
+/// Where a read runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Thread {
     /// Reads only from the page cache.
     Connection,
     /// May wait for the disk.
     Blocking,
-    /// May decompress batches. Clients take turns.
+    /// May decompress batches. Clients take turns, so the read ends at the first records that are not cached.
     Request,
 }
 
@@ -106,13 +106,11 @@ impl Read {
         let records = self.max_records.min((self.plan.end - self.plan.from) as usize);
         let mut step = records.saturating_mul(TYPICAL_RECORD_BYTES).clamp(MIN_STEP_BYTES, MAX_STEP_BYTES);
         'steps: while offer.wants_more() && (left > 0 || batches.is_empty()) {
-            if thread == Thread::Connection && !self.is_cached(next_offset, step) {
-                if batches.is_empty() {
-                    return Err(Thread::Blocking);
-                }
-                break;
-            }
-            let (fetched, aborted, is_remote) = match self.read_step(broker, next_offset, step.min(left)) {
+            // Before a read moves to a request thread, another thread has brought its first batch into the page cache. Not
+            // every system can confirm that, and the read would then move back and forth for ever.
+            let may_block = thread == Thread::Blocking || (thread == Thread::Request && batches.is_empty());
+            let access = if may_block { DiskAccess::MayBlock } else { DiskAccess::CachedOnly };
+            let (fetched, aborted, is_remote) = match self.read_step(broker, next_offset, step.min(left), access) {
                 Ok(Step::Batches { records, aborted, is_remote }) => (records, aborted, is_remote),
                 Ok(Step::Gap(end)) => {
                     offer.skip_gap(end);
@@ -122,6 +120,9 @@ impl Read {
                 Ok(Step::End) => {
                     offer.reach_end();
                     break;
+                }
+                Err(ReadFailure::Log(ReadError::Log(odradek_log::ReadError::NotCached))) if batches.is_empty() => {
+                    return Err(Thread::Blocking);
                 }
                 Err(failure) if next_offset == self.plan.from => return Ok(Err(failure)),
                 // The next read begins there, and reports it.
@@ -163,11 +164,17 @@ impl Read {
         Ok(Ok(Found { offer, next_offset, read_bytes, has_remote: remote_bytes > 0, batches, _charge: charge }))
     }
 
-    fn read_step(&self, broker: &Broker, offset: Offset, max_bytes: usize) -> Result<Step, ReadFailure> {
+    fn read_step(
+        &self,
+        broker: &Broker,
+        offset: Offset,
+        max_bytes: usize,
+        access: DiskAccess,
+    ) -> Result<Step, ReadFailure> {
         let (key, isolation) = (self.log.replica.key(), self.log.isolation);
         let pattern = if self.plan.is_backlog { ReadPattern::Sequential } else { ReadPattern::SingleBlock };
         let request = ReadRequest { key, offset, max_bytes, isolation, first_batch_always: true, pattern };
-        match self.reader.read(&self.log.view, request) {
+        match self.reader.read_with(&self.log.view, request, access) {
             Ok(TieredRead::Local(fetched)) if fetched.records.is_empty() => Ok(Step::End),
             Ok(TieredRead::Local(fetched)) => {
                 let aborted = fetched.aborted_transactions.unwrap_or_default();
@@ -193,17 +200,6 @@ impl Read {
     pub(super) fn next_local_offset(&self) -> Option<Offset> {
         let borders = [self.log.view.local_start().0, self.log.view.tiered()?.tiered_end()];
         borders.into_iter().find(|border| *border > self.plan.from)
-    }
-
-    /// Whether a step needs no disk. A backlog is usually in the page cache, although it is far from the log end.
-    fn is_cached(&self, offset: Offset, step: usize) -> bool {
-        let LedLog { view, isolation, .. } = &self.log;
-        let located = || {
-            [step, MAX_STEP_BYTES, MAX_READ_BYTES]
-                .into_iter()
-                .find_map(|bytes| view.locate(offset, bytes, *isolation, 1))
-        };
-        !view.may_block(offset, *isolation) || located().is_some_and(|located| located.file.is_cached(usize::MAX))
     }
 
     /// Repeats the read on the thread that it needs.
