@@ -81,12 +81,27 @@ impl FileRegion {
     /// Fails if the device cannot read the bytes. Reaching the end of the file is not an error.
     pub fn read(&mut self, max: usize) -> Result<Vec<u8>, DiskError> {
         let mut bytes = Vec::new();
-        let read = self.file.read_append(&mut bytes, max.min(self.len), self.offset)?;
+        self.file.read_append(&mut bytes, max.min(self.len), self.offset)?;
+        Ok(self.consume(bytes))
+    }
+
+    /// Like [`Self::read`], but returns `None` instead of blocking on the device.
+    ///
+    /// # Errors
+    /// Fails if the system reports an I/O error.
+    pub fn read_cached(&mut self, max: usize) -> Result<Option<Vec<u8>>, DiskError> {
+        let mut bytes = Vec::new();
+        let read = self.file.read_cached(&mut bytes, max.min(self.len), self.offset)?;
+        Ok(read.map(|_| self.consume(bytes)))
+    }
+
+    /// Advances past bytes that were just read, or discards them if the region has been revoked meanwhile.
+    fn consume(&mut self, bytes: Vec<u8>) -> Vec<u8> {
         if self.is_revoked() {
-            return Ok(Vec::new());
+            return Vec::new();
         }
-        self.advance(read);
-        Ok(bytes)
+        self.advance(bytes.len());
+        bytes
     }
 
     /// Skips `bytes` bytes.

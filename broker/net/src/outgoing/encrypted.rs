@@ -41,8 +41,8 @@ impl ResponseWriter {
                 None => return Ok(()),
                 Some(ResponsePart::File(region)) if !region.is_empty() => {
                     let wanted = CHUNK_BYTES - ready;
-                    let bytes = if region.is_cached(wanted) {
-                        region.read(wanted)
+                    let bytes = if let Some(read) = region.read_cached(wanted).transpose() {
+                        read
                     } else {
                         let mut next = region.clone();
                         let read = tokio::task::spawn_blocking(move || next.read(wanted)).await?;
