@@ -38,7 +38,8 @@ use super::fair_queue::FairQueue;
 use super::frame::{FrameError, FrameReader};
 use super::outgoing::{ResponseWriter, Stalled};
 use super::transport::Transport;
-use super::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, Service, StartedRequest};
+use super::turns::Turns;
+use super::{CloseReason, ConnectionContext, EncodedResponse, Flow, RequestOutcome, Service, StartedRequest};
 
 /// Maximum unanswered requests of a connection. Java producers have 5, and librdkafka limits their bytes. 64
 /// requests of 16 KiB use 100 MB/s at 10 ms of latency.
@@ -54,6 +55,8 @@ const SLOWEST_BYTES_PER_SECOND: u64 = 256 * 1024;
 const CLOSED_CHECK: Duration = Duration::from_secs(1);
 /// Responses up to this size are part of the memory of each connection (docs/design/memory.md, "A broker").
 const UNCHARGED_RESPONSE: usize = 64 * 1024;
+/// A quarter of a runtime's 16 blocking threads. The handlers of fetches may take half, and the rest remains for other work.
+const DISK_READ_THREADS: usize = 4;
 /// Number of pipelined requests after which a connection lets others run. A client can send thousands of short ones at once; each takes
 /// less than a millisecond, or is handled on another thread. A joined write is completed first.
 const REQUESTS_IN_A_ROW: usize = 16;
@@ -83,6 +86,8 @@ pub struct ConnectionLimits {
     pub unauthenticated_requests: Arc<Budget>,
     /// Shares the threads among the connections.
     pub fair_queue: FairQueue,
+    /// Shares the blocking threads that read file regions which have left the page cache.
+    pub disk_reads: Arc<Turns<Flow>>,
     /// `socket.request.max.bytes`.
     pub max_request_bytes: usize,
     /// `connections.max.idle.ms`.
@@ -103,6 +108,7 @@ impl ConnectionLimits {
             responses: Budget::new(usize::MAX),
             unauthenticated_requests,
             fair_queue: FairQueue::new(1),
+            disk_reads: Turns::new(DISK_READ_THREADS),
             max_request_bytes: 100 * 1024 * 1024,
             idle: Duration::from_mins(10),
             write_time: WRITE_TIME,
@@ -599,7 +605,7 @@ async fn write_response(
         .then(|| limits.responses.charge_unread_with_records(flow.clone(), unread, records));
     drop(charge);
     let time = limits.write_time + Duration::from_secs(writer.len() as u64 / limits.slowest_bytes_per_second);
-    let written = timeout(time, writer.write(transport, stalled)).await;
+    let written = timeout(time, writer.write(transport, stalled, &limits.disk_reads)).await;
     drop(unread);
     match written {
         Ok(Ok(())) => close,

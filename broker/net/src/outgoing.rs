@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -26,6 +27,7 @@ use tokio::time::timeout;
 use super::Flow;
 use super::budget::Budget;
 use super::transport::Transport;
+use super::turns::Turns;
 
 /// A part of a response.
 #[derive(Debug)]
@@ -113,16 +115,21 @@ impl ResponseWriter {
     }
 
     /// Writes the rest of the response.
-    pub(super) async fn write(&mut self, transport: &mut Transport, stalled: Stalled<'_>) -> io::Result<()> {
+    pub(super) async fn write(
+        &mut self,
+        transport: &mut Transport,
+        stalled: Stalled<'_>,
+        disk_reads: &Arc<Turns<Flow>>,
+    ) -> io::Result<()> {
         let socket = match transport {
             Transport::Plain(socket) => socket,
-            Transport::Tls(stream) => return self.write_encrypted(stream, stalled).await,
+            Transport::Tls(stream) => return self.write_encrypted(stream, stalled, disk_reads).await,
         };
         loop {
             match self.advance(socket)? {
                 WriteProgress::Done => return Ok(()),
                 WriteProgress::SocketFull => stalled.check(socket.writable()).await?,
-                WriteProgress::NotCached => self.write_uncached(socket, stalled).await?,
+                WriteProgress::NotCached => self.write_uncached(socket, stalled, disk_reads).await?,
             }
         }
     }
@@ -191,12 +198,15 @@ impl ResponseWriter {
 
     /// Reads the start of the leading file region on a blocking thread, once the socket takes bytes. Discards what the
     /// socket does not take; it is in the page cache now.
-    async fn write_uncached(&mut self, socket: &TcpStream, stalled: Stalled<'_>) -> io::Result<()> {
+    async fn write_uncached(
+        &mut self,
+        socket: &TcpStream,
+        stalled: Stalled<'_>,
+        disk_reads: &Arc<Turns<Flow>>,
+    ) -> io::Result<()> {
         stalled.check(socket.writable()).await?;
         let Some(ResponsePart::File(region)) = self.parts.front_mut() else { return Ok(()) };
-        let mut next = region.clone();
-        let reading = tokio::task::spawn_blocking(move || next.read(READ_BYTES));
-        let bytes = reading.await?.map_err(io::Error::other)?;
+        let bytes = read_from_disk(region.clone(), READ_BYTES, disk_reads, stalled.flow).await?;
         if bytes.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -207,6 +217,21 @@ impl ResponseWriter {
         }
         Ok(())
     }
+}
+
+/// Reads the start of a region on a blocking thread when it is the client's turn.
+async fn read_from_disk(
+    mut region: FileRegion,
+    max_bytes: usize,
+    turns: &Arc<Turns<Flow>>,
+    flow: &Flow,
+) -> io::Result<Vec<u8>> {
+    let turn = turns.acquire(flow).await;
+    let reading = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        region.read(max_bytes)
+    });
+    reading.await?.map_err(io::Error::other)
 }
 
 /// When a client is given up that reads nothing.
@@ -251,7 +276,6 @@ mod tests {
     use super::*;
     use odradek_disk::{Disk, DiskFile, OpenMode, SimulatedDisk};
     use std::path::Path;
-    use std::sync::Arc;
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpListener;
 
@@ -291,7 +315,7 @@ mod tests {
         assert_eq!(writer.len(), wanted.len());
         let writing = async {
             assert!(!writer.try_write(&socket).unwrap(), "the file has to be read first");
-            writer.write(&mut socket, stalled).await.unwrap();
+            writer.write(&mut socket, stalled, &Turns::new(1)).await.unwrap();
             assert_eq!(writer.len(), 0);
             drop(socket);
         };
@@ -310,7 +334,7 @@ mod tests {
         let stalled = Stalled { after: Duration::from_secs(5), memory: &memory, flow: &flow };
         let (mut socket, _client) = pair().await;
         let mut writer = ResponseWriter::new(vec![ResponsePart::File(FileRegion::new(file(b"short"), 3, 10))]);
-        let error = writer.write(&mut socket, stalled).await.unwrap_err();
+        let error = writer.write(&mut socket, stalled, &Turns::new(1)).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
     }
 }

@@ -13,15 +13,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use odradek_disk::FileRegion;
 use odradek_net::shared_limit::{Share, SharedLimit};
 use odradek_net::throttle::ConnectionThrottle;
+use odradek_net::turns::Turns;
 use odradek_net::{ConnectionContext, Flow};
+use odradek_platform::threads::on_blocking_thread;
 
 /// Memory of a waiting request without its partitions: its future and its timer.
 const WAIT_BYTES: usize = 4 << 10;
 /// Memory of each of its partitions: the position (180 bytes), and the entries in the replica's two lists of waiters with
 /// their unused capacity.
 const WAITING_PARTITION_BYTES: usize = 512;
-/// What a request counts while it waits for the disk. With 512 MiB, at most 256 reads of one client are queued ahead of
-/// another client's read.
+/// What a request counts while it waits for the disk. With 512 MiB, at most 256 reads of one client are queued.
 const DISK_READ_BYTES: usize = 64 << 10;
 /// Memory of each of its partitions: the position, a view of the log, and the part of the response.
 const READ_PARTITION_BYTES: usize = 1 << 10;
@@ -32,6 +33,9 @@ const MAX_UNCHARGED_PARTITIONS: usize = 60;
 const MAX_UNCHARGED_NAME_BYTES: usize = 1 << 10;
 /// The throttle of a client beyond its share. It would otherwise repeat its request at once.
 const BACKOFF_MS: i64 = 100;
+/// Reads of consumers, and of followers, that wait for the disk at the same time: half of the 16 blocking threads of their
+/// runtime. Logins, coordinators and the requests of other brokers need these threads too.
+const DISK_READ_THREADS: usize = 8;
 
 /// The limits of one broker.
 #[derive(Debug)]
@@ -43,6 +47,9 @@ pub struct FetchLimits {
     /// File regions in responses to consumers. Each may keep a file open that the caches of the logs have closed.
     consumer_files: Arc<SharedLimit>,
     follower_files: Arc<SharedLimit>,
+    /// The blocking threads that read from the disk.
+    consumer_threads: Arc<Turns<Flow>>,
+    follower_threads: Arc<Turns<Flow>>,
 }
 
 /// The client of a request, as far as the limits need it.
@@ -94,6 +101,8 @@ impl FetchLimits {
             disk_reads: SharedLimit::new(memory_bytes / 2),
             consumer_files: SharedLimit::new(open_files - open_files / 4),
             follower_files: SharedLimit::new(open_files / 4),
+            consumer_threads: Turns::new(DISK_READ_THREADS),
+            follower_threads: Turns::new(DISK_READ_THREADS),
         }
     }
 
@@ -121,6 +130,21 @@ impl FetchLimits {
         let bytes = partitions * READ_PARTITION_BYTES + name_bytes;
         let is_small = bytes <= MAX_UNCHARGED_PARTITIONS * READ_PARTITION_BYTES;
         permit(&self.disk_reads, account, DISK_READ_BYTES + bytes, is_small)
+    }
+
+    /// Runs a read on a blocking thread when it is the client's turn.
+    pub(crate) async fn read_from_disk<T: Send + 'static>(
+        &self,
+        account: &FetchAccount,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let threads = if account.is_follower { &self.follower_threads } else { &self.consumer_threads };
+        let turn = threads.acquire(&account.flow).await;
+        on_blocking_thread(move || {
+            let _turn = turn;
+            read()
+        })
+        .await
     }
 
     /// Counts a region until it is sent or dropped. `None` if the records have to be copied instead.

@@ -2,12 +2,15 @@
 //! Writes a response through TLS. File regions are read, encrypted and written [`CHUNK_BYTES`] at a time. The next
 //! chunk is read only when the socket has accepted the whole previous chunk.
 use std::io::{self, IoSlice};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
 
-use super::{ResponsePart, ResponseWriter, SLICES, Stalled};
+use super::{ResponsePart, ResponseWriter, SLICES, Stalled, read_from_disk};
+use crate::Flow;
 use crate::transport::TlsStream;
+use crate::turns::Turns;
 
 /// Bytes that are encrypted and written at a time: four records of the maximum size, and as much as rustls buffers. A
 /// client that does not read costs this much, until its response is late.
@@ -15,13 +18,18 @@ const CHUNK_BYTES: usize = 64 * 1024;
 
 impl ResponseWriter {
     /// Writes the rest of the response.
-    pub(super) async fn write_encrypted(&mut self, stream: &mut TlsStream, stalled: Stalled<'_>) -> io::Result<()> {
+    pub(super) async fn write_encrypted(
+        &mut self,
+        stream: &mut TlsStream,
+        stalled: Stalled<'_>,
+        disk_reads: &Arc<Turns<Flow>>,
+    ) -> io::Result<()> {
         loop {
             self.discard_empty();
             if self.parts.is_empty() {
                 return Ok(());
             }
-            self.read_chunk().await?;
+            self.read_chunk(disk_reads, stalled.flow).await?;
             let mut slices = [IoSlice::new(&[]); SLICES];
             let count = self.leading_bytes(&mut slices);
             let written = stalled.check(stream.write_vectored(&slices[..count])).await?;
@@ -34,21 +42,21 @@ impl ResponseWriter {
     }
 
     /// Reads file regions until the response starts with a chunk of bytes in memory.
-    async fn read_chunk(&mut self) -> io::Result<()> {
+    async fn read_chunk(&mut self, disk_reads: &Arc<Turns<Flow>>, flow: &Flow) -> io::Result<()> {
         let (mut at, mut ready) = (0, 0);
         while at < SLICES && ready < CHUNK_BYTES {
             match self.parts.get_mut(at) {
                 None => return Ok(()),
                 Some(ResponsePart::File(region)) if !region.is_empty() => {
                     let wanted = CHUNK_BYTES - ready;
-                    let bytes = if let Some(read) = region.read_cached(wanted).transpose() {
-                        read
+                    let cached = region.read_cached(wanted).map_err(io::Error::other)?;
+                    let bytes = if let Some(bytes) = cached {
+                        bytes
                     } else {
-                        let mut next = region.clone();
-                        let read = tokio::task::spawn_blocking(move || next.read(wanted)).await?;
-                        read.inspect(|bytes| region.advance(bytes.len()))
+                        let bytes = read_from_disk(region.clone(), wanted, disk_reads, flow).await?;
+                        region.advance(bytes.len());
+                        bytes
                     };
-                    let bytes = bytes.map_err(io::Error::other)?;
                     if bytes.is_empty() {
                         return Err(io::ErrorKind::UnexpectedEof.into());
                     }

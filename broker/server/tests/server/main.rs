@@ -25,6 +25,7 @@ mod handlers;
 mod ignored_case;
 mod joined_writes;
 mod journal;
+mod lagging_readers;
 mod large_responses;
 mod load;
 mod loggers;

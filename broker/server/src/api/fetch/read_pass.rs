@@ -17,7 +17,6 @@ use odradek_log::{AbortedTransaction, DiskAccess};
 use odradek_model::{BrokerId, LeaderEpoch, Offset};
 use odradek_net::budget::Charge;
 use odradek_partition::{Fetched, FollowerFetchOutcome, Isolation, Located, PartitionView, ReadError, ReadOutcome};
-use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::Revisit;
 use odradek_replication_tasks::{ConsumerView, Replica};
 use odradek_tiering_tasks::reads::ReadPattern;
@@ -171,10 +170,11 @@ pub(super) async fn read_or_block(
         return read;
     }
     broker.metrics.cold_fetches.inc();
+    let (limits, account) = (&broker.limits.fetches, &fetch.account);
     let (broker, fetch) = (Arc::clone(broker), Arc::clone(fetch));
     let read =
         move || try_read(&broker, &fetch, &sources, DiskAccess::MayBlock).expect("a pass that may block completes");
-    on_blocking_thread(read).await
+    limits.read_from_disk(account, read).await
 }
 
 /// Reads all partitions. `None` if this has to wait for the disk but must not.

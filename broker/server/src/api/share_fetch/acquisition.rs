@@ -283,7 +283,7 @@ impl Pass<'_> {
             Ok(found) => Some(found),
             Err(_) if self.has_records() => None,
             Err(thread) => {
-                let found = read.run_elsewhere(&session.broker, &account.flow, &session.group, thread).await;
+                let found = read.run_elsewhere(&session.broker, account, &session.group, thread).await;
                 // Other requests of the client may have responded meanwhile.
                 (!self.pause_if_withheld()).then_some(found)
             }

@@ -10,10 +10,8 @@ use bytes::Bytes;
 use odradek_disk::FileRegion;
 use odradek_log::{AbortedTransaction, DiskAccess};
 use odradek_model::Offset;
-use odradek_net::Flow;
 use odradek_net::budget::Charge;
 use odradek_partition::{Isolation, ReadError};
-use odradek_platform::threads::on_blocking_thread;
 use odradek_records::{Batches, Compression};
 use odradek_share::{Acquired, Demand, Offer, ReadPlan, is_aborted};
 use odradek_tiering_tasks::bucket::RemoteError;
@@ -22,6 +20,7 @@ use odradek_wire::Records;
 
 use crate::api::fetch::SEND_FROM;
 use crate::broker::Broker;
+use crate::fetch_limits::FetchAccount;
 use crate::planted::PlantedBug;
 use crate::queues::leader::LedLog;
 use crate::tiered_reader::{ReadRequest, TieredRead, TieredReader};
@@ -206,7 +205,7 @@ impl Read {
     pub(super) async fn run_elsewhere(
         &self,
         broker: &Arc<Broker>,
-        flow: &Flow,
+        account: &FetchAccount,
         group: &Arc<str>,
         mut thread: Thread,
     ) -> Result<Found, ReadFailure> {
@@ -214,10 +213,10 @@ impl Read {
             let (read, owned) = (self.clone(), Arc::clone(broker));
             let work = move || read.run(&owned, thread);
             let outcome = if thread == Thread::Request {
-                broker.limits.threads.run_for_group(flow, group, work).await
+                broker.limits.threads.run_for_group(&account.flow, group, work).await
             } else {
                 broker.metrics.cold_fetches.inc();
-                on_blocking_thread(work).await
+                broker.limits.fetches.read_from_disk(account, work).await
             };
             match outcome {
                 Ok(found) => return found,
