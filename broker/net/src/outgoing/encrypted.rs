@@ -12,9 +12,9 @@ use crate::Flow;
 use crate::transport::TlsStream;
 use crate::turns::Turns;
 
-/// Bytes that are encrypted and written at a time: four records of the maximum size, and as much as rustls buffers. A
-/// client that does not read costs this much, until its response is late.
-const CHUNK_BYTES: usize = 64 * 1024;
+/// Bytes that are encrypted and written at a time: eight records of the maximum size, which is as many buffers as the
+/// allocator caches for a thread. A client that does not read costs this much, until its response is late.
+const CHUNK_BYTES: usize = 128 * 1024;
 
 impl ResponseWriter {
     /// Writes the rest of the response.
@@ -24,11 +24,9 @@ impl ResponseWriter {
         stalled: Stalled<'_>,
         disk_reads: &Arc<Turns<Flow>>,
     ) -> io::Result<()> {
-        loop {
-            self.discard_empty();
-            if self.parts.is_empty() {
-                return Ok(());
-            }
+        stream.get_mut().1.set_buffer_limit(Some(CHUNK_BYTES));
+        self.discard_empty();
+        while !self.parts.is_empty() {
             self.read_chunk(disk_reads, stalled.flow).await?;
             let mut slices = [IoSlice::new(&[]); SLICES];
             let count = self.leading_bytes(&mut slices);
@@ -37,8 +35,11 @@ impl ResponseWriter {
                 return Err(io::ErrorKind::WriteZero.into());
             }
             self.advance_bytes(written);
+            // Frees the plaintext, so that only the encrypted copy waits for a slow client.
+            self.discard_empty();
             stalled.check(stream.flush()).await?;
         }
+        Ok(())
     }
 
     /// Reads file regions until the response starts with a chunk of bytes in memory.
