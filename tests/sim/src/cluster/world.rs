@@ -185,7 +185,10 @@ impl World {
 
     /// A formatted data folder with an identity of its own.
     fn new_folder(&mut self, id: usize) -> (SimulatedDisk, Voter) {
-        let disk = SimulatedDisk::new(self.sim.random.number());
+        let seed = self.sim.random.number();
+        let disk = SimulatedDisk::new(seed);
+        // On some disks, fetches miss the page cache and move to a blocking thread.
+        disk.set_eviction_interval(seed.is_multiple_of(4).then_some(16));
         disk.create_dir_all(Path::new(DATA)).expect("a folder");
         disk.sync_dir(Path::new("/")).expect("synced");
         MetadataLog::format(&disk, Path::new(METADATA)).expect("formats");
