@@ -120,6 +120,11 @@ impl Disk for RealDisk {
         for entry in fs::read_dir(dir).map_err(at(DiskOperation::List, dir))? {
             let entry = entry.map_err(at(DiskOperation::List, dir))?;
             let Ok(name) = entry.file_name().into_string() else { continue };
+            // The listing usually contains the type, which saves reading the inode of each partition's directory.
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                entries.push(DirEntry { name, is_dir: true, len: 0, modified_ms: 0 });
+                continue;
+            }
             // A file that was deleted since `read_dir` is not listed.
             let metadata = match entry.metadata() {
                 Ok(metadata) => metadata,
