@@ -5,6 +5,7 @@
 //! deleted partitions. All its operations block. It must not depend on the wire protocol.
 mod check;
 mod checkpoint_updates;
+mod deferral;
 mod metadata_at_start;
 mod moved;
 mod partition_dirs;
@@ -40,6 +41,7 @@ pub use self::moved::{MovedReplica, MovedStep};
 use self::partition_dirs::KnownDir;
 pub use self::set_aside::{SetAsideDirectory, delete_set_aside, list_set_aside, set_aside_name};
 pub use self::strays::Strays;
+use crate::deferred_logs::DeferredLogs;
 
 pub use odradek_log::prepare_space_for_start;
 
@@ -89,6 +91,8 @@ pub struct ReplicaFolder {
     creating: Mutex<()>,
     /// The folders that this process has listed or created, until their logs are open.
     known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
+    /// See [`Self::deferred`].
+    deferred: DeferredLogs,
     /// See [`Self::set_aside`].
     set_aside: Mutex<Arc<[SetAsideDirectory]>>,
     /// See [`Self::take_moved`].
@@ -136,7 +140,7 @@ pub trait FolderReplicas {
     /// The open ones.
     fn open_replicas(&self) -> Vec<(TopicPartition, ReplicaOffsets)>;
 
-    /// Those that could not be opened. They keep their last known offsets.
+    /// Those that are deferred or could not be opened. They keep their last known offsets.
     fn offline_replicas(&self) -> Vec<TopicPartition>;
 }
 
@@ -235,6 +239,7 @@ impl ReplicaFolder {
             written,
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
+            deferred: DeferredLogs::default(),
             set_aside: Mutex::default(),
             moved: Mutex::default(),
             planted: Planted::default(),

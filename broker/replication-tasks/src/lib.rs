@@ -13,6 +13,7 @@
 //! - [`load`] averages the traffic of each partition.
 //!
 //! This crate must not depend on sockets or on clients' requests. It reaches other brokers through traits.
+mod deferred_logs;
 pub mod events;
 pub mod folder;
 pub mod load;
@@ -32,6 +33,7 @@ mod scrubber;
 mod traffic;
 mod worklists;
 
+pub use deferred_logs::DeferredLogs;
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use odradek_replication::RepairState;
 pub use odradek_replication::jobs::{DamageReport, DamagedReplica};
@@ -43,5 +45,5 @@ pub use replica::{
     TieredFacts, VerificationQueue,
 };
 pub use replica_manager::{LOGS_PER_CREATION_STEP, ReplicaManager, ReplicaManagerParts};
-pub use replicas::{Replicas, TopicReplicas};
+pub use replicas::{LogsOpenedAtStart, Replicas, TopicReplicas};
 pub use traffic::{ActiveReplicas, Traffic};

@@ -2,6 +2,7 @@
 //! Opens, changes and closes the replicas of this broker as the metadata requires (`ReplicaManager`), and runs their
 //! periodic tasks.
 mod creations;
+mod late_opening;
 mod metadata_applier;
 mod repairs;
 mod restores;
@@ -85,6 +86,9 @@ pub struct ReplicaManager {
     shortages: Mutex<Shortages>,
     /// New replicas of the published image whose logs are still to be created.
     deferred_creations: Mutex<DeferredCreations>,
+    /// Whether the stop has begun to close the logs. It is locked while deferred logs are opened, so that none of them
+    /// changes after the clean-shutdown marker is written.
+    is_closed: Mutex<bool>,
     /// The settings of the replica that was last opened or changed.
     last_settings: Mutex<Arc<TopicSettings>>,
 }
@@ -147,6 +151,7 @@ impl ReplicaManager {
             waiting_leaders: Mutex::default(),
             shortages: Mutex::default(),
             deferred_creations: Mutex::default(),
+            is_closed: Mutex::default(),
             last_settings: Mutex::default(),
         }
     }
@@ -206,6 +211,7 @@ impl ReplicaManager {
     /// is published. If a later image has many new replicas, [`Self::create_next_logs`] has to follow. Blocks on the disk.
     pub fn apply(&self, delta: &MetadataDelta<'_>, image: &Arc<Image>, is_new: bool, update_coordinators: impl Fn()) {
         self.replicas.folder.reserve_for_metadata(image.size());
+        self.open_logs_needed_by(delta, image);
         delta.apply(&mut Applier::new(self, image, is_new, update_coordinators));
         self.replication.leadership_changed();
     }
@@ -356,6 +362,7 @@ impl ReplicaManager {
 
     /// Fsyncs and closes all logs, and writes the clean-shutdown marker. Blocks.
     pub fn close(&self) {
+        *self.is_closed.lock() = true;
         if let Err(error) = jobs::close_logs(&mut &*self.replicas) {
             tracing::error!(%error, "unclean stop; the next start recovers the logs");
         }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The replicas of this broker, by topic.
+mod closed_logs;
 mod job_port;
 mod load_task;
 
@@ -18,6 +19,7 @@ use odradek_wire::ErrorCode;
 use odradek_wire::private::{ReadTieredStateRequest, ReadTieredStateResponse};
 use parking_lot::RwLock;
 
+pub use self::closed_logs::LogsOpenedAtStart;
 use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use crate::load::LoadMeter;
@@ -365,7 +367,7 @@ impl FolderReplicas for Replicas {
     }
 
     fn offline_replicas(&self) -> Vec<TopicPartition> {
-        let mut offline = Vec::new();
+        let mut offline = self.folder.deferred().names();
         for topic in self.topics() {
             let at = |partition: &i32| TopicPartition { topic: topic.name.clone(), partition: *partition };
             offline.extend(topic.offline.iter().map(at));

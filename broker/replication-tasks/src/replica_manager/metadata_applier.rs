@@ -31,7 +31,7 @@ pub(super) struct Applier<'a, F> {
     image: &'a Arc<Image>,
     /// Whether opened replicas are new on this broker.
     is_new: bool,
-    /// Whether offline replicas are opened.
+    /// Whether offline and deferred replicas are opened.
     is_retry: bool,
     update_coordinators: F,
 }
@@ -55,7 +55,7 @@ impl<'a, F> Applier<'a, F> {
         Self { manager, image, is_new, is_retry: false, update_coordinators }
     }
 
-    /// For another attempt to open offline replicas.
+    /// For another attempt to open offline replicas, and for the logs that the start has deferred.
     pub(super) fn for_retry(self) -> Self {
         Self { is_retry: true, ..self }
     }
@@ -65,6 +65,9 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     type Closed = Arc<Replica>;
 
     fn action(&self, change: &PartitionDelta<'_>) -> ReplicaAction {
+        if !self.is_retry && self.manager.replicas.folder.deferred().get(change.key).is_some() {
+            return ReplicaAction::Keep;
+        }
         let topic = self.manager.replicas.topic_by_id(change.key.topic);
         let replica = topic.as_ref().and_then(|topic| topic.partition(change.key.partition));
         let settings = replica.map(|replica| replica.settings());

@@ -121,6 +121,9 @@ impl ClosingReplicas for &Replicas {
     }
 
     fn mark_clean_shutdown(&mut self, epoch: Option<BrokerEpoch>) -> Result<(), DiskError> {
+        if let Some(epoch) = epoch {
+            self.folder.store_closed_logs(epoch, &self.logs_to_defer())?;
+        }
         self.folder.mark_clean_shutdown(epoch)
     }
 }

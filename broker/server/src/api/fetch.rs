@@ -42,6 +42,7 @@ use crate::error_table::fetch_session_code;
 use crate::fetch_limits::WaitPermit;
 use crate::fetch_sessions::{begin_request, session_of, summary_of};
 use crate::metrics::GaugeGuard;
+use crate::needed_logs::NeededLogs;
 use crate::planted::PlantedBug;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 use crate::request_threads::FEW_PARTITIONS;
@@ -58,7 +59,13 @@ const PAUSE_FACTOR: u32 = 4;
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 /// The session may have further partitions, so each one is checked when it is resolved.
-impl Authorize for FetchRequest {}
+impl Authorize for FetchRequest {
+    fn name_needed_logs(&self, logs: &mut NeededLogs) {
+        for topic in &self.topics {
+            logs.add(&topic.topic, topic.topic_id, topic.partitions.iter().map(|requested| requested.partition));
+        }
+    }
+}
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test says what went wrong by failing")]
 mod checkpoints;
 mod damage;
+mod deferred_logs;
 mod full_volume;
 mod many_partitions;
 

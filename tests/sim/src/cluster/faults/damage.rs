@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk};
 use odradek_log::{
-    HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, read_offset_checkpoint,
+    CLOSED_LOGS, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, read_offset_checkpoint,
     read_stored_log_start, read_topic_id,
 };
 use odradek_model::{BrokerId, Offset, TopicIdPartition, TopicPartition};
@@ -145,6 +145,10 @@ impl World {
                     Harm::MissingFolder => true,
                 };
                 if is_found && target.apply(&disk, *harm, &mut self.sim.random) {
+                    // A deferred log that is damaged waits for a person to restart the broker, which no history does.
+                    if !has_others && is_closed && disk.remove_file(&Path::new(DATA).join(CLOSED_LOGS)).is_ok() {
+                        _ = disk.sync_dir(Path::new(DATA));
+                    }
                     return Some((*key, *harm));
                 }
             }

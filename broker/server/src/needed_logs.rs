@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Lets a request wait for logs that the start has deferred (docs/protocol/replication.md, "A start with many logs").
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_model::{TopicId, TopicIdPartition};
+use odradek_replication_tasks::Replicas;
+use uuid::Uuid;
+
+/// A third of the 30 s that clients wait (`request.timeout.ms`), since the request may then wait for other things.
+const LONGEST_WAIT: Duration = Duration::from_secs(10);
+
+/// The deferred logs that one request needs. The limit for the decoded request also bounds this list.
+pub(crate) struct NeededLogs {
+    replicas: Arc<Replicas>,
+    keys: Vec<TopicIdPartition>,
+}
+
+impl NeededLogs {
+    pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
+        Self { replicas, keys: Vec::new() }
+    }
+
+    /// Adds those partitions of a topic whose logs are deferred. The name counts only if the id is nil.
+    pub(crate) fn add(&mut self, name: &str, id: Uuid, partitions: impl Iterator<Item = i32>) {
+        let topic = if id.is_nil() { self.replicas.topic(name).map(|topic| topic.id) } else { Some(TopicId(id)) };
+        let Some(topic) = topic else { return };
+        let deferred = self.replicas.folder.deferred();
+        let keys = partitions.map(|partition| TopicIdPartition { topic, partition });
+        self.keys.extend(keys.filter(|key| deferred.get(*key).is_some()));
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// Moves the logs to the front of the queue.
+    pub(crate) fn request(&self) {
+        self.replicas.folder.deferred().request(&self.keys);
+    }
+
+    /// Waits until each log is open or offline, or until the time is up.
+    pub(crate) async fn wait(self) {
+        let mut applied = self.replicas.metadata.applied();
+        let opened = async {
+            for key in &self.keys {
+                while self.replicas.folder.deferred().get(*key).is_some() && applied.changed().await.is_ok() {}
+            }
+        };
+        _ = tokio::time::timeout(LONGEST_WAIT, opened).await;
+    }
+}

@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A start that serves clients before it has read all logs: requests, stops, new images, and damage to each kind of file.
+use odradek_disk::{read_small_file, write_file_durably};
+use odradek_log::CLOSED_LOGS;
+use odradek_metadata::records::RegisterBrokerRecord;
+use odradek_net::StartedRequest;
+use odradek_replication::{Planted, PlantedBug};
+use odradek_replication_tasks::LogsOpenedAtStart;
+use odradek_wire::ErrorCode;
+use odradek_wire::messages::{
+    DescribeLogDirsRequest, LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+use crate::support::{decode, start};
+
+/// The first deferred partition. No load is measured here, so the partitions are ordered by their indexes.
+const FIRST: i32 = LogsOpenedAtStart::DEFAULT.0 as i32;
+const DEFERRED: usize = 30;
+const END: i32 = FIRST + DEFERRED as i32;
+const SEGMENT: &str = "00000000000000000000.log";
+
+fn id() -> bytes::Bytes {
+    vec![1; 16].into()
+}
+
+fn key(partition: i32) -> TopicIdPartition {
+    TopicIdPartition { topic: TopicId(uuid::Uuid::from_bytes([1; 16])), partition }
+}
+
+fn directory(partition: i32) -> PathBuf {
+    Path::new(DATA).join(format!("wide-{partition}"))
+}
+
+fn assignment(partition: i32, replicas: &[i32]) -> Record {
+    let (partition_epoch, replicas) = (replicas.len() as i32 - 1, replicas.to_vec());
+    let (topic_id, isr) = (id(), vec![1]);
+    PartitionRecord { topic_id, partition, replicas, isr, leader: 1, partition_epoch, ..PartitionRecord::default() }
+        .into()
+}
+
+/// The disk of a broker that has stopped cleanly, with two records in each log that the next start defers.
+fn stopped() -> (Rig, Image) {
+    let registration = RegisterBrokerRecord {
+        broker_id: 1,
+        broker_epoch: 1,
+        incarnation: id(),
+        directory_id: id(),
+        ..RegisterBrokerRecord::default()
+    };
+    let topic = TopicRecord { id: id(), name: "wide".to_owned(), ..TopicRecord::default() };
+    let image = changed(&Image::empty(), [Record::from(registration), Record::from(topic)]);
+    let (rig, image) = (Rig::new(), changed(&image, (0..END).map(|partition| assignment(partition, &[1]))));
+    let started = rig.start(&image);
+    for partition in FIRST..END {
+        let replica = started.broker.replicas.replica(key(partition)).unwrap();
+        append(&replica, 0);
+        append(&replica, 1);
+    }
+    started.broker.replica_manager.close();
+    rig.kill();
+    (rig, image)
+}
+
+fn deferred(started: &Started) -> usize {
+    started.broker.replicas.folder.deferred().all().len()
+}
+
+fn open_all(rig: &Rig, started: &Started) {
+    rig.runtime.block_on(Arc::clone(&started.broker).open_deferred_logs(CancellationToken::new()));
+}
+
+/// The error code and the offset of ListOffsets.
+fn latest(rig: &Rig, started: &Started, partition_index: i32, current_leader_epoch: i32) -> (i16, Offset) {
+    let partitions = vec![ListOffsetsPartition { partition_index, current_leader_epoch, timestamp: LATEST_TIMESTAMP }];
+    let topics = vec![ListOffsetsTopic { name: "wide".into(), partitions }];
+    let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
+    let response = rig.runtime.block_on(later(&started.broker, &request, 7));
+    let listed = &response.topics[0].partitions[0];
+    (listed.error_code, listed.offset)
+}
+
+#[test]
+fn ends_and_sizes_are_known_at_once_and_a_write_waits_for_its_log() {
+    let (rig, image) = stopped();
+    let started = rig.start(&image);
+    assert_eq!(latest(&rig, &started, FIRST, -1), (0, 2));
+    assert_eq!(latest(&rig, &started, FIRST, 1), (ErrorCode::UnknownLeaderEpoch.code(), -1));
+    let request = DescribeLogDirsRequest { topics: None, ..DescribeLogDirsRequest::default() };
+    let described = rig.runtime.block_on(later(&started.broker, &request, 2));
+    let size = described.results[0].topics[0].partitions[FIRST as usize].partition_size;
+    assert_eq!(rig.disk.file_len(&directory(FIRST).join(SEGMENT)).unwrap(), Some(size as u64));
+    assert_eq!(deferred(&started), DEFERRED);
+
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    batch.append(FixedClock.now_ms(), None, Some(b"value"), &[]);
+    let partition_data = vec![PartitionProduceData { index: FIRST, records: Some(batch.build()) }];
+    let topic_data = vec![TopicProduceData { name: "wide".into(), partition_data, ..TopicProduceData::default() }];
+    let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..ProduceRequest::default() };
+    let (outcome, ()) = rig.runtime.block_on(async {
+        let waiting = start(&started.broker, &request, 9);
+        assert!(matches!(waiting, StartedRequest::Starting(_)));
+        tokio::join!(waiting.outcome(), Arc::clone(&started.broker).open_deferred_logs(CancellationToken::new()))
+    });
+    let response = decode::<ProduceRequest>(outcome, 9);
+    let written = &response.responses[0].partition_responses[0];
+    assert_eq!((written.error_code, written.base_offset), (0, 2));
+    assert_eq!(latest(&rig, &started, FIRST, 0), (0, 3));
+}
+
+#[test]
+fn a_deferred_log_keeps_its_checkpoints_and_the_next_start_checks_it() {
+    for is_clean in [true, false] {
+        let (rig, image) = stopped();
+        let started = rig.start(&image);
+        started.broker.replicas.write_checkpoints().unwrap();
+        if is_clean {
+            started.broker.replica_manager.close();
+            started.broker.replica_manager.open_next_deferred_logs();
+        }
+        assert_eq!(
+            (deferred(&started), rig.disk.exists(Path::new(CLEAN_SHUTDOWN_FILE)).unwrap()),
+            (DEFERRED, is_clean)
+        );
+        rig.kill();
+        write_file_durably(&rig.disk, &directory(FIRST).join(SEGMENT), b"").unwrap();
+        let (started, damaged) = rig.try_start(&image).unwrap();
+        assert_eq!((damaged, deferred(&started)), (vec![key(FIRST)], 0));
+    }
+}
+
+#[test]
+fn a_log_is_opened_before_it_is_reassigned_or_deleted() {
+    let (rig, image) = stopped();
+    let started = rig.start(&image);
+    let image = changed(&image, [assignment(FIRST, &[1, 2])]);
+    started.broker.publish(Arc::new(image.clone()));
+    assert!(started.broker.replicas.replica(key(FIRST)).unwrap().has_followers());
+    assert_eq!(deferred(&started), DEFERRED - 1);
+    started.broker.publish(Arc::new(without_topic(&image, 1)));
+    assert_eq!((deferred(&started), rig.checkpoint(RECOVERY_POINT_CHECKPOINT).len()), (0, 0));
+    assert!(!rig.disk.exists(&directory(END - 1)).unwrap());
+}
+
+#[test]
+fn the_start_reports_damage_if_the_partition_has_gained_a_replica() {
+    let reported = || {
+        let (rig, image) = stopped();
+        write_file_durably(&rig.disk, &directory(FIRST).join(SEGMENT), b"").unwrap();
+        rig.try_start(&changed(&image, [assignment(FIRST, &[1, 2])])).unwrap().1
+    };
+    assert_eq!(reported(), [key(FIRST)]);
+    assert!(Planted::everywhere(PlantedBug::ReplicatedLogDeferred, reported).is_empty());
+}
+
+#[test]
+fn no_log_is_deferred_unless_the_files_of_the_stop_agree() {
+    for (file, content) in [
+        (CLOSED_LOGS, "0\n"),
+        (RECOVERY_POINT_CHECKPOINT, "0\n0\n"),
+        (".kafka_cleanshutdown", r#"{"version":0,"brokerEpoch":2}"#),
+    ] {
+        let (rig, image) = stopped();
+        write_file_durably(&rig.disk, &Path::new(DATA).join(file), content.as_bytes()).unwrap();
+        let started = rig.start(&image);
+        assert_eq!((deferred(&started), latest(&rig, &started, FIRST, -1)), (0, (0, 2)), "{file}");
+    }
+}
+
+#[test]
+fn after_damage_to_any_file_a_deferred_log_is_complete_or_offline() {
+    let (rig, image) = stopped();
+    // Each damage gets a partition of its own.
+    let (mut partitions, mut lost) = (FIRST..END, Vec::new());
+    for file in rig.disk.list(&directory(FIRST)).unwrap() {
+        for damage in ["deleted", "emptied", "halved", "overwritten"] {
+            let partition = partitions.next().unwrap();
+            let path = directory(partition).join(&file.name);
+            let bytes = read_small_file(&rig.disk, &path, 1 << 20).unwrap().unwrap();
+            let applied = match damage {
+                "deleted" => rig.disk.remove_file(&path),
+                "emptied" => write_file_durably(&rig.disk, &path, b""),
+                "halved" => write_file_durably(&rig.disk, &path, &bytes[..bytes.len() / 2]),
+                _ => write_file_durably(&rig.disk, &path, &vec![0xff; bytes.len()]),
+            };
+            applied.unwrap();
+            lost.extend((file.name == SEGMENT).then_some(key(partition)));
+        }
+    }
+    let (foreign, missing) = (partitions.next().unwrap(), partitions.next().unwrap());
+    let other_id = format!("version: 0\ntopic_id: {}", TopicId(uuid::Uuid::from_bytes([2; 16])));
+    write_file_durably(&rig.disk, &directory(foreign).join("partition.metadata"), other_id.as_bytes()).unwrap();
+    lost.push(key(foreign));
+    rig.disk.remove_dir_all(&directory(missing)).unwrap();
+
+    let (started, damaged) = rig.try_start(&image).unwrap();
+    assert_eq!((damaged, deferred(&started)), (vec![key(missing)], DEFERRED - 1));
+    open_all(&rig, &started);
+    for partition in FIRST..missing {
+        let expected = if lost.contains(&key(partition)) { (ErrorCode::KafkaStorageError.code(), -1) } else { (0, 2) };
+        assert_eq!(latest(&rig, &started, partition, -1), expected, "partition {partition}");
+    }
+    started.broker.replica_manager.close();
+    rig.kill();
+    let (_started, damaged) = rig.try_start(&image).unwrap();
+    assert!(lost.iter().all(|key| damaged.contains(key)), "{lost:?} are lost, but {damaged:?} are reported");
+}
