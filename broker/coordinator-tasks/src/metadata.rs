@@ -8,6 +8,10 @@ use odradek_metadata::Image;
 use odradek_metadata::setting_values::BrokerLayers;
 use odradek_model::{BrokerId, GROUP_SETTINGS, Offset, TopicId};
 
+/// Coordinators keep their image, and with it the old state of each partition that has changed since. After the start of a
+/// whole cluster that is a copy of all partitions without their leaders. Below this number it takes less than a megabyte.
+const MANY_LEADERLESS_PARTITIONS: usize = 1_000;
+
 /// The arguments of [`odradek_coordinator::CoordinatorMachine::set_metadata`].
 #[derive(Debug)]
 pub struct MetadataChange {
@@ -18,6 +22,7 @@ pub struct MetadataChange {
 
 impl MetadataChange {
     /// `None` if the coordinators of `broker` would read the same from both images, as after a change of leaders or ISRs.
+    /// The exception is an election while many partitions lack a leader, after which the old image is worth freeing.
     pub fn between(before: &Image, after: &Arc<Image>, broker: BrokerId) -> Option<Self> {
         let changed = after.topics_changed_since(before).into_iter().filter_map(|id| {
             match (before.topic_by_id(id), after.topic_by_id(id)) {
@@ -28,7 +33,10 @@ impl MetadataChange {
         let topics: Vec<_> = changed.collect();
         let group_defaults = dynamic_group_defaults(after, broker);
         let restore_stage = |image: &Image| image.cluster_restore().map(|restore| restore.stage);
+        let leaderless = before.leaderless_count();
+        let frees_memory = leaderless >= MANY_LEADERLESS_PARTITIONS && after.leaderless_count() < leaderless;
         let is_changed = !topics.is_empty()
+            || frees_memory
             || restore_stage(before) != restore_stage(after)
             || after.group_settings_changed_since(before)
             || group_defaults != dynamic_group_defaults(before, broker);
