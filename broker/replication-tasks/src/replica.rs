@@ -56,6 +56,9 @@ pub use self::tiered::TieredFacts;
 pub use self::transactions::{PendingVerification, ProducerHold, VerificationQueue};
 pub use self::writes::{DeferredWrite, PendingAppend};
 
+/// The first allocation of a `HashMap` has space for this number of entries.
+const SMALL_WAITER_TABLE: usize = 3;
+
 /// Why a produced batch is not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendFailure {
@@ -401,7 +404,7 @@ impl Replica {
                     }
                 }
                 PartitionEffect::WakeProduce { token, outcome } => {
-                    let waiter = self.waiters().remove(&token);
+                    let waiter = self.take_append_waiter(token);
                     // The client may have disconnected.
                     match waiter {
                         Some(Waiter::Append(sender, appended)) => {
@@ -481,6 +484,18 @@ impl Replica {
     /// Whether a panic or a failed log has closed the replica.
     pub fn is_offline(&self) -> bool {
         self.lock().is_offline()
+    }
+
+    /// Also frees the table if it becomes empty. It takes about 300 bytes, and a client may write to all partitions
+    /// between two ticks.
+    fn take_append_waiter(&self, token: WaitToken) -> Option<Waiter> {
+        let mut waiters = self.waiters();
+        let waiter = waiters.remove(&token);
+        // A larger table belongs to a busy replica, which would have to grow it again.
+        if waiters.is_empty() && waiters.capacity() <= SMALL_WAITER_TABLE {
+            waiters.shrink_to_fit();
+        }
+        waiter
     }
 
     fn waiters(&self) -> MutexGuard<'_, HashMap<WaitToken, Waiter>> {

@@ -322,7 +322,7 @@ impl Replica {
                 Ok((_, None)) => continue,
                 Err(error) => Err(error.into()),
             };
-            let waiter = self.waiters().remove(&token);
+            let waiter = self.take_append_waiter(token);
             if let Some(Waiter::Append(sender, _)) = waiter {
                 // The client may have disconnected.
                 let _ = sender.send(result);
