@@ -186,8 +186,8 @@ pub struct Partition {
     refusals: Refusals,
     /// Size of the batches of the running [`WriteJob`].
     writing_bytes: usize,
-    /// Kept until it is committed or the role changes.
-    last_batch: Option<LastBatch>,
+    /// Kept until it is committed or the role changes. Boxed, since an idle replica has none.
+    last_batch: Option<Box<LastBatch>>,
     reader: LogReader,
     /// The generation of the log to which the watermarks belong. A running truncation has changed that of the log.
     generation: u64,

@@ -238,7 +238,7 @@ impl Partition {
             {
                 self.waits.record_append(appended.next_offset(), batch.size);
                 let (offsets, generation) = (appended.base_offset..appended.next_offset(), self.generation);
-                self.last_batch = copy.take().map(|bytes| LastBatch { offsets, bytes, generation });
+                self.last_batch = copy.take().map(|bytes| Box::new(LastBatch { offsets, bytes, generation }));
                 has_appended = true;
             }
         }

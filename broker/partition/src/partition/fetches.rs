@@ -194,7 +194,7 @@ impl Partition {
         Ok(FollowerFetchOutcome::Read(PartitionView {
             awaits_log_start: lacks_log_start && is_awaited,
             is_follower_settled: offset == end && !lacks_log_start && !is_awaited,
-            last_batch: self.last_batch.as_ref().filter(|batch| batch.offsets == (offset..end)).cloned(),
+            last_batch: self.last_batch.as_deref().filter(|batch| batch.offsets == (offset..end)).cloned(),
             ..view
         }))
     }
