@@ -4,11 +4,11 @@
 //! Whenever a replica changes, it is added to every list. A task takes all entries from its list, and puts back the
 //! replicas that will need another visit even if they do not change. A replica is removed from a list under its
 //! partition's lock, and before the task visits it, so no change is missed.
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use odradek_model::{Timestamp, TopicIdPartition};
+use odradek_model::{Timestamp, TopicId, TopicIdPartition};
 use parking_lot::Mutex;
 
 /// A task with a list.
@@ -35,18 +35,55 @@ impl PeriodicTask {
     }
 }
 
+/// A set with one bit for each partition, since all replicas are on all lists after a start. Each entry covers 64
+/// consecutive partitions of a topic, and has at least one bit set.
+#[derive(Debug, Default)]
+struct PartitionSet(BTreeMap<(TopicId, i32), u64>);
+
+impl PartitionSet {
+    /// The entry and the bit of a partition.
+    fn locate(key: TopicIdPartition) -> ((TopicId, i32), u64) {
+        let position = key.partition.rem_euclid(64);
+        ((key.topic, key.partition - position), 1 << position)
+    }
+
+    fn insert(&mut self, key: TopicIdPartition) {
+        let (entry, bit) = Self::locate(key);
+        *self.0.entry(entry).or_default() |= bit;
+    }
+
+    fn remove(&mut self, key: TopicIdPartition) {
+        let (entry, bit) = Self::locate(key);
+        let Some(bits) = self.0.get_mut(&entry) else { return };
+        *bits &= !bit;
+        if *bits == 0 {
+            self.0.remove(&entry);
+        }
+    }
+
+    fn into_sorted(self) -> Vec<TopicIdPartition> {
+        let mut keys = Vec::new();
+        for ((topic, first), bits) in self.0 {
+            let positions = (0..64_i32).filter(|position| bits & (1_u64 << *position) != 0);
+            keys.extend(positions.map(|position| TopicIdPartition { topic, partition: first + position }));
+        }
+        keys
+    }
+}
+
 /// The lists of a broker. Each has at most one entry for a replica. No other lock is taken under their locks.
 #[derive(Debug, Default)]
 pub(crate) struct Worklists {
-    lists: [Mutex<BTreeSet<TopicIdPartition>>; TASKS],
+    lists: [Mutex<PartitionSet>; TASKS],
     /// When records or producers of unchanged replicas expire.
     retention_due_ms: Mutex<BTreeMap<TopicIdPartition, Timestamp>>,
 }
 
 impl Worklists {
     /// Empties a list. [`Membership::leave`] has to follow for each replica.
-    pub(crate) fn take(&self, task: PeriodicTask) -> BTreeSet<TopicIdPartition> {
-        std::mem::take(&mut self.lists[task as usize].lock())
+    pub(crate) fn take(&self, task: PeriodicTask) -> Vec<TopicIdPartition> {
+        let listed = std::mem::take(&mut *self.lists[task as usize].lock());
+        listed.into_sorted()
     }
 
     pub(crate) fn schedule_retention(&self, key: TopicIdPartition, due_ms: Timestamp) {
@@ -60,7 +97,10 @@ impl Worklists {
             due.extend((*due_ms <= now_ms).then_some(*key));
             *due_ms > now_ms
         });
-        self.lists[PeriodicTask::Retention as usize].lock().extend(due);
+        let mut list = self.lists[PeriodicTask::Retention as usize].lock();
+        for key in due {
+            list.insert(key);
+        }
     }
 }
 
@@ -91,7 +131,7 @@ impl Membership {
         let Some(worklists) = self.worklists.get() else { return };
         self.listed.store(ALL_TASKS, Ordering::Relaxed);
         for list in &worklists.lists {
-            list.lock().remove(&self.key);
+            list.lock().remove(self.key);
         }
         worklists.retention_due_ms.lock().remove(&self.key);
     }
@@ -129,9 +169,21 @@ impl Membership {
 
 #[cfg(test)]
 mod tests {
-    use odradek_model::TopicId;
-
     use super::*;
+
+    #[test]
+    fn a_set_returns_each_remaining_partition_once_and_in_order() {
+        let key = |partition| TopicIdPartition { topic: TopicId::ZERO, partition };
+        let mut set = PartitionSet::default();
+        for partition in [i32::MAX, 64, 63, 0, 1, 63, 200] {
+            set.insert(key(partition));
+        }
+        for partition in [1, 2, 200, 500] {
+            set.remove(key(partition));
+        }
+        assert_eq!(set.0.len(), 3);
+        assert_eq!(set.into_sorted(), [0, 63, 64, i32::MAX].map(key));
+    }
 
     #[test]
     fn a_replica_joins_the_list_of_tiering_only_after_it_was_admitted() {
