@@ -172,6 +172,7 @@ fn new_broker(
         reads: Budget::new(process.memory.reads),
         fetch_limits: FetchLimits::new(process.memory.waiting_fetches, process.open_files.responses),
         coordinator_memory: process.memory.coordinators,
+        fetcher_budget: process.fetcher_budget(),
         folder: Arc::new(folder),
         runtime: process.runtime.clone(),
         health: Arc::clone(&process.health),

@@ -19,6 +19,8 @@ pub struct MemoryPlan {
     pub coordinators: usize,
     /// For uploads and remote reads. Only tiered topics use it.
     pub tiering: usize,
+    /// For the responses of replica fetchers. It decides whether a leader gets more than one fetcher.
+    pub fetchers: usize,
     /// Maximum number of connections whose clients have not authenticated themselves.
     pub new_connections: usize,
 }
@@ -54,6 +56,7 @@ impl MemoryPlan {
             waiting_fetches,
             coordinators,
             tiering,
+            fetchers: usize::try_from(limit / 8).unwrap_or(usize::MAX),
             new_connections,
         }
     }

@@ -111,12 +111,14 @@ pub struct ReplicaManagerParts {
     pub decompressed_bytes_max: usize,
     /// Memory that the log cleaner may use by default.
     pub cleaner_bytes: usize,
+    /// The number of replica fetchers for which the broker has cores and memory. Each leader gets at least one.
+    pub fetcher_budget: usize,
 }
 
 impl ReplicaManager {
     /// Without replicas. [`Self::begin_recovery`] precedes the first image.
     pub fn new(parts: ReplicaManagerParts) -> Self {
-        let replication = Arc::new(Replication::new(&parts.settings));
+        let replication = Arc::new(Replication::new(&parts.settings, parts.fetcher_budget));
         let metadata = Arc::<MetadataCache>::default();
         let disk_threads = Arc::new(DiskThreads::new(&parts.runtime));
         let load = LoadMeter::new(parts.id, parts.settings.number(BALANCE_TIME_DIVISOR));

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
-use odradek_metadata::BrokerSettings;
+use odradek_metadata::{BrokerSettings, Image};
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicIdPartition};
 use odradek_partition::IsrChange;
 use odradek_platform::clock::Clock;
@@ -29,7 +29,7 @@ use odradek_platform::failure::FatalFailure;
 use odradek_platform::simulation;
 use odradek_replication::{
     AlterPartitionManager, FetchSettings, Fetcher, FetcherChange, FetcherId, FetcherManager, Lane, LeadershipCheck,
-    ResponseLoad, Throttle,
+    ResponseLoad, Throttle, default_lanes,
 };
 use odradek_wire::private::{ReadReplicaRequest, ReadReplicaResponse};
 use tokio::runtime::Handle;
@@ -57,8 +57,9 @@ const READ_REPLICA_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub struct Replication {
     settings: FetchSettings,
-    /// `num.replica.fetchers`.
-    lanes: u8,
+    /// `num.replica.fetchers`, if it is set.
+    configured_lanes: Option<u8>,
+    fetcher_budget: usize,
     fetchers: Mutex<Fetchers>,
     /// Throttle of the bytes sent to throttled followers.
     leader_throttle: Mutex<Option<Throttle>>,
@@ -127,13 +128,13 @@ impl SharedFetcher {
 
 impl Default for Replication {
     fn default() -> Self {
-        Self::new(&BrokerSettings::default())
+        Self::new(&BrokerSettings::default(), 1)
     }
 }
 
 impl Replication {
-    /// Without fetchers. No task runs before [`Self::start`].
-    pub fn new(settings: &BrokerSettings) -> Self {
+    /// Without fetchers. No task runs before [`Self::start`]. [`default_lanes`] explains `fetcher_budget`.
+    pub fn new(settings: &BrokerSettings, fetcher_budget: usize) -> Self {
         let bytes = |name: &str| usize::try_from(settings.number(name)).unwrap_or(0);
         Self {
             settings: simulation::adjusted(FetchSettings {
@@ -144,7 +145,10 @@ impl Replication {
                 backoff_ms: settings.number("replica.fetch.backoff.ms"),
                 ..FetchSettings::default()
             }),
-            lanes: u8::try_from(settings.number("num.replica.fetchers")).unwrap_or(1),
+            configured_lanes: settings
+                .configured_number("num.replica.fetchers")
+                .map(|lanes| u8::try_from(lanes).unwrap_or(1)),
+            fetcher_budget,
             fetchers: Mutex::default(),
             leader_throttle: Mutex::default(),
             alter_partitions: Mutex::default(),
@@ -157,9 +161,10 @@ impl Replication {
         }
     }
 
-    /// Number of fetchers for each leader (`num.replica.fetchers`).
-    pub fn lanes(&self) -> u8 {
-        self.lanes
+    /// Number of fetchers for each leader. If it changes with the number of brokers, a partition keeps its fetcher until
+    /// the partition itself changes.
+    pub fn lanes(&self, image: &Image) -> u8 {
+        self.configured_lanes.unwrap_or_else(|| default_lanes(self.fetcher_budget, image.brokers().count()))
     }
 
     /// Starts the tasks. Further calls have no effect.

@@ -39,6 +39,15 @@ impl FetcherId {
     }
 }
 
+/// The lanes to each leader if `num.replica.fetchers` is not set. A fetcher uses one core at a time, so a broker needs about
+/// as many fetchers as it has cores. It divides its `fetcher_budget` among the other `brokers` of the cluster.
+///
+/// One leader gets at most half of the budget, because fewer writes share a fetch if there are more lanes.
+pub fn default_lanes(fetcher_budget: usize, brokers: usize) -> u8 {
+    let leaders = brokers.saturating_sub(1).max(2);
+    (fetcher_budget / leaders).clamp(1, usize::from(BUSY)) as u8
+}
+
 /// The fetcher of a partition. `is_added` says that a reassignment adds this broker's replica and that the replica
 /// is not in the ISR yet. `lanes` is `num.replica.fetchers`, at least 1. The partitions of a topic are spread
 /// evenly over the lanes (`AbstractFetcherManager.getFetcherId`).
@@ -71,6 +80,12 @@ mod tests {
         assert_eq!(counts, [10; 4]);
         let first = fetcher_of(BrokerId(1), key(7, 0), false, 4);
         assert_eq!(fetcher_of(BrokerId(1), key(7, 0), false, 4), first, "the assignment is stable");
+    }
+
+    #[test]
+    fn the_leaders_share_the_budget_of_fetchers() {
+        assert_eq!([0, 2, 3, 5, 9, 10, 100].map(|brokers| default_lanes(16, brokers)), [8, 8, 8, 4, 2, 1, 1]);
+        assert_eq!([0, 2, 3, 4, 1_024].map(|budget| default_lanes(budget, 3)), [1, 1, 1, 2, BUSY]);
     }
 
     #[test]

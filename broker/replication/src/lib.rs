@@ -66,7 +66,7 @@ pub use fetch_sessions::{
 pub use fetcher::{FetchSettings, Fetcher, FetcherRequest, FetcherStep, PartitionFetchOutcome, PartitionRequest};
 pub use fetcher_manager::{FetcherChange, FetcherManager, ResponseLoad};
 pub use follower_watch::{ChangeList, Watcher, Watchers};
-pub use lane::{FetcherId, Lane, fetcher_of};
+pub use lane::{FetcherId, Lane, default_lanes, fetcher_of};
 pub use leadership_confirmations::{
     ConfirmationActions, ConfirmationRequest, LeadershipCheck, LeadershipConfirmations, READ_WAIT_MS, ReadToken,
 };

@@ -354,7 +354,7 @@ impl PartitionDelta<'_> {
     }
 
     /// The fetcher of this broker's replica; `None` unless it is a follower. A change of the topic's settings may
-    /// move the partition into or out of the throttled lane. `lanes` is `num.replica.fetchers`.
+    /// move the partition into or out of the throttled lane. `lanes` is the number to each leader.
     pub fn fetcher(&self, lanes: u8) -> Option<FetcherId> {
         let (partition, local) = (self.partition, self.local);
         let leader = partition.leader.filter(|leader| *leader != local && partition.replicas.contains(&local))?;

@@ -116,6 +116,8 @@ pub struct BrokerParts {
     /// Bytes of memory for all groups, as many each for all transactional ids and for producer state, and half as many
     /// for stored share partitions.
     pub coordinator_memory: usize,
+    /// The number of replica fetchers for which the broker has cores and memory. Each leader gets at least one.
+    pub fetcher_budget: usize,
     pub folder: Arc<ReplicaFolder>,
     pub runtime: Handle,
     pub health: Arc<Health>,
@@ -142,6 +144,7 @@ impl BrokerParts {
             // eighth.
             decompressed_bytes_max: (self.reads.total() / 2).clamp(16 << 20, MAX_DECOMPRESSED_BYTES),
             cleaner_bytes: self.reads.total() / 2,
+            fetcher_budget: self.fetcher_budget,
         })
     }
 }

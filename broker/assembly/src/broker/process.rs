@@ -61,11 +61,12 @@ impl Process {
         let (open_files, memory) = (raise_open_files(), config.memory_limit_bytes.unwrap_or_else(memory::limit));
         let brokers = u64::from(other_brokers) + 1;
         // The state of all brokers of a process is loaded at the same time.
-        let MemoryPlan { waiting_fetches, coordinators, tiering, .. } = MemoryPlan::from_limit(memory / brokers);
+        let MemoryPlan { waiting_fetches, coordinators, tiering, fetchers, .. } =
+            MemoryPlan::from_limit(memory / brokers);
         Self {
             open_files: OpenFilePlan::new(open_files, brokers),
             capacity: capacity::of_broker(memory / brokers),
-            memory: MemoryPlan { waiting_fetches, coordinators, tiering, ..MemoryPlan::from_limit(memory) },
+            memory: MemoryPlan { waiting_fetches, coordinators, tiering, fetchers, ..MemoryPlan::from_limit(memory) },
             config: Arc::new(config),
             disk,
             gate,
@@ -81,6 +82,15 @@ impl Process {
             stopping: CancellationToken::new(),
             stopped: CancellationToken::new(),
         }
+    }
+
+    /// One replica fetcher for each thread, or fewer if their responses would need too much memory.
+    pub(super) fn fetcher_budget(&self) -> usize {
+        // An ordinary response, a supplementary one, and one for busy partitions.
+        const RESPONSES_PER_FETCHER: usize = 3;
+        // A response contains at least one batch, which may have a mebibyte by default.
+        let response_bytes = self.config.settings.number("replica.fetch.response.max.bytes").max(1 << 20) as usize;
+        self.runtime.metrics().num_workers().min(self.memory.fetchers / RESPONSES_PER_FETCHER / response_bytes)
     }
 
     /// Spawns a task without which the broker does not work. A stop waits for it.

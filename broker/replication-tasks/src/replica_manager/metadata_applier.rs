@@ -213,7 +213,7 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     fn assign_fetcher(&mut self, change: &PartitionDelta<'_>) {
         let ReplicaManager { replicas, replication, .. } = self.manager;
         if replicas.replica(change.key).is_some() {
-            let fetcher = change.fetcher(replication.lanes());
+            let fetcher = change.fetcher(replication.lanes(self.image));
             replication.assign_fetcher(change.key, fetcher, change.has_new_leader_epoch, replicas.clock.monotonic());
         }
     }

@@ -197,6 +197,7 @@ impl Rig {
             reads: Budget::new(1 << 20),
             fetch_limits: FetchLimits::new(1 << 20, 128),
             coordinator_memory: usize::MAX,
+            fetcher_budget: 1,
             folder: Arc::new(folder),
             runtime: self.runtime.handle().clone(),
             health: Arc::default(),

@@ -228,6 +228,7 @@ impl Folder {
             reads: Budget::new(64 << 20),
             fetch_limits: FetchLimits::new(64 << 20, 128),
             coordinator_memory: usize::MAX,
+            fetcher_budget: 1,
             folder: Arc::clone(&self.replicas),
             runtime: Handle::current(),
             health: Arc::new(Health::default()),

@@ -116,6 +116,7 @@ fn new_broker(
         reads: Budget::new(MEMORY_BYTES),
         fetch_limits: FetchLimits::new(MEMORY_BYTES, 0),
         coordinator_memory: MEMORY_BYTES,
+        fetcher_budget: 1,
         folder: Arc::new(folder),
         runtime: Handle::current(),
         health: Arc::default(),
