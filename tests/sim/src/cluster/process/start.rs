@@ -116,7 +116,8 @@ fn new_broker(
         reads: Budget::new(MEMORY_BYTES),
         fetch_limits: FetchLimits::new(MEMORY_BYTES, 0),
         coordinator_memory: MEMORY_BYTES,
-        fetcher_budget: 1,
+        // Several lanes to each leader, whose number changes while brokers register.
+        fetcher_budget: if host.profile.emphasis == Emphasis::Churn { 8 } else { 1 },
         folder: Arc::new(folder),
         runtime: Handle::current(),
         health: Arc::default(),
