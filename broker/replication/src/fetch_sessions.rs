@@ -255,8 +255,8 @@ pub struct SessionCounts {
 
 /// The fetch sessions of a broker.
 ///
-/// The cache's lock is held only while the partitions of a request are processed. The other partitions of the
-/// session are processed under the session's lock. (Kafka instead divides its cache into eight shards.)
+/// All requests share the cache's lock, so their partitions are processed only under the lock of their session. (Kafka
+/// instead divides its cache into eight shards.) A thread that holds the cache's lock must not lock a session.
 #[derive(Debug)]
 pub struct FetchSessions<H: SessionHost> {
     cache: parking_lot::Mutex<SessionCache<H>>,
@@ -318,11 +318,9 @@ impl<H: SessionHost> FetchSessions<H> {
                 if epoch == OPEN { Relation::Full { by_id, is_follower, account } } else { Relation::Sessionless };
             return Ok((distinct_partitions::<H, P>(named), FetchContext(relation)));
         }
-        let mut cache = self.cache();
+        let session = self.cache().get(id, is_follower).ok_or(SessionError::NotFound)?;
         // After a panic under its lock a session may be inconsistent, so the client opens another one.
-        let session = cache.get(id, is_follower).filter(|session| !session.is_poisoned());
-        let session = session.ok_or(SessionError::NotFound)?;
-        let mut locked = lock(&session);
+        let mut locked = session.lock().map_err(|_| SessionError::NotFound)?;
         let epoch = if self.planted.has(PlantedBug::SessionEpochUnchecked) { locked.epoch() } else { epoch };
         if locked.epoch() != epoch {
             return Err(SessionError::InvalidEpoch);
@@ -334,11 +332,13 @@ impl<H: SessionHost> FetchSessions<H> {
         // Also if the session ends here: a request that still waits must not select its partitions from the changed one.
         let epoch = locked.advance_epoch();
         if locked.is_empty() {
-            cache.remove(id, is_follower);
+            self.cache().remove(id, is_follower);
             return Ok((distinct_partitions::<H, P>(named), FetchContext(Relation::Sessionless)));
         }
-        if !cache.touch(id, locked.len(), locked.bytes(), now) {
-            // The session exceeds the memory limit. The client sends a full request, which gets no session.
+        let (partitions, bytes) = (locked.len(), locked.bytes());
+        let mut cache = self.cache();
+        if !cache.touch(id, partitions, bytes, now) {
+            // The session exceeds the memory limit, or has just been evicted. The client sends a full request.
             cache.remove(id, is_follower);
             return Err(SessionError::NotFound);
         }

@@ -19,6 +19,10 @@ use odradek_model::{Account, MonotonicTime, Shares};
 /// (`MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
 pub(super) const MIN_EVICTION_MS: i64 = 120_000;
 
+/// A session's last use is updated at most this often, because reordering the sessions holds a lock that all Fetch requests
+/// share. The error is less than a hundredth of [`MIN_EVICTION_MS`].
+const LAST_USE_PRECISION_MS: i64 = 1_000;
+
 /// Maximum memory of all sessions. Enough for 100,000 partitions: three followers of 33,000 led partitions, or a
 /// thousand consumers of a hundred partitions. Kafka limits only the number of sessions, not of their partitions.
 pub(super) const MAX_BYTES: usize = 64 << 20;
@@ -133,8 +137,8 @@ impl<H: SessionHost> SessionCache<H> {
         if bytes < cached.bytes {
             self.bytes.release(&cached.account, cached.bytes - bytes);
         }
-        // A follower sends several requests in a millisecond.
-        if partitions > 0 && (cached.used, cached.partitions, cached.bytes) == (now, partitions, bytes) {
+        let is_recent = now.millis_since(cached.used) < LAST_USE_PRECISION_MS;
+        if is_recent && partitions > 0 && (cached.partitions, cached.bytes) == (partitions, bytes) {
             return true;
         }
         self.by_last_use.remove(&(cached.used, id));

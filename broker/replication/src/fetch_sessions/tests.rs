@@ -415,6 +415,16 @@ fn unused_sessions_are_evicted_first() {
 }
 
 #[test]
+fn a_session_with_frequent_requests_never_counts_as_unused() {
+    let sessions = FetchSessions::new(1, 30_000);
+    let mut busy = opened(&sessions, false, 2, 0).expect("room");
+    for now in (0..2 * MIN_EVICTION_MS).step_by(300) {
+        assert!(exists(&sessions, &mut busy, now));
+        assert!(opened(&sessions, false, 1, now).is_none());
+    }
+}
+
+#[test]
 fn followers_evict_consumers_but_not_vice_versa() {
     let sessions = FetchSessions::new(2, 30_000);
     let mut small = opened(&sessions, false, 3, 0).expect("room");
