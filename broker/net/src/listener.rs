@@ -100,7 +100,8 @@ impl<S: Service> Listener<S> {
                 }
             };
             this.observer.opened(&this.name);
-            let mut connection = ConnectionContext::new(Arc::clone(&this.name), address, this.stopping.clone());
+            // Requests clone the name and the token, and each use of a token takes its lock. So connections share neither.
+            let mut connection = ConnectionContext::new(Arc::from(&*this.name), address, this.stopping.child_token());
             connection.sasl = this.security.sasl.clone().map(|sasl| Arc::new(SaslSession::new(sasl)));
             connection.requires_cluster_secret = this.security.requires_cluster_secret;
             let mut permit = match this.connections.admit(address.ip(), &connection.eviction).await {

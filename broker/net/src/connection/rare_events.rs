@@ -25,7 +25,7 @@ pub(super) struct Interruptions<'a> {
     /// May be reset only after an interruption.
     pub(super) alarm: Pin<&'a mut Sleep>,
     pub(super) reconnect: Pin<&'a mut (dyn Future<Output = CloseReason> + Send)>,
-    /// Registered once per connection: all connections share the token's list of waiters.
+    /// Registered once per connection, because each registration takes the token's locks.
     pub(super) stopping: Pin<&'a mut (dyn Future<Output = ()> + Send)>,
 }
 
