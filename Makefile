@@ -258,6 +258,11 @@ bench: setup-bench ## Measures Odradek beside Apache Kafka and draws docs/perfor
 	$(CARGO_TARGET_DIR)/dist/odradek-bench $(ARGS)
 	$(if $(ARGS),,$(MAKE) bench-coordinator)
 
+.PHONY: bench-cores
+bench-cores: setup-base ## Measures what requests share, and calculates the throughput on many cores; needs root, perf and objdump.
+	$(DIST_BUILD)
+	$(BUILD) use_programs dist && python3 -B tests/bench/cores/main.py "$$ODRADEK_BROKER_BIN" $(ARGS)
+
 .PHONY: bench-coordinator
 bench-coordinator: setup-base ## The last part of `make bench`: a large assignment, and a new topic among many regexes, in one process.
 	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture --test-threads=1 group_speed::
