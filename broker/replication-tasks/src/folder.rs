@@ -25,8 +25,8 @@ use odradek_log::{
 };
 use odradek_metadata::Image;
 use odradek_model::{
-    BrokerEpoch, BrokerId, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName,
-    TopicPartition, TopicSettings,
+    BrokerEpoch, BrokerId, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicIdPartition,
+    TopicName, TopicPartition, TopicSettings,
 };
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_platform::health::LogRecovery;
@@ -347,7 +347,10 @@ impl ReplicaFolder {
         let is_identified = is_created || (!spec.is_new && known == Some(KnownDir::Identified(spec.topic_id)));
         // The checkpoints identify partitions by name. If the topic was deleted and created again while this broker
         // was down, the old log start offset would hide new records, and the old high watermark would commit them.
-        let is_new = spec.is_new || (!is_identified && read_topic_id(self.disk.as_ref(), &dir)? != Some(spec.topic_id));
+        // For a deferred log, `closed-logs` has shown that they belong to this topic, even if the directory has lost its id.
+        let key = TopicIdPartition { topic: spec.topic_id, partition: spec.index };
+        let is_known = is_identified || self.deferred.get(key).is_some();
+        let is_new = spec.is_new || (!is_known && read_topic_id(self.disk.as_ref(), &dir)? != Some(spec.topic_id));
         if is_new && !is_created {
             self.create_partition_dir(spec)?;
         }

@@ -18,7 +18,7 @@ use crate::support::{decode, start};
 
 /// The first deferred partition. No load is measured here, so the partitions are ordered by their indexes.
 const FIRST: i32 = LogsOpenedAtStart::DEFAULT.0 as i32;
-const DEFERRED: usize = 30;
+const DEFERRED: usize = 40;
 const END: i32 = FIRST + DEFERRED as i32;
 const SEGMENT: &str = "00000000000000000000.log";
 
@@ -189,6 +189,13 @@ fn after_damage_to_any_file_a_deferred_log_is_complete_or_offline() {
             lost.extend((file.name == SEGMENT).then_some(key(partition)));
         }
     }
+    // An interrupted copy of a directory may lack both the topic id and the records.
+    let partial = partitions.next().unwrap();
+    for file in rig.disk.list(&directory(partial)).unwrap() {
+        rig.disk.remove_file(&directory(partial).join(file.name)).unwrap();
+    }
+    write_file_durably(&rig.disk, &directory(partial).join(SEGMENT), b"").unwrap();
+    lost.push(key(partial));
     let (foreign, missing) = (partitions.next().unwrap(), partitions.next().unwrap());
     let other_id = format!("version: 0\ntopic_id: {}", TopicId(uuid::Uuid::from_bytes([2; 16])));
     write_file_durably(&rig.disk, &directory(foreign).join("partition.metadata"), other_id.as_bytes()).unwrap();
