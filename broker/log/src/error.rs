@@ -15,7 +15,7 @@ pub enum LogError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The directory belongs to another topic id, usually that of a deleted topic with the same name.
-    #[error("{} has topic id {found}, expected {expected}", dir.display())]
+    #[error("{} has topic id {found}, expected {expected}; check its partition.metadata", dir.display())]
     TopicIdMismatch {
         /// Directory of the partition.
         dir: PathBuf,
