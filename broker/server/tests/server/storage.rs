@@ -136,6 +136,8 @@ impl Random for SequentialRandom {
 struct Rig {
     disk: SimulatedDisk,
     ignores_case: bool,
+    /// The broker settings of the next start.
+    settings: BTreeMap<String, String>,
     gate: Arc<Gate>,
     runtime: Runtime,
 }
@@ -160,7 +162,7 @@ impl Rig {
         });
         disk.create_dir_all(Path::new(DATA)).unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
-        Self { disk, ignores_case: false, gate, runtime }
+        Self { disk, ignores_case: false, settings: BTreeMap::new(), gate, runtime }
     }
 
     /// Starts a broker on the present content of the disk.
@@ -182,7 +184,7 @@ impl Rig {
         let broker = Broker::new(BrokerParts {
             id: BrokerId(1),
             cluster_id: ClusterId::new("test").unwrap(),
-            settings: BrokerSettings::parse(BTreeMap::new()).unwrap(),
+            settings: BrokerSettings::parse(self.settings.clone()).unwrap(),
             listeners: Vec::new(),
             clock: Arc::new(FixedClock),
             random: Arc::new(SequentialRandom::default()),

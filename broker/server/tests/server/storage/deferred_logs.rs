@@ -4,6 +4,7 @@ use odradek_disk::{read_small_file, write_file_durably};
 use odradek_log::CLOSED_LOGS;
 use odradek_metadata::records::RegisterBrokerRecord;
 use odradek_net::StartedRequest;
+use odradek_platform::health::Phase;
 use odradek_replication::{Planted, PlantedBug};
 use odradek_replication_tasks::LogsOpenedAtStart;
 use odradek_wire::ErrorCode;
@@ -12,6 +13,7 @@ use odradek_wire::messages::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::support::{decode, start};
@@ -213,4 +215,26 @@ fn after_damage_to_any_file_a_deferred_log_is_complete_or_offline() {
     rig.kill();
     let (_started, damaged) = rig.try_start(&image).unwrap();
     assert!(lost.iter().all(|key| damaged.contains(key)), "{lost:?} are lost, but {damaged:?} are reported");
+}
+
+#[test]
+fn the_scrubber_begins_its_round_only_when_all_logs_are_open() {
+    let (mut rig, image) = stopped();
+    rig.settings.insert("log.scrubber.interval.ms".to_owned(), "1".to_owned());
+    rig.settings.insert("log.scrubber.bytes.per.second".to_owned(), "100000000000".to_owned());
+    let (started, stopping) = (rig.start(&image), CancellationToken::new());
+    started.broker.platform.health.enter(Phase::Serving);
+    started.broker.replica_manager.spawn_repairs(Arc::new(|_, _| false), &TaskTracker::new(), &stopping);
+    let has_round_within = |time: Duration| {
+        let round = async {
+            while started.broker.metrics.replicas.repair.scrubber_rounds.get() == 0 {
+                tokio::time::sleep(SHORT_WAIT).await;
+            }
+        };
+        rig.runtime.block_on(async { tokio::time::timeout(time, round).await.is_ok() })
+    };
+    assert!(!has_round_within(10 * SHORT_WAIT));
+    open_all(&rig, &started);
+    assert!(has_round_within(TIMEOUT));
+    stopping.cancel();
 }
