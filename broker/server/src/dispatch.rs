@@ -136,6 +136,8 @@ impl Dispatcher {
         {
             let mut logs = NeededLogs::new(Arc::clone(&self.broker.replicas));
             body.name_needed_logs(&mut logs);
+            // Fetches are authorized only by their handlers, and the wait would reveal that a topic exists.
+            logs.retain_topics(|id| access.is_topic_visible("", id));
             if !logs.is_empty() {
                 return self.begin_once_open(logs, request, connection);
             }

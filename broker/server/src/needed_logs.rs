@@ -30,6 +30,12 @@ impl NeededLogs {
         self.keys.extend(keys.filter(|key| deferred.get(*key).is_some()));
     }
 
+    /// Keeps only the logs of the topics for whose ids `is_allowed` is true.
+    pub(crate) fn retain_topics(&mut self, is_allowed: impl Fn(Uuid) -> bool) {
+        let topics = self.keys.chunk_by(|one, other| one.topic == other.topic);
+        self.keys = topics.filter(|keys| is_allowed(keys[0].topic.0)).flatten().copied().collect();
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }

@@ -9,8 +9,8 @@ use odradek_replication::{Planted, PlantedBug};
 use odradek_replication_tasks::LogsOpenedAtStart;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
-    DescribeLogDirsRequest, LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-    PartitionProduceData, ProduceRequest, TopicProduceData,
+    DescribeLogDirsRequest, FetchPartition, FetchRequest, FetchTopic, LATEST_TIMESTAMP, ListOffsetsPartition,
+    ListOffsetsRequest, ListOffsetsTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -237,4 +237,19 @@ fn the_scrubber_begins_its_round_only_when_all_logs_are_open() {
     open_all(&rig, &started);
     assert!(has_round_within(TIMEOUT));
     stopping.cancel();
+}
+
+#[test]
+fn a_client_without_permissions_does_not_wait_for_a_log() {
+    for has_authorizer in [false, true] {
+        let (mut rig, image) = stopped();
+        let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        rig.settings.extend(has_authorizer.then(|| ("authorizer.class.name".to_owned(), authorizer.to_owned())));
+        let started = rig.start(&image);
+        let partitions = vec![FetchPartition { partition: FIRST, ..FetchPartition::default() }];
+        let topics = vec![FetchTopic { topic: "wide".into(), partitions, ..FetchTopic::default() }];
+        let request = FetchRequest { replica_id: -1, topics, ..FetchRequest::default() };
+        let _runtime = rig.runtime.enter();
+        assert_eq!(matches!(start(&started.broker, &request, 12), StartedRequest::Starting(_)), !has_authorizer);
+    }
 }
