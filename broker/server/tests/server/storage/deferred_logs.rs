@@ -253,3 +253,22 @@ fn a_client_without_permissions_does_not_wait_for_a_log() {
         assert_eq!(matches!(start(&started.broker, &request, 12), StartedRequest::Starting(_)), !has_authorizer);
     }
 }
+
+#[test]
+fn a_deletion_of_records_waits_for_its_log() {
+    let (rig, image) = stopped();
+    let started = rig.start(&image);
+    let partitions = vec![DeleteRecordsPartition { partition_index: FIRST, offset: 1 }];
+    let topics = vec![DeleteRecordsTopic { name: "wide".into(), partitions }];
+    let request = DeleteRecordsRequest { topics, timeout_ms: 30_000 };
+    let (outcome, ()) = rig.runtime.block_on(async {
+        let opening = async {
+            tokio::time::sleep(SHORT_WAIT).await;
+            Arc::clone(&started.broker).open_deferred_logs(CancellationToken::new()).await;
+        };
+        tokio::join!(start(&started.broker, &request, 2).outcome(), opening)
+    });
+    let response = decode::<DeleteRecordsRequest>(outcome, 2);
+    let deleted = &response.topics[0].partitions[0];
+    assert_eq!((deleted.error_code, deleted.low_watermark), (0, 1));
+}
