@@ -45,6 +45,10 @@ use crate::deferred_logs::DeferredLogs;
 
 pub use odradek_log::prepare_space_for_start;
 
+/// The default of [`ReplicaFolder::logs_opened_at_start`]. These take a fraction of a second, so a smaller broker would gain
+/// nothing by finding damage later.
+pub const LOGS_OPENED_AT_START: usize = 1_000;
+
 /// The clean-shutdown marker (`CleanShutdownFileHandler`).
 const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 /// The name of that marker from a start until a registration. It keeps the broker epoch of the clean stop for the controller,
@@ -93,6 +97,8 @@ pub struct ReplicaFolder {
     known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
     /// See [`Self::deferred`].
     deferred: DeferredLogs,
+    /// How many of the busiest logs the next start opens before it serves clients, although it could defer them.
+    pub logs_opened_at_start: usize,
     /// See [`Self::set_aside`].
     set_aside: Mutex<Arc<[SetAsideDirectory]>>,
     /// See [`Self::take_moved`].
@@ -240,6 +246,7 @@ impl ReplicaFolder {
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
             deferred: DeferredLogs::default(),
+            logs_opened_at_start: LOGS_OPENED_AT_START,
             set_aside: Mutex::default(),
             moved: Mutex::default(),
             planted: Planted::default(),

@@ -45,5 +45,5 @@ pub use replica::{
     TieredFacts, VerificationQueue,
 };
 pub use replica_manager::{LOGS_PER_CREATION_STEP, ReplicaManager, ReplicaManagerParts};
-pub use replicas::{LogsOpenedAtStart, Replicas, TopicReplicas};
+pub use replicas::{Replicas, TopicReplicas};
 pub use traffic::{ActiveReplicas, Traffic};

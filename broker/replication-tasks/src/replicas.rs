@@ -19,7 +19,6 @@ use odradek_wire::ErrorCode;
 use odradek_wire::private::{ReadTieredStateRequest, ReadTieredStateResponse};
 use parking_lot::RwLock;
 
-pub use self::closed_logs::LogsOpenedAtStart;
 use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use crate::load::LoadMeter;

@@ -49,6 +49,7 @@ pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> R
         let exclusion = VoterExclusion::read(&disk, &config.data_folder)?;
         let mut folder = ReplicaFolder::open(disk, config.data_folder.clone())?;
         folder.limit_open_segments(open_files.active_segments, open_files.sealed_segments);
+        folder.logs_opened_at_start = config.logs_opened_at_start.unwrap_or(folder.logs_opened_at_start);
         let boot_id = boot_id(&config.boot_id_file);
         folder.set_boot_id(&boot_id)?;
         let metadata_at_start = folder.store_metadata_at_start(log.position())?;

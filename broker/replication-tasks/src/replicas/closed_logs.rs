@@ -4,18 +4,8 @@ use std::cmp::Reverse;
 
 use odradek_log::ClosedLog;
 use odradek_partition::Partition;
-use odradek_platform::simulation;
 
 use super::Replicas;
-
-/// The number of logs that a start opens before it serves clients although it could defer them. It chooses the busiest.
-#[derive(Debug, Clone, Copy)]
-pub struct LogsOpenedAtStart(pub usize);
-
-impl LogsOpenedAtStart {
-    /// These take a fraction of a second, so a smaller broker would gain nothing by finding damage later.
-    pub const DEFAULT: Self = Self(1_000);
-}
 
 /// Whether all clients get the log end as the latest offset, and the log needs no repair.
 fn is_stable_and_intact(partition: &Partition) -> bool {
@@ -39,6 +29,6 @@ impl Replicas {
             let load = loads.get(&log.key).map_or(0, |load| load.written.short.saturating_add(load.read.short));
             Reverse(load.checked_ilog2())
         });
-        logs.split_off(simulation::adjusted(LogsOpenedAtStart::DEFAULT).0.min(logs.len()))
+        logs.split_off(self.folder.logs_opened_at_start.min(logs.len()))
     }
 }

@@ -6,7 +6,7 @@ use odradek_metadata::records::RegisterBrokerRecord;
 use odradek_net::StartedRequest;
 use odradek_platform::health::Phase;
 use odradek_replication::{Planted, PlantedBug};
-use odradek_replication_tasks::LogsOpenedAtStart;
+use odradek_replication_tasks::folder::LOGS_OPENED_AT_START;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     DescribeLogDirsRequest, FetchPartition, FetchRequest, FetchTopic, LATEST_TIMESTAMP, ListOffsetsPartition,
@@ -19,7 +19,7 @@ use super::*;
 use crate::support::{decode, start};
 
 /// The first deferred partition. No load is measured here, so the partitions are ordered by their indexes.
-const FIRST: i32 = LogsOpenedAtStart::DEFAULT.0 as i32;
+const FIRST: i32 = LOGS_OPENED_AT_START as i32;
 const DEFERRED: usize = 40;
 const END: i32 = FIRST + DEFERRED as i32;
 const SEGMENT: &str = "00000000000000000000.log";

@@ -18,7 +18,6 @@ use odradek_quorum::quorum::Message;
 use odradek_quorum::{LeaseChange, LeaseView, WriteOutcome};
 use odradek_replication::FetchSettings;
 use odradek_replication::jobs::LogCleaner;
-use odradek_replication_tasks::LogsOpenedAtStart;
 use odradek_replication_tasks::events::ReplicaEvent;
 use odradek_tiering_tasks::backups::RestoreSource;
 use odradek_transactions::TransactionSettings;
@@ -218,8 +217,6 @@ impl Simulator for Host {
         } else if let Some(fetches) = settings.downcast_mut::<FetchSettings>() {
             // In some profiles this wait exceeds `replica.lag.time.max.ms`, so that the ISR changes often. A configuration may not.
             (fetches.wait_ms, fetches.timeout_ms) = (FetchSettings::default().wait_ms, FETCH_TIMEOUT_MS);
-        } else if let Some(logs) = settings.downcast_mut::<LogsOpenedAtStart>() {
-            logs.0 = 0;
         } else if let Some(cleaner) = settings.downcast_mut::<LogCleaner>() {
             *cleaner = LogCleaner::new(CLEANER_RETRY_MS);
         } else if let Some(options) = settings.downcast_mut::<CleanerOptions>() {

@@ -151,6 +151,7 @@ impl Process {
         let mut folder = ReplicaFolder::open(Arc::new(host.disk.clone()), DATA.into())?;
         // Fewer files than partitions, so that histories close and open them.
         folder.limit_open_segments(2, usize::MAX);
+        folder.logs_opened_at_start = 0;
         folder.set_boot_id(&identity.boot_id)?;
         let rack_of = |broker: BrokerId| host.profile.racks.then(|| rack_name((broker.0 % 3) as u8));
         let node_identity = NodeIdentity {
