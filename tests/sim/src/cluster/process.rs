@@ -98,6 +98,8 @@ pub(super) struct Process {
     stopping: CancellationToken,
     client_requests: TaskTracker,
     connections: BTreeMap<(Endpoint, Option<WorkerConnection>), Arc<ConnectionContext>>,
+    /// Held while a client's batch waits for a deferred log. As on a real connection, its later batches start afterwards.
+    produce_turns: BTreeMap<Endpoint, Arc<tokio::sync::Mutex<()>>>,
     /// A number for each open replica, which is unique in a run.
     replica_numbers: BTreeMap<TopicIdPartition, u64>,
     was_controller: bool,

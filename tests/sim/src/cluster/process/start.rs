@@ -213,6 +213,7 @@ impl Process {
             stopping: CancellationToken::new(),
             client_requests: TaskTracker::new(),
             connections: BTreeMap::new(),
+            produce_turns: BTreeMap::new(),
             replica_numbers: BTreeMap::new(),
             was_controller: false,
         };
