@@ -9,6 +9,7 @@ use odradek_replication::MetadataDelta;
 
 use super::ReplicaManager;
 use super::metadata_applier::Applier;
+use crate::events::{self, ReplicaEvent};
 
 /// Requests and new images wait for the running step, which should take only some tens of milliseconds.
 const LOGS_PER_STEP: usize = 256;
@@ -61,6 +62,7 @@ impl ReplicaManager {
             }
         }
         self.replicas.folder.end_deferral(&keys, &opened);
+        events::report(|| [ReplicaEvent::DeferralEnded(keys)]);
         if self.replicas.folder.deferred().is_empty() {
             tracing::info!(offline_replicas = self.replicas.offline(), "finished opening the deferred logs");
         }

@@ -10,7 +10,8 @@ use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{LeaderEpoch, TopicIdPartition, TopicPartition, TopicSettings};
 use odradek_platform::health::VitalThread;
 use odradek_replication::{
-    CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, TieredDelta, role_change,
+    CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, Planted, PlantedBug, ReplicaAction, TieredDelta,
+    role_change,
 };
 
 use super::ReplicaManager;
@@ -367,7 +368,8 @@ impl ReplicaManager {
         }
         if let Some(damage) = &report.damage {
             self.record_damage(change, damage);
-            if is_retry {
+            if is_retry && !Planted::default().has(PlantedBug::LateDamageIgnored) {
+                events::report(|| [ReplicaEvent::DamageFoundLate(change.key)]);
                 // The controller may have elected this replica meanwhile. The next start reports the damage before that.
                 return (None, false);
             }
@@ -417,6 +419,7 @@ impl ReplicaManager {
         self.note_attempt(change.key, is_new, None);
         if !is_new {
             self.record_damage(change, &format!("cannot open the log: {error}"));
+            events::report(|| is_retry.then_some(ReplicaEvent::DamageFoundLate(change.key)));
         }
     }
 

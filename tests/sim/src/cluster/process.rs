@@ -32,7 +32,7 @@ use tokio_util::task::TaskTracker;
 
 use self::host::Host;
 pub(super) use self::host::Identity;
-pub(super) use self::start::RECOVERY_TIMEOUT_MS;
+pub(super) use self::start::{RECOVERY_TIMEOUT_MS, UNCLEAN_STOP};
 use super::message::{CallId, Request, Response, WorkerConnection};
 use super::observation::ProcessObservation;
 use crate::network::Endpoint;

@@ -43,6 +43,8 @@ use crate::cluster::profile::{BackupProfile, Emphasis, Profile, TieredProfile};
 pub(in crate::cluster) const RECOVERY_TIMEOUT_MS: u64 = 12_000;
 /// Each memory budget. No history comes near it.
 const MEMORY_BYTES: usize = 64 << 20;
+/// The error of a process whose stop has written no clean-shutdown marker.
+pub(in crate::cluster) const UNCLEAN_STOP: &str = "the stop was not clean";
 
 /// Most intervals are far shorter than their defaults, so that each job runs many times in a history.
 fn broker_settings(host: &Host) -> BrokerSettings {
@@ -248,7 +250,7 @@ impl Process {
             stop_request.cancelled().await;
             serving::end(&broker, &lifecycle, &requests, &stopping, true).await;
             let is_clean = odradek_disk::Disk::exists(&host.disk, Path::new(CLEAN_SHUTDOWN)).unwrap_or(false);
-            host.push(Output::Exit(if is_clean { Ok(()) } else { Err("the stop was not clean".to_owned()) }));
+            host.push(Output::Exit(if is_clean { Ok(()) } else { Err(UNCLEAN_STOP.to_owned()) }));
         }));
     }
 }
