@@ -434,7 +434,7 @@ async fn serve_requests<S: Service>(
     let alarm = pin!(sleep_until(last_response + if must_authenticate { AUTHENTICATION_TIME } else { limits.idle }));
     let (stopping, reconnect) = (pin!(connection.stopping.cancelled()), pin!(service.must_reconnect(connection)));
     let mut interruptions = Interruptions { events: RareEvents::default(), alarm, reconnect, stopping };
-    // Whether the next frame was found incomplete since the last frame or write.
+    // Whether the next frame was found incomplete, or was only the end of TLS, since the last frame or write.
     let mut must_write = false;
     let mut in_a_row = 0;
     // Whether the connection has waited for its turn since the last frame, and may have missed the end of the socket.
@@ -460,7 +460,6 @@ async fn serve_requests<S: Service>(
         let needs_turn = may_read && !reader.in_frame() && connection.work.has_used_quantum(pipeline.deferred > 0);
         let reading = may_read && !needs_turn;
         reader.set_read(reading);
-        let sizes = frame_sizes(connection, limits);
         let joins = reading && !must_write && is_followed && pipeline.may_join_more();
         tokio::select! {
             biased;
@@ -489,7 +488,7 @@ async fn serve_requests<S: Service>(
                 pipeline.advance_during(pin!(on_own_runtime(limits.fair_queue.wait_for_turn(&connection.work)))).await;
                 (has_waited, in_a_row) = (true, 0);
             }
-            frame = reader.next(transport, sizes), if reading => match frame {
+            frame = reader.next(transport, frame_sizes(connection, limits)), if reading => match frame {
                 Ok(frame) => {
                     note_request(permit, must_authenticate);
                     limits.fair_queue.count_request(&connection.work, frame.len());
@@ -501,6 +500,7 @@ async fn serve_requests<S: Service>(
                         on_own_runtime(yield_now()).await;
                     }
                 }
+                Err(FrameError::Closed) if joins => must_write = true,
                 Err(error) => match failed_read(&error) {
                     FailedRead::Lost(reason) => return pipeline.end(reason).await,
                     FailedRead::Refused(reason) => read_end = Some(reason),

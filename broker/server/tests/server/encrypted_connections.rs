@@ -32,7 +32,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::support::certificates::Authority;
 
-/// Responds with the client's principal, and a file after it.
+/// Responds with the client's principal, and a file after it. A request that begins with `a` appends and is echoed.
 struct Identify(Arc<dyn DiskFile>);
 
 const FILE_BYTES: usize = 3_000_000;
@@ -42,11 +42,19 @@ fn file_bytes() -> Vec<u8> {
 }
 
 impl Service for Identify {
-    fn effect(&self, _frame: &[u8]) -> RequestEffect {
-        RequestEffect::Reads
+    fn effect(&self, frame: &[u8]) -> RequestEffect {
+        if frame[0] == b'a' { RequestEffect::Appends } else { RequestEffect::Reads }
     }
 
-    fn start(&self, _frame: Bytes, connection: &ConnectionContext) -> StartedRequest {
+    fn start(&self, frame: Bytes, connection: &ConnectionContext) -> StartedRequest {
+        if frame[0] == b'a' {
+            let echo = RequestOutcome::Reply(EncodedResponse { parts: vec![frame.into()], charge: None });
+            return if connection.writes.try_defer(|| Some(1)) {
+                StartedRequest::Pending(Box::pin(std::future::ready(echo)))
+            } else {
+                StartedRequest::Complete(echo)
+            };
+        }
         let principal = Bytes::from(connection.principal().to_string());
         let size = Bytes::copy_from_slice(&((principal.len() + FILE_BYTES) as u32).to_be_bytes());
         let middle = FILE_BYTES / 2;
@@ -157,6 +165,22 @@ async fn identify(stream: &mut TlsStream<TcpStream>) -> std::io::Result<String> 
     let file = response.split_off(response.len() - FILE_BYTES);
     assert!(file == file_bytes(), "the file was altered");
     Ok(String::from_utf8(response).unwrap())
+}
+
+/// On one thread, so that the broker receives the requests together with the end of TLS.
+#[tokio::test]
+async fn completed_appends_are_acknowledged_after_a_half_close() {
+    let authority = Authority::new();
+    let server = Server::start(&authority.files("broker"), ClientAuth::None).await;
+    for requests in [1, 3, 12] {
+        let mut stream = Client::new(&authority).connect(&server).await.unwrap();
+        stream.write_all(&b"\0\0\0\x08appended".repeat(requests)).await.unwrap();
+        stream.shutdown().await.unwrap();
+        let mut responses = vec![0; 8 * requests];
+        stream.read_exact(&mut responses).await.unwrap();
+        assert_eq!(responses, b"appended".repeat(requests));
+    }
+    server.wait_for(CloseReason::Client).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
