@@ -209,11 +209,18 @@ impl Refusals {
         });
     }
 
+    /// Whether an arriving batch follows a rejection of its producer. A batch that is already queued when its successor is
+    /// rejected is no retry, so it need not be the producer's oldest batch.
+    pub(crate) fn may_be_retry(&self, batch: &ValidatedBatch) -> bool {
+        BatchSequence::of(batch.header()).is_some_and(|batch| self.table.lowest.contains_key(&batch.producer))
+    }
+
     /// Checks a batch right before its append. `admitted` has the producers whose batches precede it in the
     /// same write.
     pub(crate) fn admit(
         &mut self,
         batch: &ValidatedBatch,
+        may_be_retry: bool,
         log: &Log,
         admitted: &mut BTreeSet<ProducerId>,
         now: MonotonicTime,
@@ -234,11 +241,12 @@ impl Refusals {
             return Ok(());
         }
         let retry = AppendError::FirstSequenceUnconfirmed { producer_id: producer.id, sequence: first };
+        // The leadership may have moved away and back without this replica knowing it yet. A transaction would fail if
+        // its first batch had gone to the other leader, so it always pays the retry.
+        let needs_no_retry = first == 0 || (self.table.missed_at.is_none() && !batch.header().is_transactional());
         let is_oldest = match self.table.lowest.get(&producer) {
-            // The leadership may have moved away and back without this replica knowing it yet. A transaction would fail if
-            // its first batch had gone to the other leader, so it always pays the retry.
-            None => first == 0 || (self.table.missed_at.is_none() && !batch.header().is_transactional()),
-            Some(lowest) if !is_after(first, lowest.sequence) => true,
+            None => needs_no_retry,
+            Some(lowest) if !is_after(first, lowest.sequence) => may_be_retry || needs_no_retry,
             Some(lowest) if self.may_be_appended(lowest, log, now) => false,
             Some(lowest) if lowest.is_probe && now.millis_since(lowest.at) >= PROBE_TIMEOUT_MS => false,
             // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would abort its transaction.

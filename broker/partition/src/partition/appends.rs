@@ -30,6 +30,8 @@ pub(super) struct QueuedBatch {
     pub(super) awaits_commit: bool,
     pub(super) batch: ValidatedBatch,
     now_ms: Timestamp,
+    /// The result of `Refusals::may_be_retry` when the batch arrived.
+    may_be_retry: bool,
 }
 
 impl QueuedBatch {
@@ -160,7 +162,8 @@ impl Partition {
         expected_epoch: Option<LeaderEpoch>,
         now_ms: Timestamp,
     ) -> Result<QueuedBatch, AppendError> {
-        let queued = QueuedBatch { token, awaits_commit: acks == Acks::All, batch, now_ms };
+        let may_be_retry = self.refusals.may_be_retry(&batch);
+        let queued = QueuedBatch { token, awaits_commit: acks == Acks::All, batch, now_ms, may_be_retry };
         let mut accepted = self.check_append(acks, expected_epoch);
         if accepted.is_ok() && queued.awaits_commit {
             // The offset is not known before the batch is written.
@@ -200,11 +203,13 @@ impl Partition {
         let has_transactions = has_transactions && !self.planted.has(PlantedBug::RefusedVerificationForgotten);
         if has_transactions || !self.refusals.is_empty() {
             let mut admitted = BTreeSet::new();
-            batches.retain(|queued| match self.refusals.admit(&queued.batch, &log, &mut admitted, self.now) {
-                Ok(()) => true,
-                Err(error) => {
-                    overtaking.push((queued.request(), error));
-                    false
+            batches.retain(|queued| {
+                match self.refusals.admit(&queued.batch, queued.may_be_retry, &log, &mut admitted, self.now) {
+                    Ok(()) => true,
+                    Err(error) => {
+                        overtaking.push((queued.request(), error));
+                        false
+                    }
                 }
             });
         }
@@ -301,7 +306,8 @@ impl Partition {
         now_ms: Timestamp,
     ) -> Result<(LogAppendInfo, Vec<PartitionEffect>), AppendError> {
         self.check_append(acks, expected_epoch)?;
-        self.queue.push(QueuedBatch { token: WaitToken(u64::MAX), awaits_commit: false, batch, now_ms });
+        let may_be_retry = self.refusals.may_be_retry(&batch);
+        self.queue.push(QueuedBatch { token: WaitToken(u64::MAX), awaits_commit: false, batch, now_ms, may_be_retry });
         let job = self.next_write().expect("no append is in progress");
         let (mut outcomes, effects) = self.complete_write(job.run());
         let (appended, _) = outcomes.pop().expect("the batch has a result").result?;

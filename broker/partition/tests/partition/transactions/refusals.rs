@@ -116,6 +116,20 @@ fn a_new_leader_lets_a_producer_without_state_retry_its_oldest_batch() {
 }
 
 #[test]
+fn a_queued_batch_is_not_taken_for_a_retry_when_its_successor_is_rejected() {
+    // The producer has sent 50 to the old leader.
+    let mut replicas = new_partition(2);
+    replicas.elect(1, 1, 1, &[1]);
+    let partition = replicas.on(1);
+    partition.enqueue(WaitToken(51), sequenced(51), Acks::Leader, None, NOW).expect("queued");
+    assert_eq!(produce(partition, 52, Acks::All), Err(19));
+    let job = partition.next_write().expect("the batch is queued");
+    let result = partition.complete_write(job.run()).0.pop().expect("an outcome").result;
+    assert!(matches!(result, Err(AppendError::FirstSequenceUnconfirmed { sequence: 51, .. })), "{result:?}");
+    assert_eq!(produce_all(partition, [50, 51, 52]), [Ok(0), Ok(1), Ok(2)]);
+}
+
+#[test]
 fn a_refusal_from_before_the_leadership_does_not_stop_a_producer_whose_batches_are_deleted() {
     let mut replicas = new_partition(1);
     assert_eq!(produce_all(replicas.on(1), [0]), [Err(6)]);
