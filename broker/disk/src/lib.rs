@@ -221,7 +221,8 @@ pub trait DiskFile: Send + Sync + Debug {
     fn read_append(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<usize, DiskError>;
 
     /// Like [`read_append`](Self::read_append), but never blocks on the device. Returns `None`, and leaves
-    /// `buffer` unchanged, if the data is not in the page cache or the system does not support this.
+    /// `buffer` unchanged, if the data is not in the page cache or the system does not support this. It may also do so if
+    /// the range exceeds the file or the read fails.
     ///
     /// # Errors
     /// Fails if the system reports an I/O error. Data that is not cached is not an error.

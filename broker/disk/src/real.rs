@@ -271,19 +271,17 @@ impl DiskFile for RealFile {
         let mut done = 0;
         while done < len {
             match page_cache::read(&self.file, buffer, len - done, offset + done as u64) {
-                Ok(0) => break,
-                Ok(read) => done += read,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => {
+                Ok(read @ 1..) => done += read,
+                // Linux 5.9 and 5.10 may return 0 before the end of the file (readv(2), "Bugs"), and a seccomp filter may
+                // return any error. Only the caller's ordinary read can tell whether the file is damaged.
+                failed => {
                     buffer.truncate(start);
-                    return match Errno::from_io_error(&error) {
-                        // Some file systems, such as tmpfs, reject non-blocking reads even of cached pages.
-                        Some(Errno::OPNOTSUPP) if page_cache::contains(&self.file, offset, len) == Some(true) => {
-                            self.read_append(buffer, len, offset).map(Some)
-                        }
-                        Some(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => Ok(None),
-                        _ => Err(DiskError::new(DiskOperation::Read, &self.path, error)),
-                    };
+                    let errno = failed.err().and_then(|error| Errno::from_io_error(&error));
+                    // Some file systems, such as tmpfs, reject non-blocking reads even of cached pages.
+                    if errno == Some(Errno::OPNOTSUPP) && page_cache::contains(&self.file, offset, len) == Some(true) {
+                        return self.read_append(buffer, len, offset).map(Some);
+                    }
+                    return Ok(None);
                 }
             }
         }
@@ -309,11 +307,10 @@ impl DiskFile for RealFile {
         let last = offset + len.saturating_sub(1) as u64;
         if let Some(has_all_pages) = page_cache::contains(&self.file, offset, len) {
             // The count includes pages that read-ahead is still loading, and the last page is requested last.
-            return has_all_pages && matches!(self.read_now(&mut [0], last), Ok(_) | Err(Errno::OPNOTSUPP));
+            return has_all_pages && matches!(self.read_now(&mut [0], last), Ok(1) | Err(Errno::OPNOTSUPP));
         }
         let samples = (offset..last).step_by(SAMPLE_BYTES).chain(std::iter::once(last));
-        // The end of the file does not block either.
-        samples.into_iter().all(|at| self.read_now(&mut [0], at).is_ok())
+        samples.into_iter().all(|at| self.read_now(&mut [0], at) == Ok(1))
     }
 
     #[cfg(target_os = "linux")]
@@ -418,6 +415,19 @@ mod tests {
 
     fn modes(paths: &[PathBuf; 3]) -> [u32; 3] {
         paths.each_ref().map(|path| fs::metadata(path).unwrap().mode() & 0o7777)
+    }
+
+    #[test]
+    fn a_non_blocking_read_that_fails_or_returns_nothing_is_a_cache_miss() {
+        // Reads of this device return 0. They fail if it is open only for writing.
+        let path = Path::new("/dev/null");
+        for is_readable in [true, false] {
+            let file = OpenOptions::new().read(is_readable).write(true).open(path).unwrap();
+            let (file, mut buffer) = (RealFile { file, path: path.into() }, b"kept".to_vec());
+            assert_eq!(file.read_cached(&mut buffer, 10, 0).unwrap(), None);
+            assert_eq!(buffer, b"kept");
+            assert!(!file.is_cached(0, 10));
+        }
     }
 
     #[test]
