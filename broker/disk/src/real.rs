@@ -277,8 +277,7 @@ impl DiskFile for RealFile {
                 failed => {
                     buffer.truncate(start);
                     let errno = failed.err().and_then(|error| Errno::from_io_error(&error));
-                    // Some file systems, such as tmpfs, reject non-blocking reads even of cached pages.
-                    if errno == Some(Errno::OPNOTSUPP) && page_cache::contains(&self.file, offset, len) == Some(true) {
+                    if errno.is_some_and(|errno| self.is_rejected_by_tmpfs(errno)) {
                         return self.read_append(buffer, len, offset).map(Some);
                     }
                     return Ok(None);
@@ -305,12 +304,15 @@ impl DiskFile for RealFile {
     #[cfg(target_os = "linux")]
     fn is_cached(&self, offset: u64, len: usize) -> bool {
         let last = offset + len.saturating_sub(1) as u64;
+        let is_readable = |at| match self.read_now(&mut [0], at) {
+            Ok(read) => read == 1,
+            Err(errno) => self.is_rejected_by_tmpfs(errno),
+        };
         if let Some(has_all_pages) = page_cache::contains(&self.file, offset, len) {
             // The count includes pages that read-ahead is still loading, and the last page is requested last.
-            return has_all_pages && matches!(self.read_now(&mut [0], last), Ok(1) | Err(Errno::OPNOTSUPP));
+            return has_all_pages && is_readable(last);
         }
-        let samples = (offset..last).step_by(SAMPLE_BYTES).chain(std::iter::once(last));
-        samples.into_iter().all(|at| self.read_now(&mut [0], at) == Ok(1))
+        (offset..last).step_by(SAMPLE_BYTES).chain(std::iter::once(last)).all(is_readable)
     }
 
     #[cfg(target_os = "linux")]
@@ -381,6 +383,14 @@ impl RealFile {
         rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT)
     }
 
+    /// Whether a non-blocking read has failed only because the file is on tmpfs, which has no device to wait for. Other file
+    /// systems without such reads may block even on cached pages: NFS first asks its server whether they are valid.
+    #[cfg(target_os = "linux")]
+    fn is_rejected_by_tmpfs(&self, errno: Errno) -> bool {
+        // Only files in memory have seals. Unlike `fstatfs`, this call contacts no server.
+        errno == Errno::OPNOTSUPP && rustix::fs::fcntl_get_seals(&self.file).is_ok()
+    }
+
     /// A single `pread` of at most `len` bytes into the uninitialised capacity of `buffer`.
     fn read_spare(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> io::Result<usize> {
         if buffer.capacity() - buffer.len() <= len {
@@ -428,6 +438,17 @@ mod tests {
             assert_eq!(buffer, b"kept");
             assert!(!file.is_cached(0, 10));
         }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn only_files_in_memory_need_no_support_for_non_blocking_reads() {
+        let real = |file| RealFile { file, path: Path::new("test").into() };
+        let in_memory = real(File::from(rustix::fs::memfd_create("test", rustix::fs::MemfdFlags::CLOEXEC).unwrap()));
+        in_memory.write_at(b"records", 0).unwrap();
+        assert_eq!(in_memory.read_cached(&mut Vec::new(), 7, 0).unwrap(), Some(7));
+        assert!(in_memory.is_cached(0, 7));
+        assert!(!real(File::open("/proc/self/status").unwrap()).is_rejected_by_tmpfs(Errno::OPNOTSUPP));
     }
 
     #[test]
