@@ -37,6 +37,7 @@ use super::direct_wake::{is_guest, on_own_runtime};
 use super::fair_queue::FairQueue;
 use super::frame::{FrameError, FrameReader};
 use super::outgoing::{ResponseWriter, Stalled};
+use super::shared_limit::SharedLimit;
 use super::transport::Transport;
 use super::turns::Turns;
 use super::{CloseReason, ConnectionContext, EncodedResponse, Flow, RequestOutcome, Service, StartedRequest};
@@ -57,6 +58,8 @@ const CLOSED_CHECK: Duration = Duration::from_secs(1);
 const UNCHARGED_RESPONSE: usize = 64 * 1024;
 /// A quarter of a runtime's 16 blocking threads. The handlers of fetches may take half, and the rest remains for other work.
 const DISK_READ_THREADS: usize = 4;
+/// Responses that TLS may encrypt in large chunks at the same time. Each needs 64 KiB more, so all need 8 MiB.
+const LARGE_CHUNK_RESPONSES: usize = 128;
 /// Number of pipelined requests after which a connection lets others run. A client can send thousands of short ones at once; each takes
 /// less than a millisecond, or is handled on another thread. A joined write is completed first.
 const REQUESTS_IN_A_ROW: usize = 16;
@@ -88,6 +91,8 @@ pub struct ConnectionLimits {
     pub fair_queue: FairQueue,
     /// Shares the blocking threads that read file regions which have left the page cache.
     pub disk_reads: Arc<Turns<Flow>>,
+    /// Counts the responses that TLS encrypts in large chunks.
+    pub large_chunks: Arc<SharedLimit>,
     /// `socket.request.max.bytes`.
     pub max_request_bytes: usize,
     /// `connections.max.idle.ms`.
@@ -109,6 +114,7 @@ impl ConnectionLimits {
             unauthenticated_requests,
             fair_queue: FairQueue::new(1),
             disk_reads: Turns::new(DISK_READ_THREADS),
+            large_chunks: SharedLimit::new(LARGE_CHUNK_RESPONSES),
             max_request_bytes: 100 * 1024 * 1024,
             idle: Duration::from_mins(10),
             write_time: WRITE_TIME,
@@ -604,6 +610,9 @@ async fn write_response(
     let unread = (unread > UNCHARGED_RESPONSE)
         .then(|| limits.responses.charge_unread_with_records(flow.clone(), unread, records));
     drop(charge);
+    if matches!(transport, Transport::Tls(_)) {
+        writer.request_large_chunks(&limits.large_chunks, &flow);
+    }
     let time = limits.write_time + Duration::from_secs(writer.len() as u64 / limits.slowest_bytes_per_second);
     let written = timeout(time, writer.write(transport, stalled, &limits.disk_reads)).await;
     drop(unread);

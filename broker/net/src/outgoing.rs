@@ -26,6 +26,7 @@ use tokio::time::timeout;
 
 use super::Flow;
 use super::budget::Budget;
+use super::shared_limit::Share;
 use super::transport::Transport;
 use super::turns::Turns;
 
@@ -82,11 +83,13 @@ enum WriteProgress {
 #[derive(Debug)]
 pub(super) struct ResponseWriter {
     parts: VecDeque<ResponsePart>,
+    /// The permission to encrypt large chunks.
+    large_chunks: Option<Share>,
 }
 
 impl ResponseWriter {
     pub(super) fn new(parts: Vec<ResponsePart>) -> Self {
-        Self { parts: parts.into() }
+        Self { parts: parts.into(), large_chunks: None }
     }
 
     /// Number of bytes not yet written.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes a response through TLS. File regions are read, encrypted and written [`CHUNK_BYTES`] at a time. The next
+//! Writes a response through TLS. File regions are read, encrypted and written one chunk at a time. The next
 //! chunk is read only when the socket has accepted the whole previous chunk.
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -9,14 +9,29 @@ use tokio::io::AsyncWriteExt;
 
 use super::{ResponsePart, ResponseWriter, SLICES, Stalled, read_from_disk};
 use crate::Flow;
+use crate::shared_limit::SharedLimit;
 use crate::transport::TlsStream;
 use crate::turns::Turns;
 
-/// Bytes that are encrypted and written at a time: eight records of the maximum size, which is as many buffers as the
-/// allocator caches for a thread. A client that does not read costs this much, until its response is late.
-const CHUNK_BYTES: usize = 128 * 1024;
+/// Bytes that are encrypted and written at a time: four records of the maximum size. A client that does not read costs this
+/// much, until its response is late.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Eight records, which is as many buffers as the allocator caches for a thread. This exceeds the memory of a connection, so
+/// only a limited number of responses use it.
+const LARGE_CHUNK_BYTES: usize = 128 * 1024;
 
 impl ResponseWriter {
+    /// Switches to large chunks if the response is long enough and the client's share of `limit` allows it.
+    pub(crate) fn request_large_chunks(&mut self, limit: &Arc<SharedLimit>, flow: &Flow) {
+        if self.len() > CHUNK_BYTES {
+            self.large_chunks = limit.try_take(flow, 1);
+        }
+    }
+
+    fn chunk_bytes(&self) -> usize {
+        if self.large_chunks.is_some() { LARGE_CHUNK_BYTES } else { CHUNK_BYTES }
+    }
+
     /// Writes the rest of the response.
     pub(super) async fn write_encrypted(
         &mut self,
@@ -24,7 +39,7 @@ impl ResponseWriter {
         stalled: Stalled<'_>,
         disk_reads: &Arc<Turns<Flow>>,
     ) -> io::Result<()> {
-        stream.get_mut().1.set_buffer_limit(Some(CHUNK_BYTES));
+        stream.get_mut().1.set_buffer_limit(Some(self.chunk_bytes()));
         self.discard_empty();
         while !self.parts.is_empty() {
             self.read_chunk(disk_reads, stalled.flow).await?;
@@ -44,12 +59,12 @@ impl ResponseWriter {
 
     /// Reads file regions until the response starts with a chunk of bytes in memory.
     async fn read_chunk(&mut self, disk_reads: &Arc<Turns<Flow>>, flow: &Flow) -> io::Result<()> {
-        let (mut at, mut ready) = (0, 0);
-        while at < SLICES && ready < CHUNK_BYTES {
+        let (mut at, mut ready, chunk_bytes) = (0, 0, self.chunk_bytes());
+        while at < SLICES && ready < chunk_bytes {
             match self.parts.get_mut(at) {
                 None => return Ok(()),
                 Some(ResponsePart::File(region)) if !region.is_empty() => {
-                    let wanted = CHUNK_BYTES - ready;
+                    let wanted = chunk_bytes - ready;
                     let cached = region.read_cached(wanted).map_err(io::Error::other)?;
                     let bytes = if let Some(bytes) = cached {
                         bytes
@@ -73,5 +88,24 @@ impl ResponseWriter {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unread_responses_get_large_chunks_only_within_their_clients_share() {
+        let limit = SharedLimit::new(4);
+        let start = |host| {
+            let mut writer = ResponseWriter::new(vec![Bytes::from(vec![0; LARGE_CHUNK_BYTES]).into()]);
+            writer.request_large_chunks(&limit, &Flow::new(None, [10, 0, 0, host].into()));
+            writer
+        };
+        let unread = [1, 1, 1, 2].map(start);
+        assert_eq!(unread.each_ref().map(|writer| writer.chunk_bytes() >> 10), [128, 128, 64, 128]);
+        drop(unread);
+        assert_eq!(start(1).chunk_bytes(), LARGE_CHUNK_BYTES);
     }
 }
