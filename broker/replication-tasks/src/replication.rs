@@ -161,7 +161,7 @@ impl Replication {
         }
     }
 
-    /// Number of fetchers for each leader. If it changes with the number of brokers, a partition keeps its fetcher until
+    /// Number of fetchers for each leader. If it rises because brokers have left, a partition keeps its fetcher until
     /// the partition itself changes.
     pub fn lanes(&self, image: &Image) -> u8 {
         self.configured_lanes.unwrap_or_else(|| default_lanes(self.fetcher_budget, image.brokers().count()))
@@ -201,6 +201,13 @@ impl Replication {
     ) {
         let mut fetchers = self.fetchers();
         let changes = fetchers.manager.assign(key, fetcher, has_new_leader_epoch);
+        self.apply(&mut fetchers, changes, now);
+    }
+
+    /// Keeps the fetchers within their budget after brokers have joined the cluster.
+    pub(crate) fn limit_lanes(&self, image: &Image, now: MonotonicTime) {
+        let mut fetchers = self.fetchers();
+        let changes = fetchers.manager.limit_lanes(self.lanes(image));
         self.apply(&mut fetchers, changes, now);
     }
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use odradek_model::{MonotonicTime, TopicIdPartition};
 
-use crate::{FetchSettings, Fetcher, FetcherId, Lane, PartitionFetchOutcome};
+use crate::{FetchSettings, Fetcher, FetcherId, Lane, PartitionFetchOutcome, fetcher_of};
 
 /// A response is large from this part of its maximum size on: by default 640 KiB, which take about a millisecond.
 const LARGE_RESPONSE_DIVISOR: usize = 16;
@@ -140,6 +140,19 @@ impl FetcherManager {
     ) -> Vec<FetcherChange> {
         let busy = self.fetcher(key).filter(|current| current.is_for_busy() && current.counterpart() == new);
         self.move_to(key, busy.or(new), has_new_leader_epoch)
+    }
+
+    /// Stops the fetchers beyond `lanes` lanes to each leader, and moves their partitions to the remaining ones.
+    #[must_use]
+    pub fn limit_lanes(&mut self, lanes: u8) -> Vec<FetcherChange> {
+        if !self.partition_counts.keys().any(|id| id.exceeds(lanes)) {
+            return Vec::new();
+        }
+        let surplus = self.assigned.iter().filter(|(_, id)| id.exceeds(lanes));
+        // Sorted, so that a simulation is repeatable.
+        let moves: BTreeMap<_, _> =
+            surplus.map(|(key, id)| (*key, fetcher_of(id.leader, *key, false, lanes))).collect();
+        moves.into_iter().flat_map(|(key, id)| self.move_to(key, Some(id), false)).collect()
     }
 
     /// Moves partitions that have become busy or quiet. Call it before the fetcher's next request. The last partition of a
@@ -279,6 +292,19 @@ mod tests {
             "even if the metadata is unchanged"
         );
         assert_eq!(manager.fetcher(b), None);
+    }
+
+    #[test]
+    fn fewer_lanes_stop_the_surplus_fetchers_and_keep_all_partitions() {
+        let mut manager = FetcherManager::default();
+        for partition in 0..17 {
+            let id = fetcher_of(BrokerId(1), key(1, partition), partition == 16, 8);
+            let _ = manager.assign(key(1, partition), Some(id), true);
+        }
+        assert_eq!(manager.limit_lanes(8), []);
+        let changes = manager.limit_lanes(1);
+        assert_eq!(changes.iter().filter(|change| matches!(change, FetcherChange::Stop(_))).count(), 7);
+        assert_eq!(manager.partition_counts, BTreeMap::from([(ordinary(1), 16), (throttled(1), 1)]));
     }
 
     #[test]

@@ -32,6 +32,11 @@ impl FetcherId {
         matches!(self.lane, Lane::Ordinary(BUSY..))
     }
 
+    /// Whether this fetcher would not exist with only `lanes` lanes to each leader.
+    pub(crate) fn exceeds(self, lanes: u8) -> bool {
+        matches!(self.lane, Lane::Ordinary(lane) if lane % BUSY >= lanes)
+    }
+
     /// The fetcher for the busy partitions of this one, and vice versa. Only ordinary lanes have one.
     pub(crate) fn counterpart(self) -> Option<Self> {
         let Lane::Ordinary(lane) = self.lane else { return None };

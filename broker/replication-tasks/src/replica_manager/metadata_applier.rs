@@ -220,6 +220,7 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     }
 
     fn handle_broker_changes(&mut self) {
+        self.manager.replication.limit_lanes(self.image, self.manager.replicas.clock.monotonic());
         for replica in self.manager.replicas.all() {
             replica.brokers_changed();
         }
