@@ -50,7 +50,9 @@ impl FetcherId {
 /// One leader gets at most half of the budget, because fewer writes share a fetch if there are more lanes.
 pub fn default_lanes(fetcher_budget: usize, brokers: usize) -> u8 {
     let leaders = brokers.saturating_sub(1).max(2);
-    (fetcher_budget / leaders).clamp(1, usize::from(BUSY)) as u8
+    let lanes = (fetcher_budget / leaders).clamp(1, usize::from(BUSY));
+    // One of three brokers leads every third partition of a topic. With three lanes, all of these would share one lane.
+    (lanes - usize::from(brokers > 1 && lanes.is_multiple_of(brokers))) as u8
 }
 
 /// The fetcher of a partition. `is_added` says that a reassignment adds this broker's replica and that the replica
@@ -89,8 +91,17 @@ mod tests {
 
     #[test]
     fn the_leaders_share_the_budget_of_fetchers() {
-        assert_eq!([0, 2, 3, 5, 9, 10, 100].map(|brokers| default_lanes(16, brokers)), [8, 8, 8, 4, 2, 1, 1]);
+        assert_eq!([0, 2, 3, 5, 9, 10, 100].map(|brokers| default_lanes(16, brokers)), [8, 7, 8, 4, 2, 1, 1]);
         assert_eq!([0, 2, 3, 4, 1_024].map(|budget| default_lanes(budget, 3)), [1, 1, 1, 2, BUSY]);
+    }
+
+    #[test]
+    fn a_leader_of_every_third_partition_uses_all_default_lanes() {
+        for budget in 1..=32 {
+            let lanes = default_lanes(budget, 3);
+            let fetchers = (0..48).step_by(3).map(|partition| fetcher_of(BrokerId(1), key(7, partition), false, lanes));
+            assert_eq!(fetchers.collect::<std::collections::BTreeSet<_>>().len(), usize::from(lanes), "{budget}");
+        }
     }
 
     #[test]
