@@ -361,23 +361,25 @@ impl ReplicaFolder {
         if is_new && !is_created {
             self.create_partition_dir(spec)?;
         }
-        let (existed, end_at_stop, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
+        let (expected, end_at_stop, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
             let mut previous = self.previous.lock();
-            let existed = previous.contains(&at);
+            // The end is checked even without a topic id, since the damage that removed the id may have removed records too.
+            // Unlike the other offsets, the end of an earlier topic can only cause a needless report of damage.
+            let (committed, fsynced, _) = previous.offsets(&at);
+            let expected = ExpectedLog {
+                existed: previous.contains(&at),
+                // Without the page cache, only what was fsynced: a follower outside the ISR may not have fsynced all
+                // records below its high watermark.
+                end_offset: if self.writes_survived { committed.max(fsynced) } else { fsynced },
+                writes_survived: self.writes_survived,
+            };
             if spec.is_new {
                 previous.remove(&at);
             }
             let known = if is_new { &Checkpoints::default() } else { &*previous };
             // A clean stop writes the log end as the recovery point.
             let end_at_stop = previous.recovery_points.get(&at).copied().filter(|_| self.had_clean_shutdown);
-            (existed, end_at_stop, known.first_dirty.get(&at).copied().unwrap_or(0), known.offsets(&at))
-        };
-        let expected = ExpectedLog {
-            existed,
-            // Without the page cache, only what was fsynced: a follower outside the ISR may not have fsynced all
-            // records below its high watermark.
-            end_offset: if self.writes_survived { high_watermark.max(recovery_point) } else { recovery_point },
-            writes_survived: self.writes_survived,
+            (expected, end_at_stop, known.first_dirty.get(&at).copied().unwrap_or(0), known.offsets(&at))
         };
         let options = LogOptions {
             dir,

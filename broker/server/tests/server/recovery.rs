@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The progress of a start moves while one log recovers, not only from log to log.
+//! The recovery of a single log: its progress, and the check of its end.
 #![allow(clippy::unwrap_used, reason = "a test says what went wrong by failing")]
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use odradek_disk::{Disk, SimulatedDisk};
-use odradek_model::{MonotonicTime, TopicId, TopicName, TopicSettings};
+use odradek_log::{PartitionOffsets, RECOVERY_POINT_CHECKPOINT, write_offset_checkpoint};
+use odradek_model::{MonotonicTime, TopicId, TopicName, TopicPartition, TopicSettings};
 use odradek_partition::{Acks, Leadership, LocalBroker};
 use odradek_platform::health::Health;
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -77,4 +78,36 @@ fn progress_is_counted_in_steps_and_never_beyond_the_log() {
     assert_eq!(health.bytes_recovered(), 3 * MIB);
     recovery.finish();
     assert_eq!(health.bytes_recovered(), 3 * MIB);
+}
+
+#[test]
+fn an_empty_log_without_a_topic_id_is_damaged_only_if_it_had_records() {
+    let (path, topic, settings) = (PathBuf::from("/data"), TopicName::new("t").unwrap(), TopicSettings::default());
+    // An interrupted creation, a log that was always empty, a new replica with a former name, and lost records.
+    for (end, is_new, is_damaged) in
+        [(None, false, false), (Some(0), false, false), (Some(5), true, false), (Some(5), false, true)]
+    {
+        let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new(1));
+        disk.create_dir_all(&path).unwrap();
+        let open = |is_new| {
+            let spec = ReplicaSpec {
+                topic: &topic,
+                topic_id: TopicId(uuid::Uuid::from_u128(7)),
+                index: 0,
+                settings: &settings,
+                producer_id_expiration_ms: 86_400_000,
+                local: LocalBroker::alone(odradek_model::BrokerId(0)),
+                is_new,
+            };
+            let folder = ReplicaFolder::open(Arc::clone(&disk), path.clone()).unwrap();
+            folder.open_partition(&spec, 0, &mut Health::default().recovery(0)).unwrap().report.damage
+        };
+        assert_eq!(open(true), None);
+        disk.remove_file(&path.join("t-0/partition.metadata")).unwrap();
+        if let Some(end) = end {
+            let offsets = PartitionOffsets::from([(TopicPartition { topic: topic.clone(), partition: 0 }, end)]);
+            write_offset_checkpoint(disk.as_ref(), &path.join(RECOVERY_POINT_CHECKPOINT), &offsets).unwrap();
+        }
+        assert_eq!(open(is_new).is_some(), is_damaged, "end {end:?}, new: {is_new}");
+    }
 }

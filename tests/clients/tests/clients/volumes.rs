@@ -25,7 +25,7 @@ use case::{Case, Stop};
 use sweep::{Sweep, in_directory, variable};
 
 /// Damage that has lost records in earlier versions.
-const KNOWN_FAULTS: [&str; 8] = [
+const KNOWN_FAULTS: [&str; 9] = [
     // The complete replicas truncated their logs to match a restored volume.
     "brokers=3 start=first ./:Backup",
     "brokers=3 stop=kill ./:Snapshot",
@@ -35,6 +35,8 @@ const KNOWN_FAULTS: [&str; 8] = [
     "scrubber=false plain.isr1-0/middle.log:Delete plain.isr2-0/middle.log:Empty compacted.isr1-0/middle.log:Delete",
     // Aborted and deleted records became visible.
     "transactional.isr1-0/middle.txnindex:Empty trimmed.isr1-0/partition.metadata:Delete",
+    // A log without its topic id reused the offsets of its lost end.
+    "plain.isr1-0/last.log:PartialCopy",
     // A single broker deleted the topics that its metadata log had lost.
     "__metadata/last.log:ZeroEnd",
     "__metadata/last.log:Empty",

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What can happen to a file or a directory of a stopped broker, or to an object in its bucket.
 
-use super::files::{copy_tree, list_tree};
+use super::files::{copy_tree, list_tree, topic_of};
 use super::wire::valid_batches;
 use anyhow::Result;
 use odradek_client_tests::tiered::Object;
@@ -20,6 +20,8 @@ pub(super) enum Damage {
     Truncate,
     /// Cuts a segment between two batches, so that the rest is valid.
     Shorten,
+    /// Removes whole batches from the end of a log, and also the topic id, as an interrupted copy of its directory may do.
+    PartialCopy,
     /// Fills a block other than the last one with zeros.
     ZeroBlock,
     /// Fills the last block with zeros, which is all of a small file.
@@ -41,11 +43,12 @@ pub(super) struct Volume {
 }
 
 impl Damage {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Delete,
         Self::Empty,
         Self::Truncate,
         Self::Shorten,
+        Self::PartialCopy,
         Self::ZeroBlock,
         Self::ZeroEnd,
         Self::FlipBit,
@@ -83,6 +86,7 @@ impl Damage {
             Self::Empty | Self::FlipBit => !bytes.is_empty(),
             Self::Truncate => bytes.len() > 1,
             Self::Shorten => valid_batches(&bytes).nth(1).is_some(),
+            Self::PartialCopy => is_last_segment(volume, path) && valid_batches(&bytes).next().is_some(),
             Self::ZeroBlock => bytes.len() > BLOCK_BYTES,
             Self::ZeroEnd => bytes.iter().any(|byte| *byte != 0),
             Self::Backup | Self::Snapshot | Self::Older => {
@@ -121,6 +125,11 @@ impl Damage {
                 let sizes: Vec<usize> = valid_batches(&bytes).map(|batch| batch.bytes.len()).collect();
                 sizes[..between(1, sizes.len())].iter().sum()
             }
+            Self::PartialCopy => {
+                std::fs::remove_file(current.with_file_name("partition.metadata"))?;
+                let kept = between(0, valid_batches(&bytes).count());
+                valid_batches(&bytes).take(kept).map(|batch| batch.bytes.len()).sum()
+            }
             Self::ZeroBlock => between(0, (size - 1) / BLOCK_BYTES) * BLOCK_BYTES,
             Self::ZeroEnd => bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) / BLOCK_BYTES * BLOCK_BYTES,
             Self::FlipBit => {
@@ -136,6 +145,16 @@ impl Damage {
         std::fs::write(&current, bytes)?;
         Ok(format!("at byte {position} of {size}"))
     }
+}
+
+/// Whether this relative path names the last segment of a partition.
+fn is_last_segment(volume: &Volume, path: &Path) -> bool {
+    let is_segment = |file: &Path| file.extension() == Some("log".as_ref());
+    if !is_segment(path) || path.to_str().and_then(topic_of).is_none() {
+        return false;
+    }
+    let files = list_tree(&volume.data.join(path).with_file_name("")).unwrap_or_default();
+    files.iter().rfind(|file| is_segment(file)).is_some_and(|last| path.ends_with(last))
 }
 
 /// Returns `None` if the file is not an object, or is the first object of its partition.
