@@ -396,7 +396,7 @@ fn decide_for(
             create_partitions::decide(image, settings, account, command).map(ControllerReply::CreatePartitions)
         }
         ControllerCommand::AlterSettings(command) => {
-            alter_settings::decide(image, configured, account, command, now_ms).map(ControllerReply::AlterSettings)
+            alter_settings::decide(image, configured, account, command).map(ControllerReply::AlterSettings)
         }
         ControllerCommand::CreateAcls(command) => {
             acls::create(image, settings, command).map(ControllerReply::CreateAcls)

@@ -18,8 +18,8 @@ use bytes::Bytes;
 use odradek_client_metrics::SubscriptionError;
 use odradek_model::{
     Account, BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL,
-    PURGE_TOPIC, RESTORE_TOPIC, SettingError, SettingKind, Timestamp, TopicDefaults, TopicOverrides, TopicSettings,
-    UnusedSetting, check_group_settings, dynamic_broker_setting, operator_setting,
+    PURGE_TOPIC, RESTORE_TOPIC, SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings, UnusedSetting,
+    check_group_settings, dynamic_broker_setting, operator_setting,
 };
 use thiserror::Error;
 
@@ -133,9 +133,8 @@ pub(super) fn decide(
     settings: &ControllerSettings,
     account: &Account,
     command: &AlterSettings,
-    now_ms: Timestamp,
 ) -> Decision<AlterSettingsReply> {
-    if let Some(decision) = topic_requests::decide(image, settings, account, command, now_ms) {
+    if let Some(decision) = topic_requests::decide(image, settings, account, command) {
         return decision;
     }
     let too_many = command.resources.iter().map(|resource| resource.changes.len()).sum::<usize>() > MAX_SETTING_CHANGES;

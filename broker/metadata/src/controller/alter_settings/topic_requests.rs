@@ -4,7 +4,7 @@
 //! They arrive as settings for all brokers, so they are forwarded and authorized like those, and Kafka's tools can send
 //! them. They are never stored as settings.
 
-use odradek_model::{Account, PURGE_TOPIC, RESTORE_TOPIC, Timestamp, TopicId, TopicName};
+use odradek_model::{Account, PURGE_TOPIC, RESTORE_TOPIC, TopicId, TopicName};
 use uuid::Uuid;
 
 use super::AlterSettingsError::InvalidChange;
@@ -19,7 +19,6 @@ pub(super) fn decide(
     settings: &ControllerSettings,
     account: &Account,
     command: &AlterSettings,
-    now_ms: Timestamp,
 ) -> Option<Decision<AlterSettingsReply>> {
     let [only] = command.resources.as_slice() else { return None };
     let [(name, SettingOperation::Set(Some(value)))] = only.changes.as_slice() else { return None };
@@ -31,7 +30,7 @@ pub(super) fn decide(
             Err(AlterSettingsError::MissingFeature(Feature::Backup))
         }
         RESTORE_TOPIC => restore(image, settings, account, value),
-        PURGE_TOPIC => purge(image, value.trim(), now_ms),
+        PURGE_TOPIC => purge(image, value.trim()),
         _ => return None,
     };
     let (records, outcome) = match outcome {
@@ -91,7 +90,7 @@ fn restore(
 
 /// Succeeds for a topic that is released already, so that a client can retry. The records fit into one batch, since even
 /// metadata that is full of kept topics needs less than 6 MB of them.
-fn purge(image: &Image, topic: &str, now_ms: Timestamp) -> Result<Vec<Record>, AlterSettingsError> {
+fn purge(image: &Image, topic: &str) -> Result<Vec<Record>, AlterSettingsError> {
     let found = find_deleted(image, topic)?;
     if found.is_empty() {
         return Err(not_kept(topic));
@@ -101,7 +100,12 @@ fn purge(image: &Image, topic: &str, now_ms: Timestamp) -> Result<Vec<Record>, A
         if let Some(restore) = image.topic_restore_in(RestoreStage::Copying)
             && restore.deleted == id
         {
-            records.extend(kept_topics::fail_restore(image, restore.id, "the deleted topic was purged", now_ms));
+            // Failing the restore would delete all objects under its new id, and only the collector can check that these
+            // are copies.
+            return Err(InvalidChange(format!(
+                "the deleted topic {} is being restored as {}; purge it after that restore has ended",
+                deleted.name, restore.name
+            )));
         }
         records.push(kept_topics::release_record(id, deleted));
     }

@@ -167,7 +167,7 @@ async fn check_only_copies(parts: &CollectorParts, deleted: TopicId, id: TopicId
             if originals.binary_search(&original).is_err() && listed.size != GIVEN_UP_TEXT.len() as u64 {
                 return Err(CollectorError::Other(format!(
                     "the new topic id already has objects that the deleted topic lacks, such as {}; move them out of \
-                     the bucket, and do not purge the topic before that, which would delete them too",
+                     the bucket",
                     parts.bucket.full_key(&listed.key)
                 )));
             }

@@ -450,16 +450,24 @@ fn invalid_requests_for_a_restore_are_rejected() {
 }
 
 #[test]
-fn a_purge_or_a_deletion_fails_a_running_restore() {
+fn a_purge_is_rejected_while_a_restore_copies_the_topic() {
     let (mut cluster, deleted) = with_topic_restore();
     let late = cluster.create_command(deleted);
     assert!(cluster.set_for_all(PURGE_TOPIC, "unknown").is_err());
+    let error = cluster.set_for_all(PURGE_TOPIC, "t").unwrap_err();
+    assert!(error.to_string().contains("is being restored"), "{error}");
+    assert!(cluster.is_kept(deleted) && !cluster.image.is_deleted_tiered_topic(NEW_ID));
+
+    assert!(cluster.takes_effect(AlterBackup::FailTopic { id: NEW_ID, reason: "no space".into() }));
     for _ in 0..2 {
         assert_eq!(cluster.set_for_all(PURGE_TOPIC, "t"), Ok(()));
     }
     assert_eq!(cluster.topic_stage(), RestoreStage::Failed);
     assert!(!cluster.is_kept(deleted) && !cluster.is_kept(NEW_ID) && !cluster.takes_effect(late));
+}
 
+#[test]
+fn a_deletion_fails_a_running_restore() {
     let (mut cluster, deleted) = with_topic_restore();
     assert!(cluster.takes_effect(cluster.create_command(deleted)));
     cluster.delete_topic();
