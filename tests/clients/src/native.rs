@@ -3,8 +3,9 @@
 //! creation.
 
 use anyhow::{Context, Result, ensure};
+use odradek_harness::{alter_configs, eventually};
 use parking_lot::Mutex;
-use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication};
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -15,6 +16,7 @@ use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer}
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, TopicPartitionList};
 use std::collections::HashMap;
+use std::net::ToSocketAddrs;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,6 +24,9 @@ use crate::history::Acknowledgement;
 
 /// Timeout of a request, which includes the restart of a killed broker.
 const TIMEOUT: Duration = Duration::from_mins(2);
+/// Kafka's numbers for the resources that have settings (`ConfigResource.Type`).
+const TOPIC_RESOURCE: u8 = 2;
+const GROUP_RESOURCE: u8 = 32;
 
 /// The settings of all clients. The back-off is short, so that clients reconnect soon after a restart.
 pub fn configuration(bootstrap: &str) -> ClientConfig {
@@ -136,7 +141,7 @@ pub fn topic_setting(bootstrap: &str, topic: &str, name: &str) -> Result<String>
 /// # Errors
 /// The broker refuses, or does not respond.
 pub fn set_topic_settings(bootstrap: &str, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
-    set_settings(bootstrap, ResourceSpecifier::Topic(topic), settings)
+    set_settings(bootstrap, (TOPIC_RESOURCE, topic), settings)
 }
 
 /// Replaces all settings of a group.
@@ -144,19 +149,25 @@ pub fn set_topic_settings(bootstrap: &str, topic: &str, settings: &[(&str, &str)
 /// # Errors
 /// The broker refuses, or does not respond.
 pub fn set_group_settings(bootstrap: &str, group: &str, settings: &[(&str, &str)]) -> Result<()> {
-    set_settings(bootstrap, ResourceSpecifier::Group(group), settings)
+    set_settings(bootstrap, (GROUP_RESOURCE, group), settings)
 }
 
-fn set_settings(bootstrap: &str, resource: ResourceSpecifier<'_>, settings: &[(&str, &str)]) -> Result<()> {
-    let admin: AdminClient<_> = configuration(bootstrap).create()?;
-    let options = AdminOptions::new().request_timeout(Some(TIMEOUT));
-    let mut change = AlterConfig::new(resource);
-    for (name, value) in settings {
-        change = change.set(name, value);
+/// Does not use rdkafka, whose admin client reports success even for a resource that the broker has rejected.
+fn set_settings(bootstrap: &str, resource: (u8, &str), settings: &[(&str, &str)]) -> Result<()> {
+    const RETRIED: [i16; 2] = [RDKafkaErrorCode::RequestTimedOut as i16, RDKafkaErrorCode::NotController as i16];
+    let mut addresses = Vec::new();
+    for server in bootstrap.split(',') {
+        addresses.extend(server.to_socket_addrs()?);
     }
-    for result in block_on(admin.alter_configs([&change], &options))? {
-        result.map_err(|(_, code)| KafkaError::AdminOp(code)).with_context(|| format!("settings of {resource:?}"))?;
-    }
+    // Each attempt goes to the next broker, since some may be down.
+    let mut addresses = addresses.into_iter().cycle();
+    let (error, message) = eventually(TIMEOUT, || {
+        let address = addresses.next().context("the bootstrap servers have no address")?;
+        let (error, message) = alter_configs(address, resource, settings, TIMEOUT / 4)?;
+        ensure!(!RETRIED.contains(&error), "AlterConfigs failed with error {error}: {message}");
+        Ok((error, message))
+    })?;
+    ensure!(error == 0, "the settings of {} were rejected with error {error}: {message}", resource.1);
     Ok(())
 }
 

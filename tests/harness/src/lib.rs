@@ -59,7 +59,7 @@ pub use operator::OperatorProcess;
 pub use process::{Process, ProcessUsage, launched_by, log_tail, openssl, wait_with_deadline};
 pub use random::Random;
 pub use registry::{RegistryApi, RegistryProcess};
-pub use requests::{Election, elect_leaders, init_producers, start_fetch};
+pub use requests::{Election, alter_configs, elect_leaders, init_producers, start_fetch};
 pub use rest_proxy::{ProxyApi, ProxyProcess};
 pub use service::{ServiceApi, ServiceProcess};
 pub use store_proxy::{StoreProxy, StoreProxyFaults, StoreRequests};

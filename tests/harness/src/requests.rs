@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Requests that librdkafka does not have: DescribeQuorum, ElectLeaders, InitProducerId without a producer, and a Fetch whose
-//! response is not read.
+//! response is not read. Also AlterConfigs, whose errors the crate rdkafka drops.
 //! Kafka's tools have the first two, but each call starts a JVM. Encoded here, since tests must not depend on Odradek's
 //! codec.
 
@@ -68,6 +68,45 @@ pub fn init_producers(address: SocketAddr, ids: &[&str], timeout: Duration) -> R
         }
     }
     Ok(codes)
+}
+
+/// Replaces all settings of a resource with AlterConfigs, version 0 (AlterConfigsRequest.json). Returns the error code and
+/// its message.
+///
+/// # Errors
+/// The broker does not respond in time.
+pub fn alter_configs(
+    address: SocketAddr,
+    (resource_type, resource_name): (u8, &str),
+    settings: &[(&str, &str)],
+    timeout: Duration,
+) -> Result<(i16, String)> {
+    let string = |text: &str| [&(text.len() as i16).to_be_bytes()[..], text.as_bytes()].concat();
+    let mut body = Vec::new();
+    body.extend(33_i16.to_be_bytes());
+    body.extend(0_i16.to_be_bytes());
+    body.extend(1_i32.to_be_bytes());
+    // No client id, and one resource.
+    body.extend((-1_i16).to_be_bytes());
+    body.extend(1_i32.to_be_bytes());
+    body.push(resource_type);
+    body.extend(string(resource_name));
+    body.extend((settings.len() as i32).to_be_bytes());
+    for &(name, value) in settings {
+        body.extend(string(name));
+        body.extend(string(value));
+    }
+    // `validate_only` is false.
+    body.push(0);
+
+    let response = send(address, &body, timeout)?;
+    let mut rest = response.as_slice();
+    let mut take = |count: usize| -> Result<&[u8]> { rest.split_off(..count).context("the response is truncated") };
+    // Correlation id, throttle time and number of resources.
+    take(12)?;
+    let error = i16::from_be_bytes(take(2)?.try_into()?);
+    let length = i16::from_be_bytes(take(2)?.try_into()?);
+    Ok((error, String::from_utf8_lossy(take(length.max(0) as usize)?).into_owned()))
 }
 
 /// Sends a request on a new connection.

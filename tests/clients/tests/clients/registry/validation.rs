@@ -114,6 +114,8 @@ fn a_topic_takes_only_its_own_schemas_also_without_a_registry() -> Result<()> {
     check(&writer).context("without a registry")?;
     assert_eq!(native::offsets(&broker.bootstrap(), "orders", 0)?, (0, 6));
 
+    let invalid = native::set_topic_settings(&broker.bootstrap(), "orders", &[(VALUES.0, "perhaps")]);
+    ensure!(invalid.is_err_and(|error| error.to_string().contains("rejected")), "an invalid setting was not rejected");
     native::set_topic_settings(&broker.bootstrap(), "orders", &[("confluent.key.schema.validation", "true")])?;
     writer.expect(order(&own).key(&own), Some(InvalidRecord))?;
     writer.expect(order(&own).key(&of_key), None)
