@@ -101,6 +101,14 @@ impl PendingAppend {
         }
     }
 
+    /// Whether the batch is not yet known to be a duplicate or to have failed. To be called before the result is taken.
+    pub fn may_add_records(&mut self) -> bool {
+        let Some(result) = self.try_result() else { return true };
+        let is_added = result.as_ref().is_ok_and(|appended| !appended.duplicate);
+        *self = Self::done(result);
+        is_added
+    }
+
     /// Waits for the result.
     ///
     /// # Errors

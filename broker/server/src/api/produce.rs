@@ -247,12 +247,7 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
             let outcome =
                 batch.and_then(|batch| Appending::start(batch, transactional_id, version, acks, now_ms, defers));
             let response = outcome.map_or_else(Some, |mut appending| {
-                let result = appending.append.try_result();
-                // A pending batch is counted now, since it is stored even if its request times out or its client leaves.
-                if result.as_ref().is_none_or(|result| result.as_ref().is_ok_and(|appended| !appended.duplicate)) {
-                    appending.replica.count_write(appending.bytes);
-                }
-                let response = result.map(|result| appending.respond(result));
+                let response = appending.first_result().map(|result| appending.respond(result));
                 if response.is_none() {
                     waiting.push(Waiting { topic_at, partition_at, appending });
                 }
@@ -298,7 +293,9 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
     }
     let (listener, throttle) = (Arc::clone(&connection.listener), Arc::clone(&connection.throttle));
     HandlerOutcome::pending(async move {
-        waiting.iter_mut().filter_map(|entry| entry.appending.write.take()).for_each(DeferredWrite::run);
+        for entry in &mut waiting {
+            entry.appending.run_deferred_write();
+        }
         let _counted = GaugeGuard::new(broker.metrics.waiting_produces.clone());
         let waiting_since = Instant::now();
         for Waiting { topic_at, partition_at, mut appending } in waiting {
@@ -359,6 +356,15 @@ struct Appending {
     write: Option<DeferredWrite>,
 }
 
+impl Drop for Appending {
+    fn drop(&mut self) {
+        // The deferred batch of a closed connection is still written.
+        if self.write.is_some() {
+            self.count_load();
+        }
+    }
+}
+
 impl Appending {
     /// Gives a batch its place in the log.
     fn start(
@@ -381,6 +387,31 @@ impl Appending {
                 replica.metrics.failed_produce_requests.inc();
                 Err(append_failed(replica.index, version, &error.into()))
             }
+        }
+    }
+
+    /// Counts the batch as load. A pending batch counts too, since it is stored even if its request times out or its client
+    /// leaves.
+    fn count_load(&mut self) {
+        if self.append.may_add_records() {
+            self.replica.count_write(self.bytes);
+        }
+    }
+
+    /// Counts a batch that is not deferred, and returns its result if that is known already.
+    fn first_result(&mut self) -> Option<Result<LogAppendInfo, AppendFailure>> {
+        if self.write.is_some() {
+            return None;
+        }
+        self.count_load();
+        self.append.try_result()
+    }
+
+    /// Writes a deferred batch and then counts it, because only the write recognises a duplicate.
+    fn run_deferred_write(&mut self) {
+        if let Some(write) = self.write.take() {
+            write.run();
+            self.count_load();
         }
     }
 

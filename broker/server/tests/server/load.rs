@@ -3,16 +3,21 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 use std::sync::Arc;
 
+use anyhow::ensure;
 use bytes::Bytes;
-use odradek_harness::wait_until_async;
+use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
 use odradek_metadata::BrokerState;
 use odradek_metadata::records::{RemoveTopicRecord, UnregisterBrokerRecord};
 use odradek_model::{CoordinatorKind, LEADER_RACK, PINNED, Planted, TopicId};
+use odradek_net::ConnectionContext;
+use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_server::broker::Broker;
 use odradek_server::planted::PlantedBug;
 use odradek_wire::messages::{
-    AclCreation, CreateAclsRequest, DescribeLogDirsRequest, LoadAverages, LoadReport, TopicLoadReport, TrafficRates,
+    AclCreation, CreateAclsRequest, DescribeLogDirsRequest, LoadAverages, LoadReport, ProduceRequest, TopicLoadReport,
+    TrafficRates,
 };
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::authorization::{SETTINGS, ask_as};
@@ -262,5 +267,35 @@ async fn reads_follow_the_leader_if_the_cluster_has_only_one_rack() {
     cluster.consume(0, 0, "rack0").await;
     let all = measure(&cluster.broker(0), LoadReport::ALL).await;
     assert!(topic(&all, "t").partitions[0].read.short > 0 && all.rack_reads.short == 0, "{all:?}");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deferred_batch_counts_unless_it_is_a_duplicate() {
+    let cluster = cluster(&[0]);
+    let leader = cluster.broker(0);
+    let connection = ConnectionContext::new("test".into(), "127.0.0.1:1".parse().unwrap(), CancellationToken::new());
+    // Returns whether the write was deferred, and whether it was counted.
+    let send = async |base_sequence: i32| {
+        let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        let (mut batch, mut request) = (BatchBuilder::new(options), produce("", -1));
+        batch.append(leader.platform.clock.now_ms(), None, Some(b"value"), &[]);
+        request.topic_data[0].partition_data[0].records = Some(batch.build());
+        let start = || support::start_from(&leader, &request, 13, &connection);
+        let (started, is_deferred) = connection.writes.start_request(true, start);
+        assert_eq!(code(&support::decode::<ProduceRequest>(started.outcome().await, 13)), 0);
+        (is_deferred, measure(&leader, LoadReport::TOTALS).await.current.writes > 0)
+    };
+    for sequence in 0..2 {
+        assert!(send(sequence).await.1);
+    }
+    assert_eq!(send(2).await, (true, true));
+    // On a slow machine, a disk thread may take over the write. The duplicate then counts as a pending batch.
+    eventually_async(TIMEOUT, async || {
+        ensure!(send(2).await == (true, false), "the duplicate was counted, or not deferred");
+        Ok(())
+    })
+    .await
+    .unwrap();
     cluster.stop().await;
 }
