@@ -95,6 +95,8 @@ pub struct ReplicaFolder {
     creating: Mutex<()>,
     /// The folders that this process has listed or created, until their logs are open.
     known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
+    /// See [`Self::set_topics_of_last_run`]. `None` if they are unknown, and once the recovery has begun.
+    topics_of_last_run: Mutex<Option<BTreeSet<TopicId>>>,
     /// See [`Self::deferred`].
     deferred: DeferredLogs,
     /// How many of the busiest logs the next start opens before it serves clients, although it could defer them.
@@ -245,6 +247,7 @@ impl ReplicaFolder {
             written,
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
+            topics_of_last_run: Mutex::default(),
             deferred: DeferredLogs::default(),
             logs_opened_at_start: LOGS_OPENED_AT_START,
             set_aside: Mutex::default(),
@@ -293,8 +296,11 @@ impl ReplicaFolder {
         progress: impl Fn(),
         unique: impl FnMut() -> Uuid,
     ) -> Result<Strays, DiskError> {
+        let strays = self.rename_strays((image, broker), progress, unique)?;
+        *self.topics_of_last_run.lock() = None;
+        // Until the renames are durable, another start needs this position to find the topics of the last run.
         self.remove_metadata_at_start()?;
-        self.rename_strays((image, broker), progress, unique)
+        Ok(strays)
     }
 
     /// Stores the boot id after all logs are recovered.

@@ -45,7 +45,7 @@ pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> R
             is_single_broker: matches!(config.coordination, Coordination::SingleBroker),
             pod_uid: pod_uid.as_deref(),
         };
-        let (storage, log, restarted) = Storage::open(&disk, &options, random.as_ref())?;
+        let (storage, log, image, restarted) = Storage::open(&disk, &options, random.as_ref())?;
         let exclusion = VoterExclusion::read(&disk, &config.data_folder)?;
         let mut folder = ReplicaFolder::open(disk, config.data_folder.clone())?;
         folder.limit_open_segments(open_files.active_segments, open_files.sealed_segments);
@@ -53,6 +53,7 @@ pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> R
         let boot_id = boot_id(&config.boot_id_file);
         folder.set_boot_id(&boot_id)?;
         let metadata_at_start = folder.store_metadata_at_start(log.position())?;
+        folder.set_topics_of_last_run(&log.image_of_last_run(image, metadata_at_start.end)?);
         Ok::<_, StorageError>(OpenedStorage { storage, log, folder, boot_id, metadata_at_start, exclusion, restarted })
     });
     Ok(opened.await??)

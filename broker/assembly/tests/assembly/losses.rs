@@ -11,8 +11,9 @@ use odradek_harness::TIMEOUT;
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, ElectLeadersRequest,
-    ElectionType, InitProducerIdRequest, MetadataResponsePartition, TopicPartitions,
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, DeleteTopicState,
+    DeleteTopicsRequest, ElectLeadersRequest, ElectionType, InitProducerIdRequest, MetadataResponsePartition,
+    TopicPartitions,
 };
 
 /// Writes a record to partition 0, through its current leader.
@@ -302,5 +303,35 @@ async fn after_a_loss_of_power_of_all_machines_the_most_advanced_replica_leads()
     }
     assert!(metrics.contains(r#"odradek_recovered_partitions_total{topic="t",replicas="all"} 3"#), "{metrics}");
     assert!(metrics.contains("kafka_controller_controllerstats_uncleanleaderelections_total 3\n"), "{metrics}");
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_topic_does_not_adopt_an_old_log_without_a_topic_id() {
+    let mut cluster = Cluster::with_lease_file().await;
+    cluster.three_voters().await;
+    let leader = cluster.controller().await.0;
+    let follower = (leader + 1) % 3;
+    let mut client = cluster.client(leader).await;
+    create_pair(&mut client, "t", [leader, follower]).await;
+    write(&cluster, leader, "t", b"old").await;
+    let (data, segment) = (cluster.configs[follower].data_folder.clone(), "00000000000000000000.log");
+    let read_segment = |directory: &str| std::fs::read(data.join(directory).join(segment)).unwrap();
+    cluster.kill(follower).await;
+    let old = read_segment("t-0");
+    assert!(!old.is_empty());
+    std::fs::remove_file(data.join("t-0/partition.metadata")).unwrap();
+    let topics = vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }];
+    let deletion = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
+    assert_eq!(client.call(deletion).await.unwrap().responses[0].error_code, 0);
+    create_pair(&mut client, "t", [leader, follower]).await;
+
+    cluster.restart(follower).await;
+    let mut names = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    assert_eq!(read_segment(&names.find(|name| name.ends_with("-stray")).unwrap()), old);
+    // This write needs both replicas.
+    assert_eq!(write(&cluster, leader, "t", b"new").await, 0);
+    let on_leader = cluster.configs[leader].data_folder.join("t-0").join(segment);
+    assert_eq!(read_segment("t-0"), std::fs::read(on_leader).unwrap());
     cluster.kill_all().await;
 }

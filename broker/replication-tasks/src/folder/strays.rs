@@ -28,7 +28,7 @@ const IDS_PER_STEP: usize = 1_024;
 pub struct Strays {
     /// The renamed directories that are to be removed.
     pub deleted: Vec<PathBuf>,
-    /// The replicas of this broker whose directories were set aside for another topic id. They may have lost their records,
+    /// The replicas of this broker whose directories were set aside as another topic's. They may have lost their records,
     /// so they count as damaged.
     pub displaced: Vec<TopicIdPartition>,
 }
@@ -57,6 +57,17 @@ fn replica_named(image: &Image, broker: BrokerId, at: &TopicPartition) -> Option
 }
 
 impl ReplicaFolder {
+    /// Remembers the topics in the metadata with which the last run ended. No other topic can have records on this volume,
+    /// so no other topic may adopt a log that has lost its topic id. An empty image means that the topics are unknown.
+    pub fn set_topics_of_last_run(&mut self, image: &Image) {
+        *self.topics_of_last_run.get_mut() =
+            (image.end_offset() > 0).then(|| image.topics().map(|topic| topic.id).collect());
+    }
+
+    fn is_newer_than_last_run(&self, topic: TopicId) -> bool {
+        self.topics_of_last_run.lock().as_ref().is_some_and(|known| !known.contains(&topic))
+    }
+
     /// Compares the directories with the first image of a process: renames those without a replica on this broker, and takes
     /// back those that were set aside but belong to a replica. `progress` is called for each directory.
     pub(super) fn rename_strays(
@@ -235,6 +246,12 @@ impl ReplicaFolder {
         id: Option<TopicId>,
     ) -> Result<Verdict, DiskError> {
         let replica = replica_named(image, broker, at);
+        if id.is_none() && replica.is_some_and(|replica| self.is_newer_than_last_run(replica.topic)) {
+            // An interrupted creation leaves neither records nor a checkpoint, and any topic can use its directory.
+            let was_used = self.is_checkpointed(at) || self.has_records(&self.dir(&at.topic, at.partition))?;
+            let reason = "its partition.metadata is missing or corrupt, and the topic with its name was created later";
+            return Ok(if was_used { Verdict::SetAside(reason) } else { Verdict::Keep });
+        }
         if replica.is_some_and(|replica| id.is_none_or(|id| id == replica.topic)) {
             return Ok(Verdict::Keep);
         }

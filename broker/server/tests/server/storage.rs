@@ -138,6 +138,8 @@ struct Rig {
     ignores_case: bool,
     /// The broker settings of the next start.
     settings: BTreeMap<String, String>,
+    /// The local metadata of the next start, before it catches up.
+    last_run: Image,
     gate: Arc<Gate>,
     runtime: Runtime,
 }
@@ -162,7 +164,7 @@ impl Rig {
         });
         disk.create_dir_all(Path::new(DATA)).unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
-        Self { disk, ignores_case: false, settings: BTreeMap::new(), gate, runtime }
+        Self { disk, ignores_case: false, settings: BTreeMap::new(), last_run: Image::empty(), gate, runtime }
     }
 
     /// Starts a broker on the present content of the disk.
@@ -180,6 +182,7 @@ impl Rig {
         let disk: Arc<dyn Disk> = if self.ignores_case { Arc::new(IgnoredCase(disk)) } else { Arc::new(disk) };
         let mut folder = ReplicaFolder::open(disk, PathBuf::from(DATA))?;
         folder.set_boot_id(boot_id)?;
+        folder.set_topics_of_last_run(&self.last_run);
         let failure = Arc::new(FatalFailure::default());
         let broker = Broker::new(BrokerParts {
             id: BrokerId(1),

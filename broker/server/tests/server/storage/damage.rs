@@ -168,3 +168,30 @@ fn a_lost_log_is_still_reported_after_a_start_without_space() {
     rig.kill();
     assert_eq!(rig.try_start(&image).unwrap().1.len(), 1);
 }
+
+#[test]
+fn a_log_without_a_topic_id_does_not_pass_to_a_later_topic() {
+    let old = with_topic(&Image::empty(), 1, "orders", None);
+    let deleted = without_topic(&old, 1);
+    let (new, unknown) = (with_topic(&deleted, 2, "orders", None), Image::empty());
+    for (case, last_run, image, records, is_set_aside) in [
+        ("the same topic", &old, &old, 3, false),
+        ("a rebuilt metadata log", &unknown, &old, 3, false),
+        ("an interrupted creation", &old, &new, 0, false),
+        ("a later topic", &old, &new, 3, true),
+        ("an interrupted deletion", &deleted, &new, 3, true),
+    ] {
+        let mut rig = Rig::new();
+        let first = rig.start(&old);
+        for sequence in 0..records {
+            append(&first.replica("orders"), sequence);
+        }
+        rig.kill();
+        rig.disk.remove_file(Path::new("/data/orders-0/partition.metadata")).unwrap();
+        rig.last_run.clone_from(last_run);
+        let (second, damaged) = rig.try_start(image).unwrap();
+        let has_stray = rig.disk.list(Path::new(DATA)).unwrap().iter().any(|entry| entry.name.ends_with("-stray"));
+        assert_eq!((has_stray, !damaged.is_empty()), (is_set_aside, is_set_aside), "{case}");
+        assert_eq!(second.replica("orders").log_end(), if is_set_aside { 0 } else { i64::from(records) }, "{case}");
+    }
+}

@@ -149,7 +149,7 @@ impl Process {
 
     fn compose(identity: &Identity, host: Arc<Host>) -> Result<Self, Box<dyn Error>> {
         let Identity { id, voter, .. } = *identity;
-        let (log, ..) = MetadataLog::open(Arc::new(host.disk.clone()), Path::new(METADATA))?;
+        let (log, image, _) = MetadataLog::open(Arc::new(host.disk.clone()), Path::new(METADATA))?;
         let mut folder = ReplicaFolder::open(Arc::new(host.disk.clone()), DATA.into())?;
         // Fewer files than partitions, so that histories close and open them.
         folder.limit_open_segments(2, usize::MAX);
@@ -163,7 +163,10 @@ impl Process {
             brokers: identity.brokers.iter().map(|id| KnownBroker::unregistered(*id, rack_of(*id))).collect(),
         };
         let settings = node_settings(&host.profile, identity.restore.is_some());
-        let node = MetadataNode::new(node_identity, settings, QuorumLog::new(log)?, host.number())?;
+        let metadata_at_start = folder.store_metadata_at_start(log.position())?;
+        let log = QuorumLog::new(log)?;
+        folder.set_topics_of_last_run(&log.image_of_last_run(image, metadata_at_start.end)?);
+        let node = MetadataNode::new(node_identity, settings, log, host.number())?;
         let registration = RegisterBroker {
             broker_id: id,
             cluster_id: identity.cluster_id.clone(),
@@ -183,7 +186,7 @@ impl Process {
             version: String::new(),
             log_dir: String::new(),
             capacity: BrokerCapacity::default(),
-            metadata_at_start: folder.store_metadata_at_start(node.member().position)?,
+            metadata_at_start,
             metadata_seen: None,
         };
         let (handle, inbox) = controller::channel();
