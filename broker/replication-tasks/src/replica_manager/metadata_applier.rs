@@ -186,6 +186,14 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
         let (manager, is_new, is_retry) = (self.manager, self.is_new, self.is_retry);
         let changes = &if is_new && !is_retry { manager.defer_creations(changes) } else { changes.to_vec() };
         let opened: Vec<_> = changes.iter().filter(|(_, action)| *action == ReplicaAction::Open).collect();
+        let is_checkpointed = |change: &PartitionDelta<'_>| {
+            let at = TopicPartition { topic: change.topic.name.clone(), partition: change.key.partition };
+            manager.replicas.folder.is_checkpointed(&at)
+        };
+        if is_new && !is_retry && opened.iter().any(|(change, _)| is_checkpointed(change)) {
+            // Otherwise a start after a crash would expect a new log to reach the end of an earlier log with its name.
+            self.write_checkpoints(CheckpointReason::StaleOffsets);
+        }
         for step in opened.chunks(LOGS_PER_STEP).filter(|step| step.len() > 1 && !is_retry) {
             manager.health.begin_step(VitalThread::MetadataPublisher);
             manager.replicas.folder.create_logs(step.iter().map(|(change, _)| (&change.topic.name, change.key)));

@@ -167,3 +167,35 @@ fn checkpoints_keep_the_offsets_of_offline_replicas() {
         assert_eq!(rig.checkpoint(name).get(&at("orders")), None, "{name}");
     }
 }
+
+#[test]
+fn an_interrupted_creation_inherits_no_end_from_a_deleted_topic() {
+    for call in 0..1_000 {
+        let rig = Rig::new();
+        let old = with_topic(&Image::empty(), 1, "orders", None);
+        let first = rig.start(&old);
+        append(&first.replica("orders"), 0);
+        assert!(first.replica("orders").flush());
+        first.broker.replicas.write_checkpoints().unwrap();
+        let deleted = without_topic(&old, 1);
+        rig.disk.set_capacity(Some(0));
+        first.broker.publish(Arc::new(deleted.clone()));
+        rig.disk.set_capacity(None);
+        assert_eq!(rig.checkpoint(RECOVERY_POINT_CHECKPOINT).get(&at("orders")), Some(&1));
+
+        let new = with_topic(&deleted, 2, "orders", None);
+        rig.disk.crash_at(Some(call));
+        first.broker.publish(Arc::new(new.clone()));
+        let is_over = !rig.disk.is_crashed();
+        rig.disk.crash_at(None);
+        rig.kill();
+        // Without a directory, a start cannot tell the stale entry from the entry of a lost log.
+        if is_over || rig.disk.exists(Path::new("/data/orders-0")).unwrap() {
+            assert_eq!(rig.try_start(&new).unwrap().1, [], "crash in call {call}");
+        }
+        if is_over {
+            return;
+        }
+    }
+    panic!("the creation does not end");
+}
