@@ -37,8 +37,8 @@ pub(crate) struct Leader {
     pub(crate) epoch_start_offset: Offset,
     /// All other replicas. Boxed, since a node of the map has space for eleven.
     pub(crate) followers: BTreeMap<BrokerId, Box<FollowerProgress>>,
-    /// The ISR change without a known outcome.
-    pub(crate) pending: Option<PendingChange>,
+    /// The ISR change without a known outcome. Boxed, since few partitions have one.
+    pub(crate) pending: Option<Box<PendingChange>>,
     /// ISR changes sent for the current partition epoch.
     pub(crate) attempts: u32,
     /// Whether compaction keeps tombstones and markers, because a new backup is being read from the log.

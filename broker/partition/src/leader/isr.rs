@@ -161,7 +161,7 @@ impl Leader {
             in_sync: in_sync.into_iter().map(member).collect(),
             attempt: self.next_attempt(),
         };
-        self.pending = Some(PendingChange { change: change.clone(), joining, leaving });
+        self.pending = Some(Box::new(PendingChange { change: change.clone(), joining, leaving }));
         change
     }
 
