@@ -37,8 +37,9 @@ pub(super) struct Meter {
     last_tick: MonotonicTime,
     /// The start of each current leadership.
     leaderships: BTreeMap<TopicIdPartition, MonotonicTime>,
-    /// An entry outlives the leadership and the replica.
-    partitions: BTreeMap<TopicIdPartition, PartitionSums>,
+    /// An entry outlives the leadership and the replica. Boxed, since insertions in ascending order leave the nodes
+    /// of the map half empty.
+    partitions: BTreeMap<TopicIdPartition, Box<PartitionSums>>,
     /// The decayed sums, and the time of the last read.
     rack_reads: BTreeMap<TopicIdPartition, (ByWindow, MonotonicTime)>,
 }
@@ -186,7 +187,9 @@ impl Meter {
                 (*sum, *last_read) = (left + per_byte.times(traffic.rack_reads.cost() as f64), now);
             }
             let sums = match self.leaderships.get(&key) {
-                Some(&since) => Some(self.partitions.entry(key).or_insert(PartitionSums::new(since.max(started)))),
+                Some(&since) => {
+                    Some(self.partitions.entry(key).or_insert_with(|| Box::new(PartitionSums::new(since.max(started)))))
+                }
                 // The leadership may have ended during this tick.
                 None => self.partitions.get_mut(&key).filter(|_| (traffic.writes + traffic.reads).cost() > 0),
             };
