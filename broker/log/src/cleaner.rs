@@ -193,7 +193,7 @@ impl Log {
         };
         Ok(Some(CleaningPass {
             shared: Arc::clone(&self.shared),
-            dir: self.dir.clone(),
+            dir: self.dir.to_path_buf(),
             settings: self.settings.clone(),
             filter,
             transactions: CleanedTransactions::default(),

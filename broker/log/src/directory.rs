@@ -6,7 +6,7 @@ use crate::planted::Planted;
 use odradek_disk::{Disk, DiskError, DiskOperation, mark_failed_sync};
 use parking_lot::Mutex;
 use std::io;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,7 +18,7 @@ pub(crate) fn is_lost_file(error: &DiskError) -> bool {
 #[derive(Debug)]
 pub(crate) struct LogDirectory {
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) path: PathBuf,
+    pub(crate) path: Arc<Path>,
     pub(crate) planted: Planted,
     /// Whether the log is read-only after a storage failure.
     has_failed: AtomicBool,
@@ -30,7 +30,7 @@ pub(crate) struct LogDirectory {
 }
 
 impl LogDirectory {
-    pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf, planted: Planted) -> Self {
+    pub(crate) fn new(disk: Arc<dyn Disk>, path: Arc<Path>, planted: Planted) -> Self {
         let (has_failed, is_closed, has_failed_sync) = Default::default();
         Self { disk, path, planted, has_failed, is_closed, has_failed_sync }
     }

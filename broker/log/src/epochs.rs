@@ -15,7 +15,7 @@ use crate::file_names::LEADER_EPOCH_CHECKPOINT;
 use odradek_disk::{Disk, DiskError, DiskErrorKind, OpenMode, read_small_file, remove_if_exists, write_file_durably};
 use odradek_model::{LeaderEpoch, Offset};
 use std::ops::Deref;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// Size limit of the file: 100,000 epochs, far more than retention keeps.
@@ -96,7 +96,6 @@ impl LeaderEpochs {
 /// has deleted.
 #[derive(Debug)]
 pub(crate) struct LeaderEpochCache {
-    path: PathBuf,
     epochs: LeaderEpochs,
     /// Whether the file lacks the latest epoch, or a write failed. It must be written before the next append.
     needs_store: bool,
@@ -105,18 +104,13 @@ pub(crate) struct LeaderEpochCache {
 }
 
 impl LeaderEpochCache {
-    pub(crate) fn empty(dir: &Path) -> Self {
-        Self {
-            path: dir.join(LEADER_EPOCH_CHECKPOINT),
-            epochs: LeaderEpochs::default(),
-            needs_store: false,
-            stored: None,
-        }
+    pub(crate) fn empty() -> Self {
+        Self { epochs: LeaderEpochs::default(), needs_store: false, stored: None }
     }
 
     /// The epochs of a log that has neither batches nor the file.
-    pub(crate) fn without_file(dir: &Path) -> Self {
-        Self { stored: Some(String::new()), ..Self::empty(dir) }
+    pub(crate) fn without_file() -> Self {
+        Self { stored: Some(String::new()), ..Self::empty() }
     }
 
     /// Loads the file; `None` if it is missing or corrupt, so that epochs must be rebuilt from the batches.
@@ -130,7 +124,7 @@ impl LeaderEpochCache {
         };
         let Some(entries) = Self::parse(&bytes) else { return Ok(None) };
         let stored = String::from_utf8(bytes).ok().filter(|text| text.len() <= MAX_IN_PLACE_BYTES);
-        Ok(Some(Self { path, epochs: LeaderEpochs::new(entries), needs_store: false, stored }))
+        Ok(Some(Self { epochs: LeaderEpochs::new(entries), needs_store: false, stored }))
     }
 
     fn parse(bytes: &[u8]) -> Option<Vec<EpochEntry>> {
@@ -144,19 +138,20 @@ impl LeaderEpochCache {
     }
 
     /// Writes the file. A first file and appended lines become durable with [`sync`](Self::sync), other changes at once.
-    pub(crate) fn store(&mut self, disk: &dyn Disk) -> Result<(), DiskError> {
+    pub(crate) fn store(&mut self, disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
         let lines = self.entries().iter().map(|entry| format!("{} {}", entry.epoch, entry.start_offset));
         let text = checkpoint_text(lines);
+        let path = dir.join(LEADER_EPOCH_CHECKPOINT);
         self.needs_store = true;
         match self.stored.take() {
             Some(stored) if stored == text => {}
             Some(stored) if stored.is_empty() => {
-                disk.open(&self.path, OpenMode::Create)?.write_at(text.as_bytes(), 0)?;
+                disk.open(&path, OpenMode::Create)?.write_at(text.as_bytes(), 0)?;
             }
             Some(stored) if only_appends_lines(&stored, &text) => {
-                disk.open(&self.path, OpenMode::ReadWrite)?.write_at(text.as_bytes(), 0)?;
+                disk.open(&path, OpenMode::ReadWrite)?.write_at(text.as_bytes(), 0)?;
             }
-            _ => write_file_durably(disk, &self.path, text.as_bytes())?,
+            _ => write_file_durably(disk, &path, text.as_bytes())?,
         }
         self.needs_store = false;
         self.stored = Some(text).filter(|text| text.len() <= MAX_IN_PLACE_BYTES);
@@ -180,11 +175,11 @@ impl LeaderEpochCache {
 
     /// Like [`store`](Self::store), but tolerates a full disk: deletes the file, which would be outdated, and
     /// leaves the write to the next append (see [`needs_store`](Self::needs_store)).
-    pub(crate) fn store_unless_disk_full(&mut self, disk: &dyn Disk) -> Result<(), DiskError> {
-        match self.store(disk) {
+    pub(crate) fn store_unless_disk_full(&mut self, disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
+        match self.store(disk, dir) {
             Err(error) if error.is_no_space() => {
                 tracing::warn!(%error, "disk full; leader epochs will be stored with the next append");
-                remove_if_exists(disk, &self.path)
+                remove_if_exists(disk, &dir.join(LEADER_EPOCH_CHECKPOINT))
             }
             stored => stored,
         }
@@ -313,7 +308,7 @@ mod tests {
     use super::*;
 
     fn cache(entries: &[(LeaderEpoch, Offset)]) -> LeaderEpochCache {
-        let mut cache = LeaderEpochCache::empty(Path::new("a-0"));
+        let mut cache = LeaderEpochCache::empty();
         for (epoch, start) in entries {
             assert!(cache.assign(*epoch, *start));
         }
@@ -334,7 +329,7 @@ mod tests {
         ] {
             assert_eq!(cache.end_offset(asked, 99), expected, "epoch {asked}");
         }
-        assert_eq!(LeaderEpochCache::empty(Path::new("a-0")).end_offset(0, 99), None);
+        assert_eq!(LeaderEpochCache::empty().end_offset(0, 99), None);
         assert_eq!([9, 10, 49, 50].map(|o| cache.epoch_at(o)), [None, Some(2), Some(3), Some(7)]);
     }
 

@@ -115,7 +115,7 @@ pub(crate) struct UnflushedFile {
 pub struct Log {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) cache: Arc<SegmentCache>,
-    pub(crate) dir: PathBuf,
+    pub(crate) dir: Arc<Path>,
     pub(crate) settings: LogSettings,
     pub(crate) shared: Arc<SharedState>,
     /// The same segments as in `shared`, for access without the lock.
@@ -257,12 +257,13 @@ impl Log {
             expected,
             reserve,
         } = options;
+        let dir = Arc::<Path>::from(dir);
         let disk = ReservedDisk::wrap(disk, reserve.as_ref(), &dir, planted);
         let has_topic_id = is_identified || partition_metadata::has_topic_id(&*disk, &dir, topic_id)?;
         if !has_topic_id {
             create_directory(&*disk, &dir, reserve.as_deref())?;
         }
-        let directory = Arc::new(LogDirectory::new(Arc::clone(&disk), dir.clone(), planted));
+        let directory = Arc::new(LogDirectory::new(Arc::clone(&disk), Arc::clone(&dir), planted));
         let recovered = LogLoader {
             disk: &*disk,
             cache: &cache,
@@ -491,7 +492,7 @@ impl Log {
 
     pub(crate) fn check_writable(&self) -> Result<(), LogError> {
         if self.has_failed() {
-            return Err(LogError::Failed { dir: self.dir.clone() });
+            return Err(LogError::Failed { dir: self.dir.to_path_buf() });
         }
         Ok(())
     }

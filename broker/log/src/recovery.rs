@@ -575,12 +575,12 @@ impl LogLoader<'_> {
         for snapshot in &files.snapshots {
             self.remove_snapshot(*snapshot, &mut left)?;
         }
-        let mut epochs = self.load_epochs(&files)?.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
+        let mut epochs = self.load_epochs(&files)?.unwrap_or_else(LeaderEpochCache::empty);
         let is_truncated = epochs.truncate_from_end(base);
         epochs.truncate_from_start(base);
         // The file may lack the epochs of the lost records, and the next start of a tiered log would trust its older entries.
         if is_truncated || (self.is_tiered && files.has_epoch_checkpoint) {
-            epochs.store_unless_disk_full(self.disk)?;
+            epochs.store_unless_disk_full(self.disk, self.dir)?;
         }
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Create)?;
         file.truncate(0)?;

@@ -302,7 +302,7 @@ impl Log {
         self.shared.check_space_and_inodes(&active.path, self.space_to_append(active.size(), bytes))?;
         if self.epochs.needs_store() {
             self.dir_version += 1;
-            self.epochs.store(&*self.disk)?;
+            self.epochs.store(&*self.disk, &self.dir)?;
         }
         let position = active.size();
         let file = self.active_file.open_for_append()?;

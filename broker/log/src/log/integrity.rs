@@ -43,7 +43,7 @@ impl Log {
             self.epochs.correct(found, *next_offset);
             self.trim_epochs();
             self.dir_version += 1;
-            self.epochs.store(&*self.disk)?;
+            self.epochs.store(&*self.disk, &self.dir)?;
         }
         for file in &verified.wrong_files {
             tracing::warn!(file = %file.display(), "file was missing or contradicted the batches; rebuilt it");

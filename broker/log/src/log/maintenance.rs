@@ -341,7 +341,7 @@ impl Log {
     /// Also removes an epoch that starts at `offset`: it was this replica's own, and has no records.
     fn truncate_epochs_from(&mut self, offset: Offset) -> Result<(), LogError> {
         if self.epochs.truncate_from_end(offset - 1) {
-            self.epochs.store_unless_disk_full(&*self.disk)?;
+            self.epochs.store_unless_disk_full(&*self.disk, &self.dir)?;
         }
         Ok(())
     }

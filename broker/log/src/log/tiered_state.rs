@@ -55,7 +55,7 @@ impl Log {
                 log.start_empty_at(base, now_ms)?;
             }
             log.epochs.replace(epochs.clone());
-            log.epochs.store_unless_disk_full(&*log.disk)?;
+            log.epochs.store_unless_disk_full(&*log.disk, &log.dir)?;
             match producers.map_or(Ok(()), |producers| log.store_snapshot(offset, producers)) {
                 Err(error) if error.is_no_space() => {
                     tracing::warn!(
@@ -112,7 +112,7 @@ impl Log {
         self.epochs.replace(LeaderEpochs::new(entries));
         self.trim_epochs();
         self.dir_version += 1;
-        Ok(self.epochs.store(&*self.disk)?)
+        Ok(self.epochs.store(&*self.disk, &self.dir)?)
     }
 
     fn store_snapshot(&mut self, offset: Offset, producers: &ProducerSnapshot) -> Result<(), DiskError> {

@@ -126,7 +126,7 @@ impl LogLoader<'_> {
         if epochs_missing {
             report.rebuilt.push("leader-epoch-checkpoint".to_owned());
         }
-        let epochs = stored.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
+        let epochs = stored.unwrap_or_else(LeaderEpochCache::empty);
         let latest_stored = epochs.latest();
         let producers = self.load_producer_snapshot(usable, &mut files.snapshots, report)?;
         let stored = LeaderEpochs::clone(&epochs);
@@ -141,7 +141,7 @@ impl LogLoader<'_> {
         if files.has_epoch_checkpoint {
             return LeaderEpochCache::load(self.disk, self.dir);
         }
-        Ok(files.sizes.values().all(|size| *size == 0).then(|| LeaderEpochCache::without_file(self.dir)))
+        Ok(files.sizes.values().all(|size| *size == 0).then(LeaderEpochCache::without_file))
     }
 
     /// Makes the epochs match the log, and writes the file if it may differ. Returns whether it did.
@@ -159,7 +159,7 @@ impl LogLoader<'_> {
         state.epochs.trim(if self.is_tiered { 0 } else { log_start }, log_start);
         let differs = state.epochs_missing || has_new || is_truncated || has_earlier || state.epochs.needs_store();
         if differs {
-            state.epochs.store_unless_disk_full(self.disk)?;
+            state.epochs.store_unless_disk_full(self.disk, self.dir)?;
         }
         Ok(differs)
     }
