@@ -57,8 +57,8 @@ pub(crate) struct Segment {
     deleted: AtomicBool,
     /// Whether it is sealed and has an index of aborted transactions.
     has_aborted: AtomicBool,
-    /// What the files of the sealed segment must be like, if that is known.
-    stored_seal: Mutex<Option<SegmentSeal>>,
+    /// What the files of the sealed segment must be like, if that is known. Boxed, since active segments have none.
+    stored_seal: Mutex<Option<Box<SegmentSeal>>>,
     /// Its file and indexes after a cleaned segment has replaced it, for readers with the old segment list.
     replaced: OnceLock<Arc<LoadedSegment>>,
     /// Largest timestamp of the first batch; -1 without a batch.
@@ -135,16 +135,16 @@ impl Segment {
 
     /// Gives a sealed segment the seal against which its indexes are checked when they are loaded.
     pub(crate) fn with_seal(self, seal: impl Into<Option<SegmentSeal>>) -> Self {
-        Self { stored_seal: Mutex::new(seal.into()), ..self }
+        Self { stored_seal: Mutex::new(seal.into().map(Box::new)), ..self }
     }
 
     pub(crate) fn stored_seal(&self) -> Option<SegmentSeal> {
-        *self.stored_seal.lock()
+        self.stored_seal.lock().as_deref().copied()
     }
 
     /// Seals the active segment. Readers use its index files from now on.
     pub(crate) fn seal(&self, seal: SegmentSeal, has_aborted: bool) {
-        *self.stored_seal.lock() = Some(seal);
+        *self.stored_seal.lock() = Some(Box::new(seal));
         self.has_aborted.store(has_aborted, Ordering::Release);
         *self.active.lock() = None;
     }
