@@ -271,7 +271,7 @@ impl CleaningPass {
     /// Opens a segment at or before the batch with the offset `from`; `None` if it was deleted meanwhile.
     fn open(&mut self, segment: Arc<Segment>, end_offset: Offset, from: Offset) -> Result<Option<Source>, LogError> {
         self.buffer.clear();
-        match segment.load(&*self.shared.disk, &self.shared.cache) {
+        match segment.load(self.shared.disk(), &self.shared.cache) {
             Ok(loaded) => {
                 let reader = LogReader::new(&self.shared);
                 self.transactions.start_segment(&reader, segment.base_offset, end_offset)?;

@@ -295,7 +295,6 @@ impl Log {
         let removals =
             if recovered.has_removal_checkpoint { Removals::load(&*disk, &dir)? } else { Removals::default() };
         let shared = Arc::new(SharedState {
-            disk: disk.clone(),
             cache: cache.clone(),
             directory,
             reserve,

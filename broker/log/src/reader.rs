@@ -34,7 +34,6 @@ pub const HOT_BYTES: u64 = 8 << 20;
 /// State that the writer shares with all readers.
 #[derive(Debug)]
 pub(crate) struct SharedState {
-    pub(crate) disk: Arc<dyn Disk>,
     pub(crate) cache: Arc<SegmentCache>,
     pub(crate) directory: Arc<LogDirectory>,
     pub(crate) reserve: Option<Arc<VolumeReserve>>,
@@ -54,6 +53,10 @@ pub(crate) struct SharedState {
 }
 
 impl SharedState {
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        &*self.directory.disk
+    }
+
     /// Whether the record before `offset` may be in the bucket, so that the producer state at `offset` must not be taken
     /// for empty.
     pub(crate) fn follows_remote_record(&self, offset: Offset) -> bool {
@@ -97,7 +100,7 @@ impl SharedState {
 
     /// The same for records that need new files.
     pub(crate) fn check_space_and_inodes(&self, file: &Path, needed: Space) -> Result<(), DiskError> {
-        self.reserve.as_ref().map_or(Ok(()), |reserve| reserve.check_records(&*self.disk, file, needed))
+        self.reserve.as_ref().map_or(Ok(()), |reserve| reserve.check_records(self.disk(), file, needed))
     }
 
     pub(crate) fn segments(&self) -> Arc<[Arc<Segment>]> {
@@ -314,10 +317,10 @@ impl LogReader {
         from: Offset,
         to: Offset,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let SharedState { disk, cache, damage, .. } = &*self.shared;
+        let SharedState { cache, damage, .. } = &*self.shared;
         damage.check_transactions(from, to)?;
         let found = Self::find_aborted(segments, from, to, |segment, find| {
-            segment.with_aborted_transactions(&**disk, cache, find).map(Some)
+            segment.with_aborted_transactions(self.shared.disk(), cache, find).map(Some)
         });
         found.map(|found| found.expect("each segment returned its transactions"))
     }
@@ -450,7 +453,7 @@ impl LogReader {
             DiskAccess::CachedOnly => {
                 segment.look_up_if_loaded(&self.shared.cache, look_up).ok_or(ReadError::NotCached)?
             }
-            DiskAccess::MayBlock => segment.look_up(&*self.shared.disk, &self.shared.cache, look_up)?,
+            DiskAccess::MayBlock => segment.look_up(self.shared.disk(), &self.shared.cache, look_up)?,
         };
         let file = ReadOnlyFile { file: &*handle, path: &segment.path, access };
         let verify_gap = |gap: Range<Offset>| {
@@ -558,7 +561,7 @@ impl LogReader {
         timestamp: Timestamp,
         up_to: Offset,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
-        let (disk, cache) = (&*self.shared.disk, &*self.shared.cache);
+        let (disk, cache) = (self.shared.disk(), &*self.shared.cache);
         for segment in segments.iter().take_while(|segment| segment.base_offset < up_to) {
             if segment.max_timestamp(disk, cache)? < timestamp {
                 continue;
@@ -606,7 +609,7 @@ impl LogReader {
         start: Offset,
         up_to: Offset,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
-        let (disk, cache) = (&*self.shared.disk, &*self.shared.cache);
+        let (disk, cache) = (self.shared.disk(), &*self.shared.cache);
         let mut segments = Vec::new();
         for segment in all.iter().take_while(|segment| segment.base_offset < up_to) {
             segments.push((segment.max_timestamp(disk, cache)?, segment));
@@ -640,7 +643,7 @@ impl LogReader {
         start: Offset,
         up_to: Offset,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
-        let (disk, cache) = (&*self.shared.disk, &*self.shared.cache);
+        let (disk, cache) = (self.shared.disk(), &*self.shared.cache);
         let (file, first) = segment.look_up(disk, cache, |indexes| indexes.position_before(start))?;
         // No earlier batch has a larger timestamp than this one.
         let (_, indexed) = segment.look_up(disk, cache, |indexes| indexes.position_of_newest(up_to))?;

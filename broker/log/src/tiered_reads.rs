@@ -47,7 +47,7 @@ impl LogReader {
     /// The current segments, oldest first. The last one is the active segment. Blocks to load the time index of each sealed
     /// segment that has not been read since the log was opened.
     pub fn segment_spans(&self) -> Vec<SegmentSpan> {
-        let SharedState { disk, cache, damage, .. } = &*self.shared;
+        let SharedState { cache, damage, .. } = &*self.shared;
         // Before the segments are listed, so that they contain all records below it.
         let mut end = self.log_end_offset();
         let mut spans: Vec<SegmentSpan> = Vec::new();
@@ -56,7 +56,7 @@ impl LogReader {
             let newest_timestamp = match spans.last() {
                 // The timestamps of damaged records are unknown, so they stay for as long as the next segment.
                 Some(next) if !damage.within(&(base..end)).is_empty() => next.newest_timestamp,
-                _ => segment.newest_timestamp(&**disk, cache).unwrap_or(Timestamp::MAX),
+                _ => segment.newest_timestamp(self.shared.disk(), cache).unwrap_or(Timestamp::MAX),
             };
             let (bytes, last_append_ms) = (segment.size(), segment.last_append_ms());
             spans.push(SegmentSpan { base, end: end.max(base), bytes, newest_timestamp, last_append_ms });
@@ -86,7 +86,7 @@ impl LogReader {
         }
         let mut order = self.shared.order(all, segment);
         let (file, indexed) =
-            segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(offset))?;
+            segment.look_up(self.shared.disk(), &self.shared.cache, |indexes| indexes.position_before(offset))?;
         let found = segment.find_batch(&*file, indexed, &mut order, None, |header| header.last_offset() >= offset)?;
         Ok(found.map_or(order.size, |(position, _)| position))
     }
@@ -116,7 +116,7 @@ impl LogReader {
         offset: Offset,
         now_ms: Timestamp,
     ) -> Result<Option<ProducerSnapshot>, ReadError> {
-        let SharedState { disk, cache, damage, directory, .. } = &*self.shared;
+        let SharedState { cache, damage, directory, .. } = &*self.shared;
         let Some(mut replay) = self.start_replay(segments[0].base_offset, offset)? else { return Ok(None) };
         let from = replay.from;
         if from < offset
@@ -126,7 +126,8 @@ impl LogReader {
         }
         for segment in segments_from(segments, from).iter().take_while(|segment| segment.base_offset < offset) {
             let mut order = self.shared.order(segments, segment);
-            let (file, position) = segment.look_up(&**disk, cache, |indexes| indexes.position_before(from))?;
+            let (file, position) =
+                segment.look_up(self.shared.disk(), cache, |indexes| indexes.position_before(from))?;
             let mut scanner = BatchScanner::headers(&*file, position, order.size);
             replay.set_times(segment.last_append_ms(), now_ms);
             let mut scan = || {
@@ -143,13 +144,13 @@ impl LogReader {
             };
             scan().map_err(|error| segment.damaged(scanner.position(), error))?;
         }
-        let producers = confirm_transactions(replay, segments, (&**disk, &**cache), directory.planted)?;
+        let producers = confirm_transactions(replay, segments, (self.shared.disk(), &**cache), directory.planted)?;
         Ok(Some(ProducerSnapshot::at(offset, producers)))
     }
 
     /// Starts at the newest valid snapshot up to `offset`, or else at the first segment if no remote record precedes that.
     fn start_replay(&self, first_base: Offset, offset: Offset) -> Result<Option<ProducerReplay>, ReadError> {
-        let (disk, dir) = (&*self.shared.disk, &self.shared.directory.path);
+        let (disk, dir) = (self.shared.disk(), &self.shared.directory.path);
         let files = disk.list(dir)?.into_iter().filter_map(|entry| FileKind::parse(&entry.name));
         let usable =
             files.filter(|(kind, at)| *kind == FileKind::ProducerSnapshot && (first_base..=offset).contains(at));

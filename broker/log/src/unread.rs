@@ -53,7 +53,7 @@ impl LogReader {
                 let Some(from) = counter.next_offset() else { break };
                 let mut order = self.shared.order(segments, segment);
                 let (file, position) =
-                    segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
+                    segment.look_up(self.shared.disk(), &self.shared.cache, |indexes| indexes.position_before(from))?;
                 let mut scanner = BatchScanner::headers(&*file, position, order.size);
                 let mut scan = || {
                     while counter.next_offset().is_some()

@@ -129,7 +129,7 @@ impl LogReader {
         let segment = Arc::clone(segments.get(at).ok_or(ReadError::Outdated)?);
         let order = shared.order(&segments, &segment);
         let offsets = segment.base_offset..order.end_offset.min(up_to);
-        let (disk, dir) = (&*shared.disk, &shared.directory.path);
+        let (disk, dir) = (shared.disk(), &shared.directory.path);
         let file = match disk.open(&segment.path, OpenMode::Read) {
             Err(error) if error.is_not_found() => None,
             opened => Some(opened?),

@@ -97,7 +97,7 @@ impl SegmentWriter {
             dir: dir.to_path_buf(),
             base_offset,
             name,
-            log: TemporaryFile::new_empty(&shared.disk, name(FileKind::Log, dir, base_offset))?,
+            log: TemporaryFile::new_empty(&shared.directory.disk, name(FileKind::Log, dir, base_offset))?,
             indexes: IndexBuilder::new(base_offset),
             index_interval,
             written: 0,
@@ -146,7 +146,8 @@ impl SegmentWriter {
         self.log.file.sync()?;
         let indexes = self.indexes.seal();
         let write = |kind: FileKind, bytes: &[u8]| -> Result<_, DiskError> {
-            let index = TemporaryFile::new_empty(&self.shared.disk, (self.name)(kind, &self.dir, self.base_offset))?;
+            let index =
+                TemporaryFile::new_empty(&self.shared.directory.disk, (self.name)(kind, &self.dir, self.base_offset))?;
             index.file.write_at(bytes, 0)?;
             // An incomplete time index would make retention delete the segment too early.
             index.file.sync()?;
@@ -155,7 +156,7 @@ impl SegmentWriter {
         let seal = SegmentSeal::of(self.base_offset, end_offset, self.written, &indexes).rewritten();
         let has_aborted = !indexes.aborted.is_empty();
         let old_index = FileKind::AbortedIndex.path(&self.dir, self.base_offset);
-        let has_old_index = sources.is_empty() && self.shared.disk.exists(&old_index)?;
+        let has_old_index = sources.is_empty() && self.shared.disk().exists(&old_index)?;
         let aborted =
             if has_aborted || has_old_index || sources.iter().any(|(_, source)| !source.indexes.aborted.is_empty()) {
                 Some(write(FileKind::AbortedIndex, &aborted::encode(&indexes.aborted))?.1)
