@@ -39,9 +39,14 @@ pub(crate) fn checksum<'a>(lines: impl IntoIterator<Item = &'a str>) -> u64 {
     digest.finalize()
 }
 
+/// The lines with the version and the number of entries.
+fn header(entries: usize) -> String {
+    format!("0\n{entries}\n")
+}
+
 /// Encodes a checkpoint.
 pub(crate) fn checkpoint_text(lines: impl ExactSizeIterator<Item = String>) -> String {
-    let mut text = format!("0\n{}\n", lines.len());
+    let mut text = header(lines.len());
     for line in lines {
         let _ = writeln!(text, "{line}");
     }
@@ -112,12 +117,17 @@ pub fn write_offset_checkpoint(disk: &dyn Disk, path: &Path, offsets: &Partition
 }
 
 fn encode(offsets: &PartitionOffsets) -> String {
-    let mut lines: Vec<_> =
-        offsets.iter().map(|(of, offset)| format!("{} {} {offset}", of.topic, of.partition)).collect();
-    if !lines.is_empty() {
-        lines.push(format!("{CHECKSUM_ENTRY}{}", checksum(lines.iter().map(String::as_str))));
+    if offsets.is_empty() {
+        return header(0);
     }
-    checkpoint_text(lines.into_iter())
+    let mut text = header(offsets.len() + 1);
+    let entries_start = text.len();
+    for (of, offset) in offsets {
+        let _ = writeln!(text, "{} {} {offset}", of.topic, of.partition);
+    }
+    let sum = checksum(text.split_at(entries_start).1.lines());
+    let _ = writeln!(text, "{CHECKSUM_ENTRY}{sum}");
+    text
 }
 
 #[cfg(test)]
