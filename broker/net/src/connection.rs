@@ -34,7 +34,7 @@ use self::rare_events::{Interruption, Interruptions, RareEvents};
 use super::budget::{Budget, Charge};
 use super::connection_quota::ConnectionPermit;
 use super::direct_wake::{is_guest, on_own_runtime};
-use super::fair_queue::FairQueue;
+use super::fair_queue::{FairQueue, begins_burst};
 use super::frame::{FrameError, FrameReader};
 use super::outgoing::{ResponseWriter, Stalled};
 use super::shared_limit::SharedLimit;
@@ -193,12 +193,30 @@ struct Pipeline<'a> {
     held: HeldResponses<'a>,
     /// How many of the newest requests have deferred their writes and have not been polled yet.
     deferred: usize,
+    /// How many pipelined requests were received since the connection last let others run.
+    in_a_row: usize,
 }
 
 impl<'a> Pipeline<'a> {
     fn new(limits: &'a ConnectionLimits, connection: &'a ConnectionContext) -> Self {
         let held = HeldResponses::new(limits, connection);
-        Self { requests: VecDeque::new(), bytes: 0, received: None, held, deferred: 0 }
+        Self { requests: VecDeque::new(), bytes: 0, received: None, held, deferred: 0, in_a_row: 0 }
+    }
+
+    /// Counts a received request if another one follows it. Returns whether the connection now has to let others run.
+    fn count_in_a_row(&mut self, is_followed: bool) -> bool {
+        self.in_a_row += usize::from(is_followed);
+        let must_yield = self.in_a_row >= REQUESTS_IN_A_ROW && self.deferred == 0;
+        if must_yield {
+            self.in_a_row = 0;
+        }
+        must_yield
+    }
+
+    /// Waits for the connection's turn in the fair queue, while the started requests continue.
+    async fn wait_for_turn(&mut self, queue: &FairQueue, connection: &ConnectionContext) {
+        self.advance_during(pin!(on_own_runtime(queue.wait_for_turn(&connection.work)))).await;
+        self.in_a_row = 0;
     }
 
     fn has_room(&self) -> bool {
@@ -442,7 +460,6 @@ async fn serve_requests<S: Service>(
     let mut interruptions = Interruptions { events: RareEvents::default(), alarm, reconnect, stopping };
     // Whether the next frame was found incomplete, or was only the end of TLS, since the last frame or write.
     let mut must_write = false;
-    let mut in_a_row = 0;
     // Whether the connection has waited for its turn since the last frame, and may have missed the end of the socket.
     let mut has_waited = false;
     // Why no further request is read. The connection is closed after the last response.
@@ -491,18 +508,19 @@ async fn serve_requests<S: Service>(
                 }
             }
             () = std::future::ready(()), if needs_turn => {
-                pipeline.advance_during(pin!(on_own_runtime(limits.fair_queue.wait_for_turn(&connection.work)))).await;
-                (has_waited, in_a_row) = (true, 0);
+                pipeline.wait_for_turn(&limits.fair_queue, connection).await;
+                has_waited = true;
             }
             frame = reader.next(transport, frame_sizes(connection, limits)), if reading => match frame {
                 Ok(frame) => {
                     note_request(permit, must_authenticate);
+                    has_waited = !is_followed && begins_burst(frame.len(), || transport.unread_bytes());
+                    if has_waited {
+                        pipeline.wait_for_turn(&limits.fair_queue, connection).await;
+                    }
                     limits.fair_queue.count_request(&connection.work, frame.len());
-                    (has_waited, must_write) = (false, false);
-                    pipeline.received = Some((service.effect(&frame), frame));
-                    in_a_row += usize::from(reader.has_received());
-                    if in_a_row >= REQUESTS_IN_A_ROW && pipeline.deferred == 0 {
-                        in_a_row = 0;
+                    (pipeline.received, must_write) = (Some((service.effect(&frame), frame)), false);
+                    if pipeline.count_in_a_row(reader.has_received()) {
                         on_own_runtime(yield_now()).await;
                     }
                 }

@@ -5,7 +5,7 @@
 //! As in FQ-CoDel (RFC 8290, section 3), each connection may cause one [`QUANTUM`] of work per round. A connection that
 //! has used up its quantum waits for its turn before it reads another request. A round ends when all connections that
 //! were waiting at its start have had their turns. So no connection starves, and a connection that needs less than its
-//! share never waits.
+//! share never waits, unless it sends a burst of large requests (`begins_burst`).
 //!
 //! Work is counted in bytes instead of being timed, because on an overloaded machine a clock would charge a quiet
 //! client for each preemption.
@@ -27,6 +27,17 @@ const RELEASED_PER_THREAD: usize = 2;
 /// A connection stops waiting if none has had a turn for this time. The released ones may all be on a thread that waits for
 /// a slow disk. Five times the longest validation of a request.
 const STALL_TIME: Duration = Duration::from_millis(50);
+/// Requests behind a large one that make it a burst, in bytes: more than the other four of five batches with Java's default size.
+const BURST_BYTES: usize = 68 * 1024;
+
+/// Whether a connection that was waiting for its client needs a turn before it starts this request. `unread_bytes` asks the socket.
+///
+/// A producer with five requests in flight sends less than a quantum, and then waits for their acknowledgements. One fetch of a
+/// follower acknowledges many such producers, so their next requests arrive together. Without a turn, all would run before
+/// a quiet client.
+pub(super) fn begins_burst(request_bytes: usize, unread_bytes: impl FnOnce() -> usize) -> bool {
+    request_bytes as u64 >= REQUEST_BYTES && unread_bytes() >= BURST_BYTES
+}
 
 /// The work that a connection has caused in a round.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ use odradek_net::fair_queue::{FairQueue, QUANTUM, REQUEST_BYTES};
 use odradek_net::listener::{ConnectionObserver, Listener, ListenerSecurity};
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, Service, StartedRequest};
 use odradek_wire::RequestEffect;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -30,9 +30,11 @@ struct Load {
     request: usize,
     response: usize,
     decompressed: u64,
+    /// After this number of requests the client waits for their responses.
+    in_flight: Option<usize>,
 }
 
-const SMALL: Load = Load { request: 8, response: 8, decompressed: 0 };
+const SMALL: Load = Load { request: 8, response: 8, decompressed: 0, in_flight: None };
 
 fn frame(client: u8, size: usize) -> Vec<u8> {
     [(size as u32).to_be_bytes().to_vec(), vec![client; size]].concat()
@@ -76,11 +78,20 @@ async fn check_fairness(load: Load) {
     let address = socket.local_addr().unwrap();
     let quiet = std::net::TcpStream::connect(address).unwrap();
     quiet.set_nodelay(true).unwrap();
-    let in_a_turn =
-        QUANTUM.div_ceil(REQUEST_BYTES + (load.request + load.response) as u64 + load.decompressed) as usize;
+    let work = REQUEST_BYTES + (load.request + load.response) as u64 + load.decompressed;
+    let in_a_turn = load.in_flight.unwrap_or(QUANTUM.div_ceil(work) as usize);
     for client in 0..BUSY_CLIENTS {
         let (mut reader, mut writer) = TcpStream::connect(address).await.unwrap().into_split();
         let requests = frame(client, load.request).repeat(in_a_turn);
+        if load.in_flight.is_some() {
+            tokio::spawn(async move {
+                for _ in 0..ROUNDS {
+                    writer.write_all(&requests).await.unwrap();
+                    reader.read_exact(&mut vec![0; in_a_turn * load.response]).await.unwrap();
+                }
+            });
+            continue;
+        }
         tokio::spawn(async move {
             for _ in 0..ROUNDS {
                 writer.write_all(&requests).await.unwrap();
@@ -125,6 +136,11 @@ async fn a_quiet_client_overtakes_many_small_requests() {
 #[tokio::test]
 async fn a_quiet_client_overtakes_large_requests() {
     check_fairness(Load { request: 64 << 10, ..SMALL }).await;
+}
+
+#[tokio::test]
+async fn a_quiet_client_overtakes_bursts_of_less_than_a_quantum() {
+    check_fairness(Load { request: 32 << 10, in_flight: Some(5), ..SMALL }).await;
 }
 
 #[tokio::test]
