@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
+use tokio::task::yield_now;
 
 use super::{ResponsePart, ResponseWriter, SLICES, Stalled, read_from_disk};
 use crate::Flow;
+use crate::direct_wake::on_own_runtime;
 use crate::shared_limit::SharedLimit;
 use crate::transport::TlsStream;
 use crate::turns::Turns;
@@ -19,6 +21,8 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// Eight records, which is as many buffers as the allocator caches for a thread. This exceeds the memory of a connection, so
 /// only a limited number of responses use it.
 const LARGE_CHUNK_BYTES: usize = 128 * 1024;
+/// After this many bytes a response lets other connections run. That is half a quantum of the fair queue.
+const BYTES_IN_A_ROW: usize = 256 * 1024;
 
 impl ResponseWriter {
     /// Switches to large chunks if the response is long enough and the client's share of `limit` allows it.
@@ -41,6 +45,7 @@ impl ResponseWriter {
     ) -> io::Result<()> {
         stream.get_mut().1.set_buffer_limit(Some(self.chunk_bytes()));
         self.discard_empty();
+        let mut in_a_row = 0;
         while !self.parts.is_empty() {
             self.read_chunk(disk_reads, stalled.flow).await?;
             let mut slices = [IoSlice::new(&[]); SLICES];
@@ -53,6 +58,11 @@ impl ResponseWriter {
             // Frees the plaintext, so that only the encrypted copy waits for a slow client.
             self.discard_empty();
             stalled.check(stream.flush()).await?;
+            in_a_row += written;
+            if in_a_row >= BYTES_IN_A_ROW && !self.parts.is_empty() {
+                in_a_row = 0;
+                on_own_runtime(yield_now()).await;
+            }
         }
         Ok(())
     }
