@@ -139,18 +139,28 @@ fn measure_product(plan: ProductionPlan, flavor: Flavor, tls: &Tls, batch: &Batc
         let logs = (floor_logs.as_slice(), (lagging == Lagging::Tls).then_some(tls));
         read_from_disk("self", folder.path(), &history, || round(Some(logs)))
     };
-    let small = Batch::new(2, VALUE_BYTES, Codec::Lz4)?;
-    let has_bursts = flavor == Flavor::ApacheKafka && !plan.quick;
-    let mut bursts = has_bursts.then(|| Session::start(&brokers, "warm-up", &small, BURST_INTERVAL)).transpose()?;
-    let warm_up = warm_up::until_stable(flavor, plan.quick, |_| {
+    let mut warm_up_round = || -> Result<f64> {
         let figures = Figures::of(&on_brokers(Lagging::Absent, SHORT_ROUND)?, SHORT_ROUND);
         readers[1..].iter().try_for_each(|lagging| on_brokers(*lagging, SHORT_ROUND / 4).map(drop))?;
-        let begun = Instant::now();
-        while let Some(bursts) = bursts.as_mut().filter(|_| begun.elapsed() < BURST_DURATION) {
-            bursts.run_round(None, BURST_INTERVAL * 100)?;
-        }
         Ok(figures.cpu_seconds_per_gigabyte)
-    })?;
+    };
+    let mut with_bursts = None;
+    if flavor == Flavor::ApacheKafka && !plan.quick {
+        let small = Batch::new(2, VALUE_BYTES, Codec::Lz4)?;
+        let mut bursts = Session::start(&brokers, "warm-up", &small, BURST_INTERVAL)?;
+        with_bursts = Some(warm_up::until_stable(flavor, false, |_| {
+            let (cost, begun) = (warm_up_round()?, Instant::now());
+            while begun.elapsed() < BURST_DURATION {
+                bursts.run_round(None, BURST_INTERVAL * 100)?;
+            }
+            Ok(cost)
+        })?);
+    }
+    // Between the bursts, the compilers of three JVMs can saturate the processors, and that cost looks stable too.
+    let mut warm_up = warm_up::until_stable(flavor, plan.quick, |_| warm_up_round())?;
+    if let Some(first) = with_bursts {
+        warm_up = WarmUp { cold: first.cold, seconds: first.seconds + warm_up.seconds, ..warm_up };
+    }
     let mut runs = Vec::new();
     for _ in 0..plan.runs {
         let mut run = Run { warm_up, ..Run::default() };
