@@ -44,6 +44,15 @@ impl BatchSequence {
         (header.has_producer_id() && header.base_sequence >= 0)
             .then_some(Self { producer, first: header.base_sequence })
     }
+
+    pub(crate) fn has_same_producer(self, other: Self) -> bool {
+        self.producer == other.producer
+    }
+
+    /// The earlier of two batches of one producer.
+    pub(crate) fn earlier(self, other: Self) -> Self {
+        if is_after(self.first, other.first) { other } else { self }
+    }
 }
 
 /// Whether a sequence number is after another one. After 2^31 - 1 comes 0.
@@ -125,6 +134,13 @@ pub struct EarlyRefusal {
     producer: ProducerIdAndEpoch,
     lowest: Option<Refusal>,
     missed_at: Option<MonotonicTime>,
+}
+
+impl EarlyRefusal {
+    /// The rejected batch, if the broker still knows it.
+    pub(crate) fn batch(&self) -> Option<BatchSequence> {
+        self.lowest.map(|lowest| BatchSequence { producer: self.producer, first: lowest.sequence })
+    }
 }
 
 impl EarlyRefusals {

@@ -32,6 +32,8 @@ pub(super) struct QueuedBatch {
     now_ms: Timestamp,
     /// The result of `Refusals::may_be_retry` when the batch arrived.
     may_be_retry: bool,
+    /// The producer's lowest batch that was rejected between the arrival of this batch and its next queued batch.
+    rejected_successor: Option<BatchSequence>,
 }
 
 impl QueuedBatch {
@@ -163,7 +165,14 @@ impl Partition {
         now_ms: Timestamp,
     ) -> Result<QueuedBatch, AppendError> {
         let may_be_retry = self.refusals.may_be_retry(&batch);
-        let queued = QueuedBatch { token, awaits_commit: acks == Acks::All, batch, now_ms, may_be_retry };
+        let queued = QueuedBatch {
+            token,
+            awaits_commit: acks == Acks::All,
+            batch,
+            now_ms,
+            may_be_retry,
+            rejected_successor: None,
+        };
         let mut accepted = self.check_append(acks, expected_epoch);
         if accepted.is_ok() && queued.awaits_commit {
             // The offset is not known before the batch is written.
@@ -171,6 +180,7 @@ impl Partition {
         }
         if accepted.is_err() {
             self.refusals.record(queued.sequence(), self.now);
+            self.queue_rejection(queued.sequence());
         }
         accepted.map(|()| queued)
     }
@@ -181,6 +191,17 @@ impl Partition {
             return;
         }
         self.refusals.add_early(refusal);
+        self.queue_rejection(refusal.batch());
+    }
+
+    /// Gives a rejection its place behind the producer's queued batches. Admitting a batch clears the rejections of its
+    /// successors, so those that happened after its arrival have to be recorded again.
+    fn queue_rejection(&mut self, rejected: Option<BatchSequence>) {
+        let Some(rejected) = rejected else { return };
+        let is_of_producer = |batch: BatchSequence| batch.has_same_producer(rejected);
+        if let Some(last) = self.queue.iter_mut().rfind(|queued| queued.sequence().is_some_and(is_of_producer)) {
+            last.rejected_successor = Some(last.rejected_successor.map_or(rejected, |known| known.earlier(rejected)));
+        }
     }
 
     /// Whether batches are queued, or in a job that is not complete.
@@ -204,7 +225,9 @@ impl Partition {
         if has_transactions || !self.refusals.is_empty() {
             let mut admitted = BTreeSet::new();
             batches.retain(|queued| {
-                match self.refusals.admit(&queued.batch, queued.may_be_retry, &log, &mut admitted, self.now) {
+                let admission = self.refusals.admit(&queued.batch, queued.may_be_retry, &log, &mut admitted, self.now);
+                self.refusals.record(queued.rejected_successor, self.now);
+                match admission {
                     Ok(()) => true,
                     Err(error) => {
                         overtaking.push((queued.request(), error));
@@ -307,7 +330,14 @@ impl Partition {
     ) -> Result<(LogAppendInfo, Vec<PartitionEffect>), AppendError> {
         self.check_append(acks, expected_epoch)?;
         let may_be_retry = self.refusals.may_be_retry(&batch);
-        self.queue.push(QueuedBatch { token: WaitToken(u64::MAX), awaits_commit: false, batch, now_ms, may_be_retry });
+        self.queue.push(QueuedBatch {
+            token: WaitToken(u64::MAX),
+            awaits_commit: false,
+            batch,
+            now_ms,
+            may_be_retry,
+            rejected_successor: None,
+        });
         let job = self.next_write().expect("no append is in progress");
         let (mut outcomes, effects) = self.complete_write(job.run());
         let (appended, _) = outcomes.pop().expect("the batch has a result").result?;

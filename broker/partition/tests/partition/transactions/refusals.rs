@@ -2,7 +2,7 @@
 //! A batch of a producer without state never overtakes a refused one, and such a producer can always go on.
 
 use odradek_disk::{DiskOperation, Fault};
-use odradek_partition::{Acks, AppendError, Partition, TransactionRefusal, WaitToken};
+use odradek_partition::{Acks, AppendError, BatchSequence, EarlyRefusals, Partition, TransactionRefusal, WaitToken};
 
 use crate::harness::{NOW, Replicas, plain, sequenced};
 use crate::transactions::{PRODUCER, leading, send, transactional, write};
@@ -127,6 +127,55 @@ fn a_queued_batch_is_not_taken_for_a_retry_when_its_successor_is_rejected() {
     let result = partition.complete_write(job.run()).0.pop().expect("an outcome").result;
     assert!(matches!(result, Err(AppendError::FirstSequenceUnconfirmed { sequence: 51, .. })), "{result:?}");
     assert_eq!(produce_all(partition, [50, 51, 52]), [Ok(0), Ok(1), Ok(2)]);
+}
+
+/// Rejects a batch either before it reaches the partition, or because the ISR is too small.
+fn reject(replicas: &mut Replicas, sequence: i32, is_early: bool) {
+    if is_early {
+        let (mut early, now) = (EarlyRefusals::default(), replicas.now);
+        let batch = BatchSequence::of(sequenced(sequence).header()).expect("a sequence number");
+        early.record(1, batch, now);
+        replicas.on(0).add_early_refusal(early.take(1, batch, now).expect("recorded"));
+    } else {
+        assert_eq!(produce(replicas.on(0), sequence, Acks::All), Err(19));
+    }
+}
+
+#[test]
+fn a_rejection_outlasts_the_producer_state_however_the_writes_are_joined() {
+    const TWO_DAYS_MS: i64 = 48 * 3_600_000;
+    // Bit n says that batch n is rejected, or that a write follows it. A write always follows the last batch.
+    let patterns = (1..16_i32).flat_map(|rejections| (8..16_i32).map(move |writes| (rejections, writes)));
+    for (rejections, writes) in patterns {
+        for (is_early, is_retry) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut replicas = new_partition(2);
+            if is_retry {
+                reject(&mut replicas, 0, is_early);
+            }
+            for sequence in 0..4_i32 {
+                if rejections & (1 << sequence) == 0 {
+                    let token = WaitToken(sequence as u64);
+                    replicas.on(0).enqueue(token, sequenced(sequence), Acks::Leader, None, NOW).expect("queued");
+                } else {
+                    reject(&mut replicas, sequence, is_early);
+                }
+                if writes & (1 << sequence) != 0
+                    && let Some(job) = replicas.on(0).next_write()
+                {
+                    let _ = replicas.on(0).complete_write(job.run());
+                }
+            }
+            let mut job = replicas.on(0).start_maintenance().expect("open");
+            let _ = job.apply_retention(NOW + TWO_DAYS_MS).expect("the producer expires");
+            replicas.on(0).complete_maintenance(job);
+            let oldest = i32::try_from(rejections.trailing_zeros()).expect("below 4");
+            assert_eq!(
+                produce_all(replicas.on(0), [4, oldest]),
+                [Err(45), Ok(i64::from(oldest))],
+                "rejections {rejections:04b}, writes {writes:04b}, early {is_early}, retry {is_retry}"
+            );
+        }
+    }
 }
 
 #[test]
