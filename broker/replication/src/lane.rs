@@ -51,12 +51,17 @@ impl FetcherId {
 pub fn default_lanes(fetcher_budget: usize, brokers: usize) -> u8 {
     let leaders = brokers.saturating_sub(1).max(2);
     let lanes = (fetcher_budget / leaders).clamp(1, usize::from(BUSY));
-    // One of three brokers leads every third partition of a topic. With three lanes, all of these would share one lane.
-    (lanes - usize::from(brokers > 1 && lanes.is_multiple_of(brokers))) as u8
+    (1..=lanes).max_by_key(|count| count_used_lanes(*count, brokers.max(1))).unwrap_or(1) as u8
+}
+
+/// How many lanes to one leader a topic uses if the brokers lead its partitions in turn. For example, every fourth partition
+/// reaches only three of six lanes, but all of five.
+fn count_used_lanes(lanes: usize, brokers: usize) -> usize {
+    (1..lanes).find(|partitions| (partitions * brokers).is_multiple_of(lanes)).unwrap_or(lanes)
 }
 
 /// The fetcher of a partition. `is_added` says that a reassignment adds this broker's replica and that the replica
-/// is not in the ISR yet. `lanes` is `num.replica.fetchers`, at least 1. The partitions of a topic are spread
+/// is not in the ISR yet. `lanes` is the number to each leader, at least 1. The partitions of a topic are spread
 /// evenly over the lanes (`AbstractFetcherManager.getFetcherId`).
 pub fn fetcher_of(leader: BrokerId, key: TopicIdPartition, is_added: bool, lanes: u8) -> FetcherId {
     let lane = if is_added {
@@ -101,6 +106,19 @@ mod tests {
             let lanes = default_lanes(budget, 3);
             let fetchers = (0..48).step_by(3).map(|partition| fetcher_of(BrokerId(1), key(7, partition), false, lanes));
             assert_eq!(fetchers.collect::<std::collections::BTreeSet<_>>().len(), usize::from(lanes), "{budget}");
+        }
+    }
+
+    #[test]
+    fn a_larger_budget_never_gives_a_topic_fewer_fetchers() {
+        for brokers in 2..=12 {
+            let count_fetchers = |budget| {
+                let lanes = default_lanes(budget, brokers);
+                let partitions = (0..768).step_by(brokers);
+                let fetchers = partitions.map(|partition| fetcher_of(BrokerId(1), key(7, partition), false, lanes));
+                fetchers.collect::<std::collections::BTreeSet<_>>().len()
+            };
+            assert!((1..=64).map(count_fetchers).is_sorted(), "{brokers} brokers");
         }
     }
 
