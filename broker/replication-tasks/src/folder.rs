@@ -95,8 +95,10 @@ pub struct ReplicaFolder {
     creating: Mutex<()>,
     /// The folders that this process has listed or created, until their logs are open.
     known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
-    /// See [`Self::set_topics_of_last_run`]. `None` if they are unknown, and once the recovery has begun.
+    /// See [`Self::set_image_of_last_run`]. `None` if they are unknown, and once the recovery has begun.
     topics_of_last_run: Mutex<Option<BTreeSet<TopicId>>>,
+    /// The broker epochs in the metadata with which the last run ended.
+    epochs_of_last_run: BTreeMap<BrokerId, BrokerEpoch>,
     /// See [`Self::deferred`].
     deferred: DeferredLogs,
     /// How many of the busiest logs the next start opens before it serves clients, although it could defer them.
@@ -248,6 +250,7 @@ impl ReplicaFolder {
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
             topics_of_last_run: Mutex::default(),
+            epochs_of_last_run: BTreeMap::new(),
             deferred: DeferredLogs::default(),
             logs_opened_at_start: LOGS_OPENED_AT_START,
             set_aside: Mutex::default(),

@@ -51,7 +51,7 @@ impl ReplicaFolder {
     }
 
     /// Reads and removes `closed-logs`. The removal need not be durable, since the file is valid for only one stop.
-    fn take_closed_logs(&self) -> Result<Vec<ClosedLog>, DiskError> {
+    fn take_closed_logs(&self, broker: BrokerId) -> Result<Vec<ClosedLog>, DiskError> {
         let path = self.path.join(CLOSED_LOGS);
         let bytes = match read_small_file(self.disk.as_ref(), &path, MAX_FILE_BYTES) {
             Err(error) if error.kind == DiskErrorKind::TooLarge => Vec::new(),
@@ -59,7 +59,9 @@ impl ReplicaFolder {
         };
         self.disk.remove_file(&path)?;
         let Some(epoch) = self.clean_shutdown_of.filter(|_| self.had_clean_shutdown) else { return Ok(Vec::new()) };
-        Ok(decode_closed_logs(epoch, &bytes).unwrap_or_else(|| {
+        // Older copies of this file, the marker and the checkpoints agree with each other, but not with the metadata.
+        let is_from_last_run = self.epochs_of_last_run.get(&broker) == Some(&epoch);
+        Ok(decode_closed_logs(epoch, &bytes).filter(|_| is_from_last_run).unwrap_or_else(|| {
             tracing::warn!(file = %path.display(), "ignoring a corrupt or outdated file; the start takes longer");
             Vec::new()
         }))
@@ -74,7 +76,7 @@ impl ReplicaFolder {
     ) -> Result<(), DiskError> {
         let mut remaining: HashSet<TopicPartition> = found.iter().cloned().collect();
         let mut deferred = Vec::new();
-        for log in self.take_closed_logs()? {
+        for log in self.take_closed_logs(broker)? {
             let Some(topic) = image.topic_by_id(log.key.topic) else { continue };
             let at = TopicPartition { topic: topic.name.clone(), partition: log.key.partition };
             // With this recovery point, a log that turns out to be shorter counts as damaged.

@@ -59,7 +59,9 @@ fn replica_named(image: &Image, broker: BrokerId, at: &TopicPartition) -> Option
 impl ReplicaFolder {
     /// Remembers the topics in the metadata with which the last run ended. No other topic can have records on this volume,
     /// so no other topic may adopt a log that has lost its topic id. An empty image means that the topics are unknown.
-    pub fn set_topics_of_last_run(&mut self, image: &Image) {
+    /// Also remembers the broker epochs, which show whether `closed-logs` was written by the last run.
+    pub fn set_image_of_last_run(&mut self, image: &Image) {
+        self.epochs_of_last_run = image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
         *self.topics_of_last_run.get_mut() =
             (image.end_offset() > 0).then(|| image.topics().map(|topic| topic.id).collect());
     }

@@ -43,18 +43,22 @@ fn assignment(partition: i32, replicas: &[i32]) -> Record {
         .into()
 }
 
-/// The disk of a broker that has stopped cleanly, with two records in each log that the next start defers.
-fn stopped() -> (Rig, Image) {
-    let registration = RegisterBrokerRecord {
+fn registration(broker_epoch: i64) -> Record {
+    RegisterBrokerRecord {
         broker_id: 1,
-        broker_epoch: 1,
+        broker_epoch,
         incarnation: id(),
         directory_id: id(),
         ..RegisterBrokerRecord::default()
-    };
+    }
+    .into()
+}
+
+/// The disk of a broker that has stopped cleanly, with two records in each log that the next start defers.
+fn stopped() -> (Rig, Image) {
     let topic = TopicRecord { id: id(), name: "wide".to_owned(), ..TopicRecord::default() };
-    let image = changed(&Image::empty(), [Record::from(registration), Record::from(topic)]);
-    let (rig, image) = (Rig::new(), changed(&image, (0..END).map(|partition| assignment(partition, &[1]))));
+    let image = changed(&Image::empty(), [registration(1), Record::from(topic)]);
+    let (mut rig, image) = (Rig::new(), changed(&image, (0..END).map(|partition| assignment(partition, &[1]))));
     let started = rig.start(&image);
     for partition in FIRST..END {
         let replica = started.broker.replicas.replica(key(partition)).unwrap();
@@ -63,6 +67,7 @@ fn stopped() -> (Rig, Image) {
     }
     started.broker.replica_manager.close();
     rig.kill();
+    rig.last_run.clone_from(&image);
     (rig, image)
 }
 
@@ -271,4 +276,27 @@ fn a_deletion_of_records_waits_for_its_log() {
     let response = decode::<DeleteRecordsRequest>(outcome, 2);
     let deleted = &response.topics[0].partitions[0];
     assert_eq!((deleted.error_code, deleted.low_watermark), (0, 1));
+}
+
+#[test]
+fn no_combination_of_files_from_an_earlier_stop_lowers_the_latest_offset() {
+    let files = [CLOSED_LOGS, RECOVERY_POINT_CHECKPOINT, ".kafka_cleanshutdown"].map(|name| Path::new(DATA).join(name));
+    let (mut rig, mut image) = stopped();
+    let copies = files.each_ref().map(|file| read_small_file(&rig.disk, file, 1 << 20).unwrap().unwrap());
+    let mut started = rig.start(&image);
+    open_all(&rig, &started);
+    image = changed(&image, [registration(image.end_offset())]);
+    started.broker.publish(Arc::new(image.clone()));
+    rig.last_run.clone_from(&image);
+    append(&started.broker.replicas.replica(key(FIRST)).unwrap(), 2);
+    for restored in 1..8_u8 {
+        started.broker.replica_manager.close();
+        rig.kill();
+        for at in (0..files.len()).filter(|at| restored & (1 << at) != 0) {
+            write_file_durably(&rig.disk, &files[at], &copies[at]).unwrap();
+        }
+        started = rig.start(&image);
+        assert_eq!(latest(&rig, &started, FIRST, -1), (0, 3), "restored files: {restored:03b}");
+        open_all(&rig, &started);
+    }
 }

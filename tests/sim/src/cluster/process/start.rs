@@ -165,7 +165,7 @@ impl Process {
         let settings = node_settings(&host.profile, identity.restore.is_some());
         let metadata_at_start = folder.store_metadata_at_start(log.position())?;
         let log = QuorumLog::new(log)?;
-        folder.set_topics_of_last_run(&log.image_of_last_run(image, metadata_at_start.end)?);
+        folder.set_image_of_last_run(&log.image_of_last_run(image, metadata_at_start.end)?);
         let node = MetadataNode::new(node_identity, settings, log, host.number())?;
         let registration = RegisterBroker {
             broker_id: id,
