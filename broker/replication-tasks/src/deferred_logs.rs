@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use odradek_log::ClosedLog;
-use odradek_model::{TopicIdPartition, TopicName, TopicPartition};
+use odradek_model::{Account, TopicIdPartition, TopicName, TopicPartition};
 use parking_lot::Mutex;
 
 /// The place of a log in the queue. Lower values come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
-    /// A request waits for this number of logs. Small requests come first, so that a client that names all partitions
-    /// does not hold up the others.
+    /// The number of logs that a request needs, plus those that its account has moved ahead with requests of a similar
+    /// size. A client that names all partitions, at once or one by one, therefore does not hold up the others.
     Requested(usize),
     /// The position in `closed-logs`.
     Background(usize),
@@ -29,6 +29,9 @@ struct Entry {
 struct Queue {
     entries: BTreeMap<TopicIdPartition, Entry>,
     order: BTreeSet<(Priority, TopicIdPartition)>,
+    /// How many logs each account has moved ahead, by the binary logarithm of the request's size. It has a few entries
+    /// for each authenticated user, and is cleared when the last log is open.
+    moved: BTreeMap<(Account, u32), usize>,
 }
 
 /// The logs that are still to be opened. The start adds at most one entry for each replica, and requests only change
@@ -59,15 +62,19 @@ impl DeferredLogs {
     }
 
     /// Moves the logs that one request needs ahead of those that nobody waits for.
-    pub fn request(&self, keys: &[TopicIdPartition]) {
-        let priority = Priority::Requested(keys.len());
+    pub fn request(&self, account: Account, keys: &[TopicIdPartition]) {
+        let Some(size_class) = keys.len().checked_ilog2() else { return };
+        let requester = (account, size_class);
+        let earlier = self.queue.lock().moved.get(&requester).copied().unwrap_or(0);
+        let priority = Priority::Requested(earlier + keys.len());
         for key in keys {
             let mut queue = self.queue.lock();
-            let Queue { entries, order } = &mut *queue;
+            let Queue { entries, order, moved } = &mut *queue;
             if let Some(entry) = entries.get_mut(key).filter(|entry| priority < entry.priority) {
                 order.remove(&(entry.priority, *key));
                 order.insert((priority, *key));
                 entry.priority = priority;
+                *moved.entry(requester.clone()).or_default() += 1;
             }
         }
     }
@@ -81,7 +88,7 @@ impl DeferredLogs {
             .collect();
         let order = entries.iter().map(|(key, entry)| (entry.priority, *key)).collect();
         self.has_entries.store(!entries.is_empty(), Ordering::Release);
-        *self.queue.lock() = Queue { entries, order };
+        *self.queue.lock() = Queue { entries, order, moved: BTreeMap::new() };
     }
 
     /// The first `count` logs of the queue.
@@ -102,6 +109,9 @@ impl DeferredLogs {
                 queue.order.remove(&(entry.priority, *key));
             }
         }
+        if queue.entries.is_empty() {
+            queue.moved.clear();
+        }
         self.has_entries.store(!queue.entries.is_empty(), Ordering::Release);
     }
 }
@@ -118,12 +128,29 @@ mod tests {
         let log = |key| (TopicName::new("t").expect("valid"), ClosedLog { key, end_offset: 0, size_bytes: 0 });
         let logs = DeferredLogs::default();
         logs.fill([4, 3, 2, 1, 0].map(key).map(log).to_vec());
-        logs.request(&[key(2)]);
-        logs.request(&[0, 1, 2, 9].map(key));
+        logs.request(Account::COMMON, &[key(2)]);
+        logs.request(Account::COMMON, &[0, 1, 2, 9].map(key));
         assert_eq!(logs.first(9), [2, 0, 1, 4, 3].map(key));
         logs.remove(&logs.first(4));
         assert_eq!((logs.first(9), logs.is_empty()), (vec![key(3)], false));
         logs.remove(&[key(3)]);
         assert!(logs.is_empty());
+    }
+
+    #[test]
+    fn requests_of_any_size_for_all_logs_do_not_hold_up_another_account() {
+        let key = |partition| TopicIdPartition { topic: TopicId::ZERO, partition };
+        let log = |key| (TopicName::new("t").expect("valid"), ClosedLog { key, end_offset: 0, size_bytes: 0 });
+        let keys: Vec<_> = (0..1_000).map(key).collect();
+        for size in [1, 2, 3, 100, 1_000] {
+            let logs = DeferredLogs::default();
+            logs.fill(keys.iter().copied().map(log).collect());
+            for request in keys.chunks(size) {
+                logs.request(Account::user("greedy"), request);
+            }
+            let needed = [997, 998].map(key);
+            logs.request(Account::user("modest"), &needed);
+            assert!(needed.iter().all(|key| logs.first(4).contains(key)), "requests for {size} logs");
+        }
     }
 }

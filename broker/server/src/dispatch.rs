@@ -159,7 +159,7 @@ impl Dispatcher {
         request: ParsedRequest,
         connection: &ConnectionContext,
     ) -> StartedRequest {
-        logs.request();
+        logs.request(connection.account());
         let request = ParsedRequest { has_awaited_logs: true, is_on_request_thread: false, ..request };
         let (this, connection) = (self.clone(), connection.clone());
         StartedRequest::Starting(Box::pin(async move {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_model::{TopicId, TopicIdPartition};
+use odradek_model::{Account, TopicId, TopicIdPartition};
 use odradek_replication_tasks::Replicas;
 use uuid::Uuid;
 
@@ -41,8 +41,8 @@ impl NeededLogs {
     }
 
     /// Moves the logs to the front of the queue.
-    pub(crate) fn request(&self) {
-        self.replicas.folder.deferred().request(&self.keys);
+    pub(crate) fn request(&self, account: Account) {
+        self.replicas.folder.deferred().request(account, &self.keys);
     }
 
     /// Waits until each log is open or offline, or until the time is up.
