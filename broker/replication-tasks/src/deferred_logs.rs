@@ -61,7 +61,7 @@ impl DeferredLogs {
         self.queue.lock().entries.iter().map(|(key, entry)| (*key, entry.log)).collect()
     }
 
-    /// Moves the logs that one request needs ahead of those that nobody waits for.
+    /// Moves the logs that one request needs ahead of those that no request waits for.
     pub fn request(&self, account: Account, keys: &[TopicIdPartition]) {
         let Some(size_class) = keys.len().checked_ilog2() else { return };
         let requester = (account, size_class);
@@ -79,6 +79,13 @@ impl DeferredLogs {
         }
     }
 
+    /// Moves a log ahead, if it is deferred, for an operation of a broker that fails without it and is retried.
+    pub fn request_for_broker(&self, key: TopicIdPartition) {
+        if !self.is_empty() {
+            self.request(Account::COMMON, &[key]);
+        }
+    }
+
     /// Fills the queue during the start, with the busiest log first.
     pub(crate) fn fill(&self, logs: Vec<(TopicName, ClosedLog)>) {
         let entries: BTreeMap<_, _> = logs
@@ -92,7 +99,7 @@ impl DeferredLogs {
     }
 
     /// The first `count` logs of the queue.
-    pub(crate) fn first(&self, count: usize) -> Vec<TopicIdPartition> {
+    pub fn first(&self, count: usize) -> Vec<TopicIdPartition> {
         self.queue.lock().order.iter().take(count).map(|(_, key)| *key).collect()
     }
 

@@ -10,7 +10,8 @@ use odradek_replication_tasks::folder::LOGS_OPENED_AT_START;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     DescribeLogDirsRequest, FetchPartition, FetchRequest, FetchTopic, LATEST_TIMESTAMP, ListOffsetsPartition,
-    ListOffsetsRequest, ListOffsetsTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
+    ListOffsetsRequest, ListOffsetsTopic, PartitionProduceData, ProduceRequest, TopicProduceData, WritableTxnMarker,
+    WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -299,4 +300,16 @@ fn no_combination_of_files_from_an_earlier_stop_lowers_the_latest_offset() {
         assert_eq!(latest(&rig, &started, FIRST, -1), (0, 3), "restored files: {restored:03b}");
         open_all(&rig, &started);
     }
+}
+
+#[test]
+fn a_transaction_marker_moves_its_log_ahead() {
+    let (rig, image) = stopped();
+    let started = rig.start(&image);
+    let topics = vec![WritableTxnMarkerTopic { name: "wide".into(), partition_indexes: vec![END - 1] }];
+    let request =
+        WriteTxnMarkersRequest { markers: vec![WritableTxnMarker { topics, ..WritableTxnMarker::default() }] };
+    let response = rig.runtime.block_on(later(&started.broker, &request, 1));
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NotLeaderOrFollower.code());
+    assert_eq!(started.broker.replicas.folder.deferred().first(1), [key(END - 1)]);
 }
