@@ -9,16 +9,25 @@ use uuid::Uuid;
 
 /// A third of the 30 s that clients wait (`request.timeout.ms`), since the request may then wait for other things.
 const LONGEST_WAIT: Duration = Duration::from_secs(10);
+/// Enough for several steps of the opening, so that a fetch that does not wait for records rarely gets an error.
+const SHORTEST_WAIT: Duration = Duration::from_millis(500);
 
 /// The deferred logs that one request needs. The limit for the decoded request also bounds this list.
 pub(crate) struct NeededLogs {
     replicas: Arc<Replicas>,
     keys: Vec<TopicIdPartition>,
+    max_wait: Duration,
 }
 
 impl NeededLogs {
     pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
-        Self { replicas, keys: Vec::new() }
+        Self { replicas, keys: Vec::new(), max_wait: LONGEST_WAIT }
+    }
+
+    /// Applies the `max_wait_ms` of a fetch, whose other partitions may already have records.
+    pub(crate) fn limit_wait(&mut self, max_wait_ms: i32) {
+        let requested = Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
+        self.max_wait = requested.clamp(SHORTEST_WAIT, LONGEST_WAIT);
     }
 
     /// Adds those partitions of a topic whose logs are deferred. The name counts only if the id is nil.
@@ -53,6 +62,6 @@ impl NeededLogs {
                 while self.replicas.folder.deferred().get(*key).is_some() && applied.changed().await.is_ok() {}
             }
         };
-        _ = tokio::time::timeout(LONGEST_WAIT, opened).await;
+        _ = tokio::time::timeout(self.max_wait, opened).await;
     }
 }

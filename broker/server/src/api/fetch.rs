@@ -61,6 +61,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// The session may have further partitions, so each one is checked when it is resolved.
 impl Authorize for FetchRequest {
     fn name_needed_logs(&self, logs: &mut NeededLogs) {
+        logs.limit_wait(self.max_wait_ms);
         for topic in &self.topics {
             logs.add(&topic.topic, topic.topic_id, topic.partitions.iter().map(|requested| requested.partition));
         }

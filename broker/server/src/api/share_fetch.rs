@@ -36,6 +36,7 @@ const TURN_WAIT: Duration = Duration::from_millis(40);
 /// [`Session`] checks the group, and each topic of the session.
 impl Authorize for ShareFetchRequest {
     fn name_needed_logs(&self, logs: &mut NeededLogs) {
+        logs.limit_wait(self.max_wait_ms);
         for topic in &self.topics {
             logs.add("", topic.topic_id, topic.partitions.iter().map(|requested| requested.partition_index));
         }

@@ -313,3 +313,16 @@ fn a_transaction_marker_moves_its_log_ahead() {
     assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NotLeaderOrFollower.code());
     assert_eq!(started.broker.replicas.folder.deferred().first(1), [key(END - 1)]);
 }
+
+#[test]
+fn a_fetch_waits_for_a_log_no_longer_than_for_records() {
+    let (rig, image) = stopped();
+    let started = rig.start(&image);
+    let partitions = vec![FetchPartition { partition: FIRST, ..FetchPartition::default() }];
+    let topics = vec![FetchTopic { topic: "wide".into(), partitions, ..FetchTopic::default() }];
+    let request = FetchRequest { replica_id: -1, max_wait_ms: 700, topics, ..FetchRequest::default() };
+    Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(async {
+        let StartedRequest::Starting(waiting) = start(&started.broker, &request, 12) else { panic!("no wait") };
+        assert!(tokio::time::timeout(Duration::from_millis(800), waiting).await.is_ok());
+    });
+}
