@@ -11,6 +11,7 @@ mod shortages;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odradek_disk::DiskError;
@@ -58,6 +59,8 @@ const SET_ASIDE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const REMOVAL_BACK_OFF: Duration = Duration::from_secs(5);
 /// Attempts of that removal, which take a day. A broker that lacks open files for longer needs a restart anyway.
 const MAX_REMOVAL_ATTEMPTS: u32 = 17_280;
+/// How long a stop waits for deferred logs that are being opened, which usually takes some tens of milliseconds.
+const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub struct ReplicaManager {
@@ -364,7 +367,12 @@ impl ReplicaManager {
 
     /// Fsyncs and closes all logs, and writes the clean-shutdown marker. Blocks.
     pub fn close(&self) {
-        *self.is_closed.lock() = true;
+        if let Some(mut is_closed) = self.is_closed.try_lock_for(OPENING_TIMEOUT) {
+            *is_closed = true;
+        } else {
+            tracing::warn!("timed out while waiting for deferred logs to open; the next start recovers the logs");
+            self.replicas.has_unfinished_opening.store(true, Ordering::Relaxed);
+        }
         if let Err(error) = jobs::close_logs(&mut &*self.replicas) {
             tracing::error!(%error, "unclean stop; the next start recovers the logs");
         }

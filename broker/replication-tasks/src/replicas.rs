@@ -6,7 +6,7 @@ mod load_task;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 
 use odradek_disk::DiskError;
 use odradek_metadata::Image;
@@ -84,6 +84,8 @@ pub struct Replicas {
     pub disk_threads: Arc<DiskThreads>,
     /// The measured load of the partitions.
     pub load: LoadMeter,
+    /// Whether the stop has given up waiting for deferred logs. Their files may still change, so the stop is not clean.
+    pub(crate) has_unfinished_opening: AtomicBool,
     maps: RwLock<Maps>,
     worklists: Arc<Worklists>,
     /// A bit for each task whose next checkpoint has to read all replicas: they have come or gone, or a write has failed.
@@ -116,6 +118,7 @@ impl Replicas {
             folder,
             disk_threads,
             load,
+            has_unfinished_opening: AtomicBool::new(false),
             maps: RwLock::default(),
             worklists: Arc::default(),
             full_checkpoints: AtomicU16::new(u16::MAX),

@@ -2,6 +2,7 @@
 //! Gives the background jobs of [`odradek_replication::jobs`] access to the replicas of this broker. Must not decide the
 //! order of steps, which belongs in the jobs.
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use odradek_disk::DiskError;
 use odradek_log::{CompletedFlush, FlushHandle, LogError};
@@ -117,7 +118,7 @@ impl ClosingReplicas for &Replicas {
     }
 
     fn has_offline_replicas(&self) -> bool {
-        self.offline() > 0
+        self.offline() > 0 || self.has_unfinished_opening.load(Ordering::Relaxed)
     }
 
     fn mark_clean_shutdown(&mut self, epoch: Option<BrokerEpoch>) -> Result<(), DiskError> {

@@ -326,3 +326,24 @@ fn a_fetch_waits_for_a_log_no_longer_than_for_records() {
         assert!(tokio::time::timeout(Duration::from_millis(800), waiting).await.is_ok());
     });
 }
+
+#[test]
+fn a_log_that_hangs_while_it_is_opened_makes_the_stop_unclean_but_does_not_block_it() {
+    let (rig, image) = stopped();
+    let (started, gate) = (rig.start(&image), Arc::clone(&rig.gate));
+    rig.disk.before_calls(move |call| {
+        if matches!(call, DiskCall::Open(path, _) if path.starts_with(directory(FIRST))) {
+            gate.pass();
+        }
+    });
+    rig.gate.set(GateState::Armed);
+    let (opener, closer) = (Arc::clone(&started.broker), Arc::clone(&started.broker));
+    let opening = std::thread::spawn(move || opener.replica_manager.open_next_deferred_logs());
+    rig.gate.wait_until_blocking();
+    let closing = std::thread::spawn(move || closer.replica_manager.close());
+    wait_until("the stop ends", || closing.is_finished());
+    rig.gate.set(GateState::Open);
+    opening.join().unwrap();
+    closing.join().unwrap();
+    assert!(!rig.disk.exists(Path::new(CLEAN_SHUTDOWN_FILE)).unwrap());
+}
