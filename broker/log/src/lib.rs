@@ -71,6 +71,7 @@ mod recovery;
 mod recovery_report;
 mod removal_checkpoint;
 mod repair;
+mod replica_ids;
 mod reserved_disk;
 mod salvage;
 mod scan;
@@ -113,6 +114,7 @@ pub use producers::{ProducerDescription, ProducerSnapshot, UnstableTransactions}
 pub use reader::{HOT_BYTES, LogReader, LogSlice, TimestampAndOffset};
 pub use recovery_report::{LogRecoveryReport, RecoveryProgress};
 pub use repair::{RewriteProgress, SegmentRepair};
+pub use replica_ids::{ReplicaIds, decode_replica_ids, encode_replica_ids};
 pub use seals::read_stored_log_start;
 pub use settings::{CompactionSettings, LogSettings};
 pub use start_space::{DELETED_SUFFIX, prepare_space_for_start};

@@ -10,6 +10,7 @@ mod metadata_at_start;
 mod moved;
 mod partition_dirs;
 mod repair_files;
+mod replica_ids;
 mod set_aside;
 mod strays;
 
@@ -95,8 +96,6 @@ pub struct ReplicaFolder {
     creating: Mutex<()>,
     /// The folders that this process has listed or created, until their logs are open.
     known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
-    /// See [`Self::set_image_of_last_run`]. `None` if they are unknown, and once the recovery has begun.
-    topics_of_last_run: Mutex<Option<BTreeSet<TopicId>>>,
     /// The broker epochs in the metadata with which the last run ended.
     epochs_of_last_run: BTreeMap<BrokerId, BrokerEpoch>,
     /// See [`Self::deferred`].
@@ -249,7 +248,6 @@ impl ReplicaFolder {
             written,
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
-            topics_of_last_run: Mutex::default(),
             epochs_of_last_run: BTreeMap::new(),
             deferred: DeferredLogs::default(),
             logs_opened_at_start: LOGS_OPENED_AT_START,
@@ -299,11 +297,8 @@ impl ReplicaFolder {
         progress: impl Fn(),
         unique: impl FnMut() -> Uuid,
     ) -> Result<Strays, DiskError> {
-        let strays = self.rename_strays((image, broker), progress, unique)?;
-        *self.topics_of_last_run.lock() = None;
-        // Until the renames are durable, another start needs this position to find the topics of the last run.
         self.remove_metadata_at_start()?;
-        Ok(strays)
+        self.rename_strays((image, broker), progress, unique)
     }
 
     /// Stores the boot id after all logs are recovered.

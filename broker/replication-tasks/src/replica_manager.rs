@@ -188,6 +188,10 @@ impl ReplicaManager {
     /// Fails if the process lacks file descriptors or memory for its logs, or if the boot id cannot be stored.
     pub fn complete_recovery(&self) -> Result<Vec<TopicIdPartition>, DiskError> {
         self.check_start()?;
+        // A start with deferred logs has to be fast, and the clean stop before it has stored the ids.
+        if self.replicas.folder.deferred().is_empty() {
+            self.replicas.store_ids();
+        }
         self.replicas.folder.release_previous_offsets(self.replicas.offline_replicas());
         self.store_boot_id_if_recovered()?;
         let damaged = std::mem::take(&mut *self.damaged.lock());
@@ -294,6 +298,7 @@ impl ReplicaManager {
             if let Err(error) = replicas.refresh_high_watermark_checkpoint() {
                 tracing::warn!(%error, "cannot write the high watermark checkpoint; retrying later");
             }
+            replicas.store_ids();
         });
         self.schedule(tasks, stopping, every("log.flush.offset.checkpoint.interval.ms"), |replicas| {
             if let Err(error) = replicas.refresh_log_checkpoints() {
@@ -373,6 +378,7 @@ impl ReplicaManager {
             tracing::warn!("timed out while waiting for deferred logs to open; the next start recovers the logs");
             self.replicas.has_unfinished_opening.store(true, Ordering::Relaxed);
         }
+        self.replicas.store_ids();
         if let Err(error) = jobs::close_logs(&mut &*self.replicas) {
             tracing::error!(%error, "unclean stop; the next start recovers the logs");
         }

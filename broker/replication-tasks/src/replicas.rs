@@ -17,7 +17,7 @@ use odradek_platform::simulation;
 use odradek_replication::jobs::{self, Deletion, DeletionError};
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{ReadTieredStateRequest, ReadTieredStateResponse};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
@@ -90,6 +90,10 @@ pub struct Replicas {
     worklists: Arc<Worklists>,
     /// A bit for each task whose next checkpoint has to read all replicas: they have come or gone, or a write has failed.
     full_checkpoints: AtomicU16,
+    /// Whether `replica-ids` may lack an open replica.
+    has_unstored_ids: AtomicBool,
+    /// Held while that file is updated.
+    storing_ids: Mutex<()>,
     visits: AtomicU64,
 }
 
@@ -122,6 +126,8 @@ impl Replicas {
             maps: RwLock::default(),
             worklists: Arc::default(),
             full_checkpoints: AtomicU16::new(u16::MAX),
+            has_unstored_ids: AtomicBool::new(false),
+            storing_ids: Mutex::default(),
             visits: AtomicU64::new(0),
         }
     }
@@ -153,6 +159,7 @@ impl Replicas {
         let replicas = Arc::clone(&topic);
         maps.by_name.insert(topic.name.clone(), topic);
         drop(maps);
+        self.has_unstored_ids.store(true, Ordering::Release);
         self.full_checkpoints.store(u16::MAX, Ordering::Release);
         for replica in replicas.partitions.iter().flatten() {
             replica.worklists.register(&self.worklists);
@@ -195,6 +202,26 @@ impl Replicas {
     /// Fails if a checkpoint file cannot be written or fsynced, for example because the volume is full.
     pub fn write_checkpoints(&self) -> Result<(), DiskError> {
         jobs::write_checkpoints(&mut &*self)
+    }
+
+    /// Lists new replicas in the file `replica-ids`, so that a start can use their logs even if these lose their topic ids.
+    /// After a failure, the next call tries again. Blocks.
+    pub fn store_ids(&self) {
+        let _storing = self.storing_ids.lock();
+        let image = self.image();
+        // Before the first image is published, no replica would count as assigned.
+        if image.end_offset() == 0 || !self.has_unstored_ids.swap(false, Ordering::AcqRel) {
+            return;
+        }
+        let open = self.all().into_iter().map(|replica| replica.key());
+        let is_assigned =
+            |key: TopicIdPartition| image.partition(key).is_some_and(|partition| partition.replicas.contains(&self.id));
+        if let Err(error) = self.folder.update_replica_ids(open, is_assigned) {
+            self.has_unstored_ids.store(true, Ordering::Release);
+            if !error.is_lack_of_resources() && !error.is_gate_closed() {
+                tracing::warn!(%error, "cannot store the ids of new replicas; retrying later");
+            }
+        }
     }
 
     /// Deletes the records of each replica below its offset, or below its high watermark if that is `None`. The results are

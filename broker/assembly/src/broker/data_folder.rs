@@ -53,7 +53,9 @@ pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> R
         let boot_id = boot_id(&config.boot_id_file);
         folder.set_boot_id(&boot_id)?;
         let metadata_at_start = folder.store_metadata_at_start(log.position())?;
-        folder.set_image_of_last_run(&log.image_of_last_run(image, metadata_at_start.end)?);
+        if !log.is_rebuilding() {
+            folder.set_epochs_of_last_run(&image);
+        }
         Ok::<_, StorageError>(OpenedStorage { storage, log, folder, boot_id, metadata_at_start, exclusion, restarted })
     });
     Ok(opened.await??)

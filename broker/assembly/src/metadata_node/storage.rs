@@ -92,24 +92,6 @@ impl QuorumLog {
         Ok(())
     }
 
-    /// The metadata with which the last run ended, at the offset `end`. `whole` is the image of the whole log, which is
-    /// longer after an interrupted start. If that start has stored a snapshot beyond `end`, the result is the snapshot.
-    /// The result is empty while the log is being rebuilt.
-    ///
-    /// # Errors
-    /// Fails if the snapshot or a record cannot be read, decoded or applied.
-    pub fn image_of_last_run(&self, whole: Image, end: Offset) -> Result<Image, QuorumLogError> {
-        if self.log.is_rebuilding() || end == 0 {
-            return Ok(Image::empty());
-        }
-        if whole.end_offset() <= end {
-            return Ok(whole);
-        }
-        let mut image = self.committed_image()?;
-        self.apply(&mut image, end)?;
-        Ok(image)
-    }
-
     /// Begins a snapshot if one is due. The image must have committed records only.
     ///
     /// # Errors

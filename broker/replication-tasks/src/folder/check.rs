@@ -9,10 +9,11 @@ use std::sync::Arc;
 use odradek_disk::{Disk, DiskError, ScratchDisk};
 use odradek_log::{
     CLEANER_CHECKPOINT, ExpectedLog, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, Log, LogError, LogOptions,
-    LogSettings, RECOVERY_POINT_CHECKPOINT, VerificationStep, read_offset_checkpoint, read_topic_id,
+    LogSettings, RECOVERY_POINT_CHECKPOINT, ReplicaIds, VerificationStep, read_offset_checkpoint, read_topic_id,
 };
-use odradek_model::{Offset, TopicId, TopicName, TopicPartition};
+use odradek_model::{Offset, TopicId, TopicIdPartition, TopicName, TopicPartition};
 
+use super::replica_ids::{is_used_log, read_replica_ids};
 use super::{CLEAN_SHUTDOWN_FILE, Checkpoints};
 
 /// Bytes between two reports of the progress.
@@ -54,6 +55,7 @@ pub struct FolderCheck {
     path: PathBuf,
     had_clean_shutdown: bool,
     checkpoints: Checkpoints,
+    replica_ids: ReplicaIds,
     /// The size of each partition's directory in bytes.
     sizes: BTreeMap<TopicPartition, u64>,
     findings: Vec<Finding>,
@@ -89,7 +91,8 @@ impl FolderCheck {
             }
         }
         let had_clean_shutdown = disk.exists(&path.join(CLEAN_SHUTDOWN_FILE))?;
-        Ok(Self { disk, path: path.to_owned(), had_clean_shutdown, checkpoints, sizes, findings })
+        let replica_ids = read_replica_ids(disk.as_ref(), path)?;
+        Ok(Self { disk, path: path.to_owned(), had_clean_shutdown, checkpoints, replica_ids, sizes, findings })
     }
 
     /// The number of partition directories.
@@ -142,7 +145,12 @@ impl FolderCheck {
     ) -> Result<(), LogError> {
         let existed = self.checkpoints.contains(at);
         let id_file = dir.join("partition.metadata");
+        let is_listed = |topic| self.replica_ids.contains(&TopicIdPartition { topic, partition: at.partition });
         match (read_topic_id(self.disk.as_ref(), dir)?, topic_id) {
+            (None, Some(id)) if !is_listed(id) && is_used_log(self.disk.as_ref(), dir)? => {
+                let reason = "the file is missing or corrupt, and the log may belong to an earlier topic";
+                findings.push(Finding::new(id_file, Consequence::NeedsCopy, reason));
+            }
             (None, _) if existed => {
                 findings.push(Finding::new(id_file, Consequence::Rebuilt, "the file is missing or corrupt"));
             }

@@ -17,6 +17,12 @@ use crate::deferred_logs::DeferredLogs;
 const MAX_FILE_BYTES: usize = 16 << 20;
 
 impl ReplicaFolder {
+    /// Remembers the broker epochs in the local metadata, which show whether `closed-logs` was written by the last run.
+    /// Without this call, no log is deferred.
+    pub fn set_epochs_of_last_run(&mut self, image: &Image) {
+        self.epochs_of_last_run = image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
+    }
+
     /// The logs that the start has not opened yet.
     #[inline]
     pub fn deferred(&self) -> &DeferredLogs {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use odradek_disk::DiskError;
-use odradek_log::{CLOSED_LOGS, DELETED_SUFFIX, read_latest_leader_epoch, read_topic_id};
+use odradek_log::{CLOSED_LOGS, DELETED_SUFFIX, ReplicaIds, read_latest_leader_epoch, read_topic_id};
 use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{BrokerId, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use uuid::Uuid;
@@ -17,6 +17,7 @@ use uuid::Uuid;
 use super::ReplicaFolder;
 use super::partition_dirs::KnownDir;
 use super::repair_files::partition_of_damaged_directory;
+use super::replica_ids::{is_segment, is_used_log, read_replica_ids};
 use super::set_aside::{MOVED_SUFFIX, STRAY_SUFFIX, SetAsideDirectory, former_name, name_with_suffix};
 use crate::parallel::in_parallel;
 
@@ -57,19 +58,6 @@ fn replica_named(image: &Image, broker: BrokerId, at: &TopicPartition) -> Option
 }
 
 impl ReplicaFolder {
-    /// Remembers the topics in the metadata with which the last run ended. No other topic can have records on this volume,
-    /// so no other topic may adopt a log that has lost its topic id. An empty image means that the topics are unknown.
-    /// Also remembers the broker epochs, which show whether `closed-logs` was written by the last run.
-    pub fn set_image_of_last_run(&mut self, image: &Image) {
-        self.epochs_of_last_run = image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
-        *self.topics_of_last_run.get_mut() =
-            (image.end_offset() > 0).then(|| image.topics().map(|topic| topic.id).collect());
-    }
-
-    fn is_newer_than_last_run(&self, topic: TopicId) -> bool {
-        self.topics_of_last_run.lock().as_ref().is_some_and(|known| !known.contains(&topic))
-    }
-
     /// Compares the directories with the first image of a process: renames those without a replica on this broker, and takes
     /// back those that were set aside but belong to a replica. `progress` is called for each directory.
     pub(super) fn rename_strays(
@@ -99,13 +87,17 @@ impl ReplicaFolder {
         }
         let (mut doomed, mut moved, mut unproven) = (Vec::new(), Vec::new(), Vec::new());
         let read = |at: &TopicPartition| read_topic_id(self.disk.as_ref(), &self.dir(&at.topic, at.partition));
+        let mut listed = None;
         for step in found.chunks(IDS_PER_STEP) {
             let ids =
                 if step.len() == IDS_PER_STEP { in_parallel(step, read) } else { step.iter().map(read).collect() };
             for (at, id) in step.iter().zip(ids) {
                 progress();
                 let id = id?;
-                match self.judge((image, broker), &deleted_topics, at, id)? {
+                if id.is_none() && listed.is_none() {
+                    listed = Some(read_replica_ids(self.disk.as_ref(), &self.path)?);
+                }
+                match self.judge((image, broker), &deleted_topics, listed.as_ref(), at, id)? {
                     Verdict::Keep => {
                         self.known_dirs().insert(at.clone(), id.map_or(KnownDir::Present, KnownDir::Identified));
                     }
@@ -239,19 +231,21 @@ impl ReplicaFolder {
         self.dir(&at.topic, at.partition).ends_with(name).then_some(at)
     }
 
-    /// Decides about the directory of `at`, which contains the topic id `id`.
+    /// Decides about the directory of `at`, which contains the topic id `id`. `listed` is needed only without an id.
     fn judge(
         &self,
         (image, broker): (&Image, BrokerId),
         deleted_topics: &BTreeSet<TopicId>,
+        listed: Option<&ReplicaIds>,
         at: &TopicPartition,
         id: Option<TopicId>,
     ) -> Result<Verdict, DiskError> {
         let replica = replica_named(image, broker, at);
-        if id.is_none() && replica.is_some_and(|replica| self.is_newer_than_last_run(replica.topic)) {
-            // An interrupted creation leaves neither records nor a checkpoint, and any topic can use its directory.
-            let was_used = self.is_checkpointed(at) || self.has_records(&self.dir(&at.topic, at.partition))?;
-            let reason = "its partition.metadata is missing or corrupt, and the topic with its name was created later";
+        let is_listed = replica.zip(listed).is_some_and(|(replica, listed)| listed.contains(&replica));
+        if id.is_none() && replica.is_some() && !is_listed {
+            // Any topic can use the directory that an interrupted creation has left.
+            let was_used = is_used_log(self.disk.as_ref(), &self.dir(&at.topic, at.partition))?;
+            let reason = "its partition.metadata is missing or corrupt, and it may belong to an earlier topic";
             return Ok(if was_used { Verdict::SetAside(reason) } else { Verdict::Keep });
         }
         if replica.is_some_and(|replica| id.is_none_or(|id| id == replica.topic)) {
@@ -287,7 +281,6 @@ impl ReplicaFolder {
     }
 
     fn has_records(&self, dir: &Path) -> Result<bool, DiskError> {
-        let is_segment = |name: &str| Path::new(name).extension().is_some_and(|extension| extension == "log");
         Ok(self.disk.list(dir)?.iter().any(|file| file.len > 0 && is_segment(&file.name)))
     }
 

@@ -353,14 +353,13 @@ impl ReplicaManager {
             local: self.local.clone(),
             is_new,
         };
-        if is_new && !self.replicas.folder.is_prepared(&spec) {
-            self.remove_stray_folder(image, topic, index);
-        }
+        let may_have_stray = is_new && !self.replicas.folder.is_prepared(&spec);
+        let freed = if may_have_stray { self.remove_stray_folder(image, topic, &spec) } else { Ok(()) };
         let bytes = if is_new { 0 } else { self.replicas.folder.bytes_to_recover(&topic.name, index) };
         let mut recovery = self.health.recovery(bytes);
         let folder = &self.replicas.folder;
-        let has_space = folder.check_space_for_log(&spec).map_err(LogError::from);
-        let opened = has_space.and_then(|()| folder.open_partition(&spec, self.replicas.clock.now_ms(), &mut recovery));
+        let checked = folder.check_space_for_log(&spec).map_err(LogError::from).and(freed);
+        let opened = checked.and_then(|()| folder.open_partition(&spec, self.replicas.clock.now_ms(), &mut recovery));
         let OpenedLog { partition, report, has_stale_checkpoint } = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -443,8 +442,9 @@ impl ReplicaManager {
     }
 
     /// Removes or sets aside a folder with the name of a new replica. Usually it is left from a deleted topic or a moved
-    /// replica whose folder could not be renamed.
-    fn remove_stray_folder(&self, image: &Image, topic: &TopicImage, index: i32) {
+    /// replica whose folder could not be renamed. Fails if a log remains that the new replica would adopt.
+    fn remove_stray_folder(&self, image: &Image, topic: &TopicImage, spec: &ReplicaSpec<'_>) -> Result<(), LogError> {
+        let index = spec.index;
         match self.replicas.folder.free_name(image, topic, index, self.random.uuid()) {
             Ok(Some(path)) => {
                 tracing::warn!(topic = %topic.name, partition = index, "removing the folder of a deleted partition");
@@ -457,7 +457,9 @@ impl ReplicaManager {
                     topic = %topic.name, partition = index, %error,
                     "cannot rename the folder of a deleted partition"
                 );
+                self.replicas.folder.reject_unidentified_log(spec)?;
             }
         }
+        Ok(())
     }
 }

@@ -182,7 +182,7 @@ impl Rig {
         let disk: Arc<dyn Disk> = if self.ignores_case { Arc::new(IgnoredCase(disk)) } else { Arc::new(disk) };
         let mut folder = ReplicaFolder::open(disk, PathBuf::from(DATA))?;
         folder.set_boot_id(boot_id)?;
-        folder.set_image_of_last_run(&self.last_run);
+        folder.set_epochs_of_last_run(&self.last_run);
         let failure = Arc::new(FatalFailure::default());
         let broker = Broker::new(BrokerParts {
             id: BrokerId(1),

@@ -180,6 +180,8 @@ fn a_log_without_a_topic_id_does_not_pass_to_a_later_topic() {
         ("an interrupted creation", &old, &new, 0, false),
         ("a later topic", &old, &new, 3, true),
         ("an interrupted deletion", &deleted, &new, 3, true),
+        ("a later topic and a rebuilt metadata log", &unknown, &new, 3, true),
+        ("a later topic that was stored in the metadata log or a snapshot, but not applied", &new, &new, 3, true),
     ] {
         let mut rig = Rig::new();
         let first = rig.start(&old);
@@ -194,4 +196,63 @@ fn a_log_without_a_topic_id_does_not_pass_to_a_later_topic() {
         assert_eq!((has_stray, !damaged.is_empty()), (is_set_aside, is_set_aside), "{case}");
         assert_eq!(second.replica("orders").log_end(), if is_set_aside { 0 } else { i64::from(records) }, "{case}");
     }
+}
+
+#[test]
+fn an_interrupted_start_does_not_pass_a_log_without_a_topic_id_to_a_later_topic() {
+    let old = with_topic(&Image::empty(), 1, "orders", None);
+    let new = with_topic(&without_topic(&old, 1), 2, "orders", None);
+    for call in 0..1_000 {
+        let mut rig = Rig::new();
+        let first = rig.start(&old);
+        append(&first.replica("orders"), 0);
+        rig.kill();
+        rig.disk.remove_file(Path::new("/data/orders-0/partition.metadata")).unwrap();
+        rig.disk.crash_at(Some(call));
+        let _ = rig.try_start(&new);
+        let is_over = !rig.disk.is_crashed();
+        rig.disk.crash_at(None);
+        rig.kill();
+        // The interrupted start has stored a metadata snapshot with the new topic.
+        rig.last_run.clone_from(&new);
+        assert_eq!(rig.start(&new).replica("orders").log_end(), 0, "crash in call {call}");
+        if is_over {
+            return;
+        }
+    }
+    panic!("the start does not end");
+}
+
+#[test]
+fn a_new_log_survives_the_loss_of_its_topic_id_once_its_replica_is_listed() {
+    let image = with_topic(&Image::empty(), 1, "orders", None);
+    for is_listed in [false, true] {
+        let rig = Rig::new();
+        let first = rig.start(&Image::empty());
+        first.broker.publish(Arc::new(image.clone()));
+        append(&first.replica("orders"), 0);
+        if is_listed {
+            first.broker.replicas.store_ids();
+        }
+        rig.kill();
+        rig.disk.remove_file(Path::new("/data/orders-0/partition.metadata")).unwrap();
+        let (second, damaged) = rig.try_start(&image).unwrap();
+        assert_eq!((second.replica("orders").log_end(), damaged.is_empty()), (i64::from(is_listed), is_listed));
+    }
+}
+
+#[test]
+fn a_new_topic_does_not_adopt_a_log_without_a_topic_id_that_cannot_be_renamed() {
+    let rig = Rig::new();
+    let old = with_topic(&Image::empty(), 1, "orders", None);
+    let started = rig.start(&old);
+    append(&started.replica("orders"), 0);
+    rig.disk.remove_file(Path::new("/data/orders-0/partition.metadata")).unwrap();
+    let deleted = without_topic(&old, 1);
+    let new = with_topic(&deleted, 2, "orders", None);
+    for image in [deleted, new] {
+        rig.fail(DiskOperation::Rename, "/data/orders-0");
+        started.broker.publish(Arc::new(image));
+    }
+    assert_eq!(started.broker.replicas.offline_replicas(), [at("orders")]);
 }

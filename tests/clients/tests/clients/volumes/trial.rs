@@ -358,7 +358,14 @@ impl Wound {
 
     /// Whether a warning or an error names the file. If the file is gone, the name of its directory is enough.
     fn is_named_in(&self, log: &str) -> bool {
-        let mut names: Vec<_> = self.path.iter().map(|name| name.to_string_lossy()).collect();
+        // A partial copy damages two files, and the broker may name either.
+        let id_file = self.path.with_file_name("partition.metadata");
+        self.is_path_named_in(&self.path, log)
+            || (self.damage == Damage::PartialCopy && self.is_path_named_in(&id_file, log))
+    }
+
+    fn is_path_named_in(&self, path: &Path, log: &str) -> bool {
+        let mut names: Vec<_> = path.iter().map(|name| name.to_string_lossy()).collect();
         if self.damage == Damage::Delete && names.len() > 1 {
             names.pop();
         }

@@ -164,8 +164,10 @@ impl Process {
         };
         let settings = node_settings(&host.profile, identity.restore.is_some());
         let metadata_at_start = folder.store_metadata_at_start(log.position())?;
+        if !log.is_rebuilding() {
+            folder.set_epochs_of_last_run(&image);
+        }
         let log = QuorumLog::new(log)?;
-        folder.set_image_of_last_run(&log.image_of_last_run(image, metadata_at_start.end)?);
         let node = MetadataNode::new(node_identity, settings, log, host.number())?;
         let registration = RegisterBroker {
             broker_id: id,
