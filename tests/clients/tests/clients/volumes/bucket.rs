@@ -81,7 +81,11 @@ pub(super) fn check_repaired(data: &Path, topic: &str, original: &[u8]) -> Resul
     let segments = read_segments(data, topic)?;
     let local: Vec<&[u8]> =
         segments.iter().flat_map(|(_, bytes)| valid_batches(bytes)).map(|batch| batch.bytes).collect();
-    for batch in valid_batches(original) {
+    // A repair may split the oldest segment, and the local retention may then delete its first part. This excuses no missing
+    // repair, because the fixture has less than `LOCAL_BYTES` without that segment.
+    let has_enough = local.iter().map(|batch| batch.len()).sum::<usize>() >= LOCAL_BYTES;
+    let local_start = segments.first().filter(|_| has_enough).map_or(0, |(base, _)| *base);
+    for batch in valid_batches(original).filter(|batch| batch.next_offset > local_start) {
         ensure!(
             local.contains(&batch.bytes),
             "{topic}: the batch before offset {} was not repaired",
