@@ -2,8 +2,9 @@
 //! Reads and writes the file `replica-ids`, which lists the replicas that have opened a log on this volume
 //! (docs/protocol/log.md, "A log without a topic id").
 //!
-//! Once a replica has opened its log, the directory with its name cannot be that of an earlier topic. An entry therefore
-//! stays true unless a person replaces the directory. An outdated or missing file can only cause a log to be set aside needlessly.
+//! A broker moves an earlier topic's directory away before a new replica opens its log. So the directory of a listed replica
+//! belongs to the listed topic, unless a person has replaced it. An outdated or missing file can only cause a log to be set
+//! aside needlessly.
 use std::path::Path;
 
 use odradek_disk::{Disk, DiskError, DiskErrorKind, read_small_file, write_file_durably};
