@@ -177,6 +177,15 @@ impl Served {
     }
 }
 
+/// The number of producers' throttles and their total time in milliseconds, according to the metrics.
+fn producer_throttles(served: &Served) -> [u128; 2] {
+    let metrics = scrape(&served.cluster.broker);
+    ["odradek_throttled_requests_total", "odradek_throttle_time_milliseconds_total"].map(|name| {
+        let series = format!("{name}{{quota=\"producer_byte_rate\"}} ");
+        metrics.lines().find_map(|line| line.strip_prefix(&series)).map_or(0, |value| value.parse().unwrap())
+    })
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_above_its_quota_is_throttled() {
     const RATE: f64 = 100_000.0;
@@ -186,12 +195,19 @@ async fn a_producer_above_its_quota_is_throttled() {
     let (begun, mut sent, mut throttled) = (Instant::now(), 0, 0);
     let (mut end_of_throttle, mut throttle_ms) = (begun, 0);
     while begun.elapsed().as_secs() < 4 || (throttled < 2 && begun.elapsed() < TIMEOUT) {
+        let [count_before, ms_before] = producer_throttles(&served);
         let asked = Instant::now();
         // The client ignores the throttle time, so the broker has to enforce it.
         let response = fast.call(served.produce(20_000)).await.unwrap();
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         assert!(Instant::now() >= end_of_throttle);
         sent += 20_000;
+        // A response reports only the rest of its throttle, so a short one may be over by then. The metrics have all of it.
+        let (rest_ms, elapsed_ms) = (response.throttle_time_ms as u128, asked.elapsed().as_millis() + 1);
+        let [count, ms] = producer_throttles(&served);
+        let whole_ms = ms - ms_before;
+        assert!((rest_ms..=rest_ms + elapsed_ms).contains(&whole_ms), "{rest_ms} of {whole_ms} ms are left");
+        assert_eq!(count - count_before, u128::from(whole_ms > 0));
         if response.throttle_time_ms > 0 {
             throttled += 1;
             throttle_ms += response.throttle_time_ms;
@@ -203,9 +219,6 @@ async fn a_producer_above_its_quota_is_throttled() {
     assert!(share < 1.6 && throttled > 1, "{share} of the quota, {throttled} times throttled");
     let allowed = f64::from(sent) / (f64::from(throttle_ms) / 1000.0) / RATE;
     assert!(allowed > 0.3, "the throttle times allow only {allowed} of the quota");
-    let metrics = scrape(&served.cluster.broker);
-    let counted = format!("odradek_throttled_requests_total{{quota=\"producer_byte_rate\"}} {throttled}");
-    assert!(metrics.contains(&counted), "{metrics}");
 
     // The other client has no quota.
     for _ in 0..20 {
