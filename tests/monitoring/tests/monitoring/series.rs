@@ -18,7 +18,7 @@ pub(crate) const PROXY_PREFIX: &str = "odradek_rest_proxy_";
 /// The operator reports these only for running brokers, which its test here lacks. Its unit tests cover them.
 const BALANCING_SERIES: [&str; 2] = ["odradek_operator_balancing_moves_total", "odradek_operator_load_imbalance"];
 /// Words that look like series.
-const OTHER_WORDS: [&str; 8] = [
+const OTHER_WORDS: [&str; 9] = [
     "kafka_cleanshutdown",
     "kafka_exporter",
     "kafka_offset",
@@ -27,6 +27,7 @@ const OTHER_WORDS: [&str; 8] = [
     "kafka_topic",
     "odradek_cluster",
     "odradek_replication_tasks",
+    "process_at_time",
 ];
 
 /// The series in the first column of the page's tables, each with whether it is a histogram.
