@@ -111,7 +111,15 @@ fn measure_load(
         _ => (ROUNDS_PER_RUN, ROUND),
     };
     let mut session = Session::start(brokers, load, 0)?;
-    let round = |_| Ok(session.run_round(duration.min(ROUND))?.into_figures(workload)?.cpu);
+    // In the floor's first rounds with large batches, a GB costs up to twice as much as later, which would flatter the broker.
+    let warms_floor = flavor == Flavor::Odradek && matches!(workload.figure, Figure::CpuPerGigabyte);
+    let round = |_| {
+        let sample = session.run_round(duration.min(ROUND))?;
+        if warms_floor {
+            load.run_floor(broker_processors.cloned(), duration).context("the floor")?;
+        }
+        Ok(sample.into_figures(workload)?.cpu)
+    };
     let warm_up = if is_first {
         warm_up::until_stable(flavor, plan.quick, round)?
     } else {

@@ -26,6 +26,9 @@ const MAX_DURATION_FACTOR: u32 = 3;
 const MIN_ROUNDS: usize = 9;
 /// A cost is stable if it falls by less than this share. Rounds on an idle machine differ by about as much.
 const TOLERANCE: f64 = 0.05;
+/// A warm-up does not end with a round that costs more than this multiple of the recent ones. Even a warm JVM has phases of
+/// 10 to 25 s at 1.6 to 5 times its usual cost, and all runs of a load can fit into one of them.
+const MAX_LAST_ROUND_FACTOR: f64 = 1.25;
 
 /// The rule, for the conditions of a report.
 pub(crate) fn rule() -> String {
@@ -94,12 +97,17 @@ impl Rounds {
     fn add(&mut self, cost: f64, elapsed: Duration) -> bool {
         self.costs.push(cost);
         self.stable_since = is_stable(&self.costs).then(|| self.stable_since.unwrap_or(elapsed));
-        elapsed >= self.min_duration && self.stable_since.is_some_and(|since| elapsed >= since + self.min_duration / 4)
+        elapsed >= self.min_duration
+            && self.stable_since.is_some_and(|since| elapsed >= since + self.min_duration / 4)
+            && cost <= MAX_LAST_ROUND_FACTOR * median(&self.costs[self.costs.len() * 2 / 3..])
     }
 }
 
+fn median(costs: &[f64]) -> f64 {
+    Spread::of(costs).map_or(0.0, |spread| spread.median)
+}
+
 fn is_stable(costs: &[f64]) -> bool {
-    let median = |costs: &[f64]| Spread::of(costs).map_or(0.0, |spread| spread.median);
     let (end, third) = (costs.len(), costs.len() / 3);
     end >= MIN_ROUNDS
         && median(&costs[end - third..]) >= (1.0 - TOLERANCE) * median(&costs[end - 2 * third..end - third])
@@ -117,13 +125,14 @@ mod tests {
     }
 
     #[test]
-    fn a_plateau_does_not_end_the_warm_up_of_a_jvm() {
+    fn neither_a_plateau_nor_a_spike_ends_the_warm_up_of_a_jvm() {
         let end = |cost: fn(u64) -> f64| {
             let mut rounds = Rounds { min_duration: MIN_JVM_DURATION, ..Rounds::default() };
             (1..360).find(|second| rounds.add(cost(*second), Duration::from_secs(*second)))
         };
         assert_eq!(end(|_| 100.0), Some(120));
         assert!(end(|second| if second < 75 { 360.0 } else { 104.0 }).is_some_and(|end| end > 170));
+        assert_eq!(end(|second| if (120..130).contains(&second) { 375.0 } else { 77.0 }), Some(130));
         assert_eq!(end(|second| 1e3 / second as f64), None);
     }
 
