@@ -2,8 +2,8 @@
 //! Repeats a load until its cost is stable. A JVM compiles its hot code for minutes, and meanwhile needs several times the
 //! processor time that it needs later.
 
-use crate::figures::Spread;
 pub(crate) use crate::figures::WarmUp;
+use crate::figures::median;
 use crate::say;
 use anyhow::Result;
 use odradek_harness::Flavor;
@@ -99,18 +99,15 @@ impl Rounds {
         self.stable_since = is_stable(&self.costs).then(|| self.stable_since.unwrap_or(elapsed));
         elapsed >= self.min_duration
             && self.stable_since.is_some_and(|since| elapsed >= since + self.min_duration / 4)
-            && cost <= MAX_LAST_ROUND_FACTOR * median(&self.costs[self.costs.len() * 2 / 3..])
+            && median(&self.costs[self.costs.len() * 2 / 3..])
+                .is_some_and(|usual| cost <= MAX_LAST_ROUND_FACTOR * usual)
     }
-}
-
-fn median(costs: &[f64]) -> f64 {
-    Spread::of(costs).map_or(0.0, |spread| spread.median)
 }
 
 fn is_stable(costs: &[f64]) -> bool {
     let (end, third) = (costs.len(), costs.len() / 3);
-    end >= MIN_ROUNDS
-        && median(&costs[end - third..]) >= (1.0 - TOLERANCE) * median(&costs[end - 2 * third..end - third])
+    let medians = median(&costs[end - third..]).zip(median(&costs[end - 2 * third..end - third]));
+    end >= MIN_ROUNDS && medians.is_some_and(|(last, middle)| last >= (1.0 - TOLERANCE) * middle)
 }
 
 #[cfg(test)]
