@@ -442,6 +442,7 @@ impl World {
             self.sim.tally.note(Happening::FolderLost);
             self.begin_quiet_time(id);
             self.may_stay_leaderless.extend(self.partitions_on(id, is_sole_replica));
+            self.may_stay_leaderless.extend(self.partitions_shrinking_to(id));
         } else if has_metadata && self.profile.emphasis == Emphasis::Beyond {
             self.sim.tally.note(Happening::FolderLostBeyondBudget);
             self.may_stay_leaderless.extend(self.partitions_on(id, |_| true));
@@ -528,6 +529,16 @@ impl World {
         for (_, machine) in self.members().filter(|(other, _)| *other != id) {
             machine.disk.crash_at(None);
         }
+    }
+
+    /// The partitions with `min.insync.replicas=1` for which the broker has just proposed an ISR of only itself. The proposal may
+    /// arrive after the loss of the broker's folder, and the controller must then assume that the broker has committed records alone.
+    fn partitions_shrinking_to(&self, id: usize) -> Vec<TopicIdPartition> {
+        let shrinking = self.newest_image.partitions_on(BrokerId(id as i32)).filter(|(key, _, partition)| {
+            self.profile.min_in_sync == 1
+                && self.oracle.proposals.may_leave_leader_alone(id, *key, partition.partition_epoch)
+        });
+        shrinking.map(|(key, ..)| key).collect()
     }
 
     /// The partitions of the broker that meet the condition.

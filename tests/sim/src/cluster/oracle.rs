@@ -65,12 +65,12 @@ pub(super) struct Oracle {
     pub(super) security: SecurityChanges,
     pub(super) transactions: Transactions,
     pub(super) progress: Progress,
+    pub(super) proposals: Proposals,
     pub(super) successors: Successors,
     pub(super) tiered: tiered::Tiered,
     /// The topics that transactions need.
     transaction_topics: BTreeSet<TopicId>,
     metadata: Metadata,
-    proposals: Proposals,
     fetches: Fetches,
 }
 
