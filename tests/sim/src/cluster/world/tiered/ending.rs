@@ -13,7 +13,7 @@ use odradek_replication_tasks::TieredFacts;
 use super::{WATCH_INTERVAL_MS, describe_replica};
 use crate::cluster::oracle::CommittedLog;
 use crate::cluster::oracle::tiered::describe_state;
-use crate::cluster::profile::{LocalRetention, TieredProfile};
+use crate::cluster::profile::{LocalRetention, TieredProfile, WALL_MS};
 use crate::cluster::workload::{Client, Consumer};
 use crate::cluster::world::World;
 use crate::{Happening, Tally, Violation, ViolationKind};
@@ -27,6 +27,7 @@ impl World {
         self.sim.trace(|| "tiered: the cluster has recovered, and its clients stop".to_owned());
         let first_reader = self.clients.len();
         self.tiered.first_final_reader = Some(first_reader);
+        self.advance_clocks_to_last_deletion();
         self.run_until_passed(|world, _| world.check_uploads(&tiered));
         let committed = self.profile.transactions.then_some(Isolation::ReadCommitted);
         for isolation in [Isolation::ReadUncommitted].into_iter().chain(committed) {
@@ -57,6 +58,18 @@ impl World {
         for (key, state) in self.tiered_states() {
             if self.sim.violation.is_none() {
                 self.check_formerly_compacted(key, &state);
+            }
+        }
+    }
+
+    /// A topic that was deleted while the controller's clock was ahead is kept until the clock shows that time again
+    /// (backup.md, "Deleted topics"). The run skips this wait, so that it can still demand the removal of the objects.
+    fn advance_clocks_to_last_deletion(&mut self) {
+        let kept = self.newest_image.deleted_tiered_topics().filter(|(_, topic)| topic.kept.is_some());
+        let ahead_ms = kept.map(|(_, topic)| topic.deleted_ms - WALL_MS - self.sim.now as i64).max().unwrap_or(0);
+        if ahead_ms > 0 {
+            for id in 0..self.machines.len() {
+                self.step_clock(id, ahead_ms);
             }
         }
     }
