@@ -18,6 +18,7 @@ mod ports;
 mod ready;
 mod reconciler;
 mod registry;
+mod reserved_port;
 mod rest_proxy;
 mod restore;
 mod restore_options;

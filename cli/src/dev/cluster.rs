@@ -293,7 +293,7 @@ impl Cluster {
         {
             let _transition = broker.transition.lock().await;
             broker.kill().await?;
-            broker.start_instance(BoundSockets::default())?;
+            broker.start_instance(broker.plan.listen_again().await?)?;
         }
         match tokio::time::timeout(RESTART_TIMEOUT, broker.wait_until_started()).await {
             Ok(State::Stopped(reason)) => bail!("broker {id}: {}", reason.as_deref().unwrap_or("it was killed")),
@@ -374,7 +374,7 @@ impl ManagedBroker {
         self.other_brokers == 0
     }
 
-    /// Starts a new instance. Listeners without a bound socket bind their own.
+    /// Starts a new instance with these sockets.
     fn start_instance(self: &Arc<Self>, sockets: BoundSockets) -> anyhow::Result<()> {
         let name = (!self.is_only_broker()).then(|| self.id().to_string());
         let process = Arc::new(VirtualProcess::new(name.as_deref(), self.plan.config.worker_threads)?);

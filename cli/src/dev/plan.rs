@@ -5,6 +5,7 @@ use std::fs::DirBuilder;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use odradek_assembly::config::{
@@ -17,6 +18,7 @@ use odradek_model::{BACKUP_ENABLE, TIERED_STORAGE_ENABLE};
 use super::environment::Node;
 use super::files::{self, LocalCluster};
 use super::ports::{self, Bound, ListenAddress};
+use super::reserved_port::ReservedPort;
 use super::security::Security;
 use super::tiered_storage::{Store, check_no_backup};
 use super::{BROKER_DEFAULTS, Options, PRIVATE_MODE};
@@ -80,6 +82,8 @@ pub(super) struct BrokerPlan {
     pub(super) config: Config,
     /// Advertised `host:port`.
     pub(super) advertised: String,
+    /// The ports of all its listeners, which it keeps while it is stopped.
+    ports: Vec<Arc<ReservedPort>>,
 }
 
 impl Plan {
@@ -137,11 +141,13 @@ impl Plan {
         let shared = SharedConfig::open(options, folder, advertised, store.as_ref(), &private)?;
         let (mut plans, mut sockets) = (Vec::new(), Vec::new());
         for (id, (((template, clients), http), private)) in (0..count).zip(brokers.into_iter().zip(http).zip(private)) {
-            plans.push(shared.broker(id, template, &clients, http.as_ref(), private.as_ref())?);
+            let mut plan = shared.broker(id, template, &clients, http.as_ref(), private.as_ref())?;
             let mut bound = BoundSockets::default();
-            for (address, socket) in clients.into_iter().chain(http).chain(private).flat_map(|all| all.0) {
-                bound.insert(address, socket);
+            for (port, socket) in clients.into_iter().chain(http).chain(private).flat_map(|all| all.0) {
+                bound.insert(port.address, socket);
+                plan.ports.push(Arc::new(port));
             }
+            plans.push(plan);
             sockets.push(bound);
         }
         Ok((Self { brokers: plans, folder: folder.to_owned(), security, store, has_backup }, sockets))
@@ -174,6 +180,16 @@ impl BrokerPlan {
     /// First bound address of the client listener.
     pub(super) fn address(&self) -> SocketAddr {
         self.config.listeners[0].bind[0]
+    }
+
+    /// Opens the sockets for a restart, after those of the previous instance have been closed.
+    pub(super) async fn listen_again(&self) -> anyhow::Result<BoundSockets> {
+        let mut sockets = BoundSockets::default();
+        for port in &self.ports {
+            let failure = || format!("broker {} cannot listen on {}", self.config.broker_id, port.address);
+            sockets.insert(port.address, port.listen().await.with_context(failure)?);
+        }
+        Ok(sockets)
     }
 }
 
@@ -262,9 +278,8 @@ impl<'a> SharedConfig<'a> {
             discovery: None,
             cluster_secret_file: None,
             cluster_secret: cluster.map(|cluster| cluster.secret.clone()),
-            coordination: cluster.map_or(Coordination::SingleBroker, |cluster| {
-                Coordination::InProcess(std::sync::Arc::clone(&cluster.lease))
-            }),
+            coordination: cluster
+                .map_or(Coordination::SingleBroker, |cluster| Coordination::InProcess(Arc::clone(&cluster.lease))),
             memory_limit_bytes: None,
             worker_threads: several
                 .then(|| std::thread::available_parallelism().map_or(1, |cores| cores.get().min(MAX_WORKERS))),
@@ -276,7 +291,7 @@ impl<'a> SharedConfig<'a> {
             restore_from: self.options.restore.source(self.brokers.len().max(1))?,
             version: env!("CARGO_PKG_VERSION"),
         };
-        Ok(BrokerPlan { config, advertised })
+        Ok(BrokerPlan { config, advertised, ports: Vec::new() })
     }
 
     /// Advertised host and port of a client listener; `None` for its bound address.

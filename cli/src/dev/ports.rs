@@ -8,8 +8,10 @@ use std::str::FromStr;
 
 use anyhow::{Context as _, bail};
 
+use super::reserved_port::ReservedPort;
+
 /// Range of free ports. It is below the ephemeral ports, since an outgoing connection could take the port of a
-/// broker while that restarts.
+/// stopped broker on systems where [`ReservedPort`] has no effect.
 const FREE_PORTS: std::ops::Range<u16> = 20_000..32_000;
 /// Number of random ports to try. If half of the range is in use, all attempts fail once in 2^100 times.
 const MAX_ATTEMPTS: u32 = 100;
@@ -95,17 +97,17 @@ impl FromStr for ExtraListener {
 
 /// The sockets of a listener, all with the same port, and their addresses.
 #[derive(Debug)]
-pub(super) struct Bound(pub(super) Vec<(SocketAddr, TcpListener)>);
+pub(super) struct Bound(pub(super) Vec<(ReservedPort, TcpListener)>);
 
 impl Bound {
     /// The first address.
     pub(super) fn address(&self) -> SocketAddr {
-        self.0[0].0
+        self.0[0].0.address
     }
 
     /// All addresses.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        self.0.iter().map(|(address, _)| *address).collect()
+        self.0.iter().map(|(port, _)| port.address).collect()
     }
 }
 
@@ -141,8 +143,8 @@ async fn bind_port(ips: &[IpAddr], port: u16) -> anyhow::Result<Bound> {
     let mut bound = Vec::new();
     for ip in ips {
         let address = SocketAddr::new(*ip, port);
-        match tokio::net::TcpListener::bind(address).await {
-            Ok(socket) => bound.push((socket.local_addr()?, socket.into_std()?)),
+        match ReservedPort::bind(address).await {
+            Ok(socket) => bound.push(socket),
             // The machine has no IPv6, so `localhost` is 127.0.0.1 only.
             Err(error) if !bound.is_empty() && error.kind() != ErrorKind::AddrInUse => {}
             Err(error) => return Err(error).with_context(|| format!("cannot listen on {address}")),
@@ -199,7 +201,7 @@ mod tests {
         let port = bound.address().port();
         let mut expected = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, port))];
         expected.extend(has_ipv6.then_some(SocketAddr::from((Ipv6Addr::LOCALHOST, port))));
-        assert_eq!(bound.0.iter().map(|(address, _)| *address).collect::<Vec<_>>(), expected);
+        assert_eq!(bound.addresses(), expected);
         // 192.0.2.1 is no address of this machine, like ::1 on a machine without IPv6.
         let absent = [Ipv4Addr::LOCALHOST, Ipv4Addr::new(192, 0, 2, 1)].map(IpAddr::from);
         assert_eq!(bind_free(&absent).await.unwrap().0.len(), 1);

@@ -52,6 +52,24 @@ fn localhost_accepts_clients_over_ipv4_and_ipv6_also_after_a_restart() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn no_other_program_can_take_the_port_of_a_stopped_broker() {
+    use std::io::ErrorKind::{AddrInUse, ConnectionRefused};
+
+    let dev = Dev::start(&[]);
+    for verb in ["stop", "kill"] {
+        // This connection outlives the broker, and must not prevent the restart.
+        let _client = TcpStream::connect(dev.bootstrap()).unwrap();
+        dev.brokers(&[verb, "0"]);
+        assert_eq!(TcpStream::connect(dev.bootstrap()).unwrap_err().kind(), ConnectionRefused);
+        assert_eq!(TcpListener::bind(dev.bootstrap()).unwrap_err().kind(), AddrInUse);
+        assert!(error_line(&run(&["dev", "--listen", dev.bootstrap()])).contains("in use"));
+        assert_eq!(dev.brokers(&["restart", "0"])[0]["state"], "running");
+    }
+    assert_eq!(dev.stop(), Some(0));
+}
+
+#[test]
 fn exec_sets_bootstrap_servers_and_returns_the_exit_code_of_the_command() {
     let output =
         run(&["dev", "--listen", "127.0.0.1:0", "--exec", "--", "sh", "-c", "echo $BOOTSTRAP_SERVERS; exit 7"]);
