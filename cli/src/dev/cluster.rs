@@ -115,7 +115,7 @@ impl Cluster {
     /// Starts all brokers concurrently, since they wait for each other; returns when all serve clients or restore a backup.
     pub(super) async fn start(&self, sockets: Vec<BoundSockets>) -> anyhow::Result<()> {
         for (broker, sockets) in self.brokers.iter().zip(sockets) {
-            broker.start_instance(sockets)?;
+            broker.start_instance(Ok(sockets))?;
         }
         for broker in &self.brokers {
             if let State::Stopped(reason) = broker.wait_until_started().await {
@@ -293,7 +293,7 @@ impl Cluster {
         {
             let _transition = broker.transition.lock().await;
             broker.kill().await?;
-            broker.start_instance(broker.plan.listen_again().await?)?;
+            broker.start_instance(broker.plan.listen_again().await)?;
         }
         match tokio::time::timeout(RESTART_TIMEOUT, broker.wait_until_started()).await {
             Ok(State::Stopped(reason)) => bail!("broker {id}: {}", reason.as_deref().unwrap_or("it was killed")),
@@ -374,18 +374,19 @@ impl ManagedBroker {
         self.other_brokers == 0
     }
 
-    /// Starts a new instance with these sockets.
-    fn start_instance(self: &Arc<Self>, sockets: BoundSockets) -> anyhow::Result<()> {
+    /// Starts a new instance with these sockets. If they could not be opened, it fails like any other start.
+    fn start_instance(self: &Arc<Self>, sockets: anyhow::Result<BoundSockets>) -> anyhow::Result<()> {
         let name = (!self.is_only_broker()).then(|| self.id().to_string());
         let process = Arc::new(VirtualProcess::new(name.as_deref(), self.plan.config.worker_threads)?);
-        let resources = HostResources {
+        let resources = sockets.map(|sockets| HostResources {
             disk: process.disk(),
             gate: process.gate(),
             sockets,
             clients: Some(process.clients()),
             other_brokers: self.other_brokers,
-        };
-        let start = process.spawn(odradek_assembly::start(self.plan.config.clone(), resources));
+        });
+        let start = resources.map(|resources| Box::pin(odradek_assembly::start(self.plan.config.clone(), resources)));
+        let start = process.spawn(async move { anyhow::Ok(start?.await?) });
         let mut instance = self.instance();
         self.state.send_replace(State::Starting);
         // Weak references, since the instance owns the handle of this task.

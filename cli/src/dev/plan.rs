@@ -186,8 +186,8 @@ impl BrokerPlan {
     pub(super) async fn listen_again(&self) -> anyhow::Result<BoundSockets> {
         let mut sockets = BoundSockets::default();
         for port in &self.ports {
-            let failure = || format!("broker {} cannot listen on {}", self.config.broker_id, port.address);
-            sockets.insert(port.address, port.listen().await.with_context(failure)?);
+            let failure = |error| anyhow::anyhow!("cannot listen on {}: {error}", port.address);
+            sockets.insert(port.address, port.listen().await.map_err(failure)?);
         }
         Ok(sockets)
     }

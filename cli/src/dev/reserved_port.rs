@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 
 use tokio::net::TcpSocket;
 
-/// An address on which only the owner of this value can listen. While there is no listener, connections are refused.
+/// An address that stays bound from one listener to the next. While there is no listener, connections are refused.
 ///
 /// Linux lets a socket listen on an address only if all other sockets that are bound to it have `SO_REUSEADDR` and do not
 /// listen (see `socket(7)`). Other systems do not let two such sockets share an address, so nothing is reserved there.
@@ -32,6 +32,8 @@ impl ReservedPort {
     }
 
     /// Opens a new listener. Fails if the previous one is still open.
+    ///
+    /// The reservation is suspended during this call, so a program that tries to take the port in a loop may succeed.
     pub(super) async fn listen(&self) -> io::Result<TcpListener> {
         let share = |is_shared| self.placeholder.as_ref().map_or(Ok(()), |socket| socket.set_reuseaddr(is_shared));
         share(true)?;
