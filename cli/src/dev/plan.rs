@@ -182,7 +182,7 @@ impl BrokerPlan {
         self.config.listeners[0].bind[0]
     }
 
-    /// Opens the sockets for a restart, after those of the previous instance have been closed.
+    /// Opens the listening sockets for a restart. The previous instance must have closed its sockets.
     pub(super) async fn listen_again(&self) -> anyhow::Result<BoundSockets> {
         let mut sockets = BoundSockets::default();
         for port in &self.ports {
