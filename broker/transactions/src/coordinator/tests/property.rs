@@ -10,7 +10,7 @@ use std::sync::Arc;
 use odradek_coordinator::{AppendError, JournalRecord};
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use proptest::prelude::*;
-use proptest::test_runner::{Config, TestRunner};
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
 use super::driver::{Driver, Event};
 use crate::TransactionSettings;
@@ -258,7 +258,9 @@ impl World {
                 } else {
                     [TransactionState::PrepareAbort, TransactionState::CompleteAbort]
                 };
-                if !stored.is_some_and(|stored| states.contains(&stored.state)) {
+                // The state alone could be that of the previous transaction, if this one has no partitions.
+                let decision = stored.filter(|stored| states.contains(&stored.state));
+                if decision.map(TransactionMetadata::next_producer) != Some(*producer) {
                     return Err("EndTxn succeeded without a committed decision".to_owned());
                 }
             }
@@ -323,10 +325,34 @@ fn planted_bugs_are_found() {
         (PlantedBug::TimeoutKeepsEpoch, "a transaction ended without a new epoch"),
     ] {
         let config = Config { cases: 1_000, failure_persistence: None, max_shrink_iters: 0, ..Config::default() };
-        let found = TestRunner::new(config).run(&prop::collection::vec(step(), 0..150), |steps| {
+        let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+        let found = runner.run(&prop::collection::vec(step(), 0..150), |steps| {
             run(settings(Some(bug)), steps).map_err(TestCaseError::fail)
         });
         let found = found.expect_err("the bug is found").to_string();
         assert!(found.contains(expected), "{bug:?}: {found}");
     }
+}
+
+#[test]
+fn an_earlier_abort_does_not_hide_a_response_before_the_commit() {
+    let abort = Step::End { id: 1, producer: 0, is_commit: false, is_v2: true };
+    let commit_append = Step::Answer { is_ok: true };
+    let steps = vec![
+        // The coordinator aborts a transaction that has timed out.
+        Step::Add { id: 1, producer: 0, partition: 0 },
+        commit_append,
+        Step::Pass { ms: 40_000 },
+        commit_append,
+        Step::Marked { sent: 0, partition: None },
+        commit_append,
+        // The first abort tells the client its new epoch. The second one ends an empty transaction, and its append fails.
+        abort,
+        abort,
+        Step::Answer { is_ok: false },
+        Step::Init { id: 1, producer: None },
+    ];
+    assert_eq!(run(settings(None), steps.clone()), Ok(()));
+    let found = run(settings(Some(PlantedBug::EndAnsweredBeforeCommit)), steps);
+    assert_eq!(found, Err("EndTxn succeeded without a committed decision".to_owned()));
 }
