@@ -12,7 +12,7 @@ use odradek_disk::{Disk, Outage, SimulatedDisk};
 use odradek_model::{Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId};
 use odradek_records::{BatchBuilder, BatchOptions};
 use proptest::prelude::*;
-use proptest::test_runner::{Config, TestError, TestRunner};
+use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 
 use crate::{Log, LogOptions, LogSettings, PlantedBug, SegmentCache};
 
@@ -180,9 +180,13 @@ fn run(steps: Vec<Step>, bug: Option<PlantedBug>) -> Result<(), TestCaseError> {
 
 /// The reason of the first history that fails.
 fn find_violation(bug: Option<PlantedBug>) -> Option<String> {
-    let max_shrink_iters = if bug.is_some() { 0 } else { 2_000 };
-    let mut runner =
-        TestRunner::new(Config { cases: 200, failure_persistence: None, max_shrink_iters, ..Config::default() });
+    let config = Config { cases: 200, failure_persistence: None, max_shrink_iters: 2_000, ..Config::default() };
+    let mut runner = if bug.is_some() {
+        let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
+        TestRunner::new_with_rng(Config { max_shrink_iters: 0, ..config }, rng)
+    } else {
+        TestRunner::new(config)
+    };
     match runner.run(&prop::collection::vec(step(), 1..60), |steps| run(steps, bug)) {
         Ok(()) => None,
         Err(TestError::Fail(reason, steps)) => Some(format!("{reason}\n{steps:?}")),
