@@ -4,9 +4,9 @@
 
 use super::{MetadataWatch, REPLICAS, create, start};
 use crate::figures::{Goal, Measure};
-use crate::load;
 use crate::warm_up::{self, WarmUp};
-use anyhow::{Context, Result, anyhow, ensure};
+use crate::{load, say};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use odradek_client_tests::transactional::TransactionalProducer;
 use odradek_harness::{BrokerProcesses, Flavor, JavaTools, init_producers};
 use serde::Serialize;
@@ -25,6 +25,11 @@ const CONNECTIONS: usize = 16;
 /// Timeout until all ids have a coordinator again.
 const SERVED_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// The attempts are a second apart, which leaves a new coordinator half a minute to load its journal.
+const REGISTER_ATTEMPTS: u32 = 30;
+/// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR and CONCURRENT_TRANSACTIONS. Apache Kafka also
+/// returns the first of these while it waits for its next block of producer ids.
+const RETRIABLE_CODES: [i16; 4] = [14, 15, 16, 51];
 
 /// The duration of each load, and the number of transactional ids.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -191,34 +196,48 @@ fn journal(id: &str, count: usize) -> usize {
     hash.checked_abs().unwrap_or(0) as usize % count
 }
 
+/// Sends InitProducerId for each id to its coordinator, and retries after the same errors as a client would.
+fn register(brokers: &BrokerProcesses, watch: &MetadataWatch, ids: &[String]) -> Result<()> {
+    let addresses = brokers.ids().iter().map(|id| Ok(brokers.host(*id)?.client)).collect::<Result<Vec<_>>>()?;
+    let mut pending: Vec<&str> = ids.iter().map(String::as_str).collect();
+    for _ in 0..REGISTER_ATTEMPTS {
+        let journals = watch.partitions(JOURNAL)?;
+        let mut shares = vec![Vec::new(); addresses.len() * CONNECTIONS];
+        for (number, id) in pending.drain(..).enumerate() {
+            let leader = journals[journal(id, journals.len())].leader;
+            let broker = brokers.ids().iter().position(|id| *id == leader).context("no leader")?;
+            shares[broker * CONNECTIONS + number % CONNECTIONS].push(id);
+        }
+        let codes = in_threads(shares.iter().enumerate(), |(share, ids)| {
+            init_producers(addresses[share / CONNECTIONS], ids, SERVED_TIMEOUT)
+        })?;
+        let mut refused: BTreeMap<i16, usize> = BTreeMap::new();
+        for (id, code) in shares.concat().into_iter().zip(codes.concat()).filter(|(_, code)| *code != 0) {
+            ensure!(RETRIABLE_CODES.contains(&code), "the transactional id {id} was refused with error code {code}");
+            *refused.entry(code).or_default() += 1;
+            pending.push(id);
+        }
+        if pending.is_empty() {
+            return Ok(());
+        }
+        say(&format!("refused transactional ids by error code: {refused:?}"));
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    bail!("{} transactional ids were refused {REGISTER_ATTEMPTS} times", pending.len())
+}
+
 /// Starts producers with many transactional ids, and kills the coordinator of a third of them. Returns the time until one id
 /// of each journal is served again, which takes the whole journal.
 fn kill_a_coordinator(plan: &TransactionsPlan, brokers: &mut BrokerProcesses) -> Result<Duration> {
     let watch = MetadataWatch::new(&brokers.bootstrap())?;
     let count = watch.partitions(JOURNAL)?.len();
-    let mut ids: BTreeMap<usize, Vec<String>> = BTreeMap::new();
-    for id in (0..plan.ids).map(|number| format!("id-{number}")) {
-        ids.entry(journal(&id, count)).or_default().push(id);
-    }
-    let leaders: Vec<i32> = watch.partitions(JOURNAL)?.iter().map(|partition| partition.leader).collect();
-    let mut shares = vec![Vec::new(); brokers.ids().len() * CONNECTIONS];
-    for (journal, ids) in &ids {
-        let broker = brokers.ids().iter().position(|id| *id == leaders[*journal]).context("no leader")?;
-        for (number, id) in ids.iter().enumerate() {
-            shares[broker * CONNECTIONS + number % CONNECTIONS].push(id.as_str());
-        }
-    }
-    let addresses = brokers.ids().iter().map(|id| Ok(brokers.host(*id)?.client)).collect::<Result<Vec<_>>>()?;
-    let codes = in_threads(shares.iter().enumerate(), |(share, ids)| {
-        init_producers(addresses[share / CONNECTIONS], ids, SERVED_TIMEOUT)
-    })?;
-    let failed = codes.iter().flatten().filter(|code| **code != 0).count();
-    ensure!(failed == 0, "{failed} transactional ids were refused");
+    let ids: Vec<String> = (0..plan.ids).map(|number| format!("id-{number}")).collect();
+    register(brokers, &watch, &ids)?;
+    let mut waiting: BTreeMap<usize, &str> = ids.iter().map(|id| (journal(id, count), id.as_str())).collect();
 
     let killed = brokers.ids()[0];
     brokers.kill(killed)?;
     let begun = Instant::now();
-    let mut waiting: BTreeMap<usize, &str> = ids.iter().map(|(journal, ids)| (*journal, ids[0].as_str())).collect();
     while !waiting.is_empty() {
         ensure!(
             begun.elapsed() < SERVED_TIMEOUT,
