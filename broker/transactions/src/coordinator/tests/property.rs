@@ -258,7 +258,8 @@ impl World {
                 } else {
                     [TransactionState::PrepareAbort, TransactionState::CompleteAbort]
                 };
-                // The state alone could be that of the previous transaction, if this one has no partitions.
+                // A transaction without partitions writes no record before it ends, so the stored state may belong to the
+                // previous transaction. The producer epoch tells the two apart.
                 let decision = stored.filter(|stored| states.contains(&stored.state));
                 if decision.map(TransactionMetadata::next_producer) != Some(*producer) {
                     return Err("EndTxn succeeded without a committed decision".to_owned());
