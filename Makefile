@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Everything a developer or CI does has a target here; `make help` lists them.
+# Everything a developer or CI does has a target here; `make help-all` lists them.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
@@ -12,6 +12,9 @@ export CARGO_TARGET_DIR ?= $(ODRADEK_CACHE)/target
 BUILD = . tools/checks/build.sh &&
 # The brokers as they are shipped, for what compares a speed with a goal. The names of more programs may follow.
 DIST_BUILD = $(BUILD) build_dist odradek odradek-broker
+
+# `make help` lists only these targets. `make help-all` adds every other target with a `##` comment, under the `##@` heading above it.
+EVERYDAY_TARGETS = run test test-all e2e check-due lint format generate docs kind demo help-all
 
 .PHONY: run
 run: setup-base ## Builds and starts a broker on this machine (odradek dev); ends with Ctrl-C.
@@ -304,7 +307,7 @@ check-release-on-kubernetes: setup-e2e
 ##@ Source tree
 
 .PHONY: generate
-generate: ## Generates the CRDs, their chart and reference, and manifests/install.yaml from the Rust types; files for GitOps; dashboards and manifests/monitoring.yaml.
+generate: ## Generates the CRDs with their chart and reference, the dashboards, and the manifests for installation, monitoring and GitOps.
 	$(BUILD) build_programs odradek-generate
 	$(CARGO_TARGET_DIR)/debug/odradek-generate
 
@@ -333,20 +336,13 @@ check-advisories: setup-lint ## Known vulnerabilities of dependencies; downloads
 format: ## Formats the code.
 	cargo fmt --all
 
-# `make help` lists these targets first. Every other target with a `##` comment is listed under the `##@` heading above it.
-EVERYDAY_TARGETS = run test test-all e2e lint format
-
 .PHONY: help
-help: ## Lists these targets.
-	@awk -F ':.*## ' -v everyday='$(EVERYDAY_TARGETS)' ' \
-		BEGIN { count = split(everyday, names, " "); for (i = 1; i <= count; i++) first[names[i]] = "" } \
-		/^##@ / { rest = rest "\n" substr($$0, 5) "\n" } \
-		/^[a-z0-9-]+:.*## / { \
-			line = sprintf("  make %-23s %s\n", $$1, $$2); \
-			if ($$1 in first) first[$$1] = line; else rest = rest line \
-		} \
-		END { print "Every day"; for (i = 1; i <= count; i++) printf "%s", first[names[i]]; printf "%s", rest } \
-	' $(MAKEFILE_LIST)
+help:
+	@awk -f tools/docs/help.awk Makefile
+
+.PHONY: help-all
+help-all: ## Also lists the simulations, long checks, benchmarks, images and releases.
+	@awk -v all=1 -f tools/docs/help.awk Makefile
 
 .PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
