@@ -177,7 +177,7 @@ pub enum ControllerCommand {
     AlterPartition(AlterPartition),
     /// Changes the states of tiered partitions, as proposed by their leader.
     AlterTiered(AlterTiered),
-    /// Records what the collector has found in the bucket, or is about to upload.
+    /// Records what the bucket manager has found in the bucket, or is about to upload.
     AlterBucket(AlterBucket),
     /// Switches or resets backups, releases deleted topics, or advances a restore.
     AlterBackup(AlterBackup),

@@ -31,7 +31,7 @@ pub enum Feature {
     /// volume for the log start.
     TieredStorage = 9,
     /// Backups, restores, and deleted topics that are kept for a restore. An older broker could not read their metadata
-    /// records, and its collector would delete the objects of a kept topic.
+    /// records, and its bucket manager would delete the objects of a kept topic.
     Backup = 10,
     /// The topic settings `placement.leader.rack` and `placement.pinned`. An older controller would reject every change to
     /// the settings of a topic that has one of them.

@@ -17,7 +17,7 @@ use odradek_metadata::{BrokerSettings, Image, TopicImage};
 use odradek_model::{BrokerId, ClusterId, Offset, TRANSACTIONS_TOPIC, Timestamp};
 use odradek_objects::{ObjectStore, StoreUrl};
 use odradek_platform::clock::Clock;
-use odradek_tiering::collector::max_snapshot_bytes;
+use odradek_tiering::bucket_manager::max_snapshot_bytes;
 
 use self::parallel::in_parallel;
 use self::snapshots::{Snapshot, SnapshotReader};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tasks of tiered storage on one broker: uploads, retention, remote reads, backups, restores, the collector, and the probe.
+//! The tasks of tiered storage on one broker: uploads, retention, remote reads, backups, restores, the bucket manager, and
+//! the probe.
 //!
 //! This crate runs the state machines of `odradek-tiering` with a real store, threads and timers. The server holds one
 //! [`Tiering`] if the broker has a store. Start reading at `tiering.rs`, then `scheduler.rs`.
@@ -8,8 +9,8 @@
 //! needs the footer of the newest object. This crate must not depend on clients' requests or on a particular store.
 pub mod backups;
 pub mod bucket;
+pub mod bucket_manager;
 pub mod chain;
-pub mod collector;
 mod context;
 mod download;
 mod footer_cache;
@@ -23,7 +24,7 @@ mod steps;
 mod tiering;
 mod uploads;
 
-pub use collector::BackupStatus;
+pub use bucket_manager::BackupStatus;
 pub use context::Backlog;
 pub use steps::LowerOffsets;
 pub use tiering::{RaiseStartError, Tiering, TieringOptions, TieringParts, TieringStatus};

@@ -343,7 +343,7 @@ impl RemoteReads {
             }
             return;
         }
-        // A slow reader may still ask for an object that the collector has rightly deleted.
+        // A slow reader may still ask for an object that the bucket manager has rightly deleted.
         let image = self.parts.metadata.image();
         if let Some(state) = image.tiered(load.partition())
             && state.generation <= load.entry.name.generation

@@ -201,7 +201,7 @@ async fn read_batches(
     state: &TieredState,
     offset: Offset,
 ) -> Result<Bytes, RemoteError> {
-    // A segment may begin below the log start, where the collector may have deleted the objects.
+    // A segment may begin below the log start, where the bucket manager may have deleted the objects.
     let offset = offset.max(state.log_start.0);
     for entry in chain::entries_at(bucket, key, state, offset).await? {
         let batches = chain::read_batches(bucket, key, entry.name, entry.size, offset, REPAIR_BYTES).await?;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sends and answers the private request BackupStep, with which the collector drives a flush or a restore on all brokers.
+//! Sends and answers the private request BackupStep, with which the bucket manager drives a flush or a restore on
+//! all brokers.
 use std::fmt::Debug;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -19,9 +20,9 @@ use crate::download::Downloads;
 
 /// How long a broker may take for one request.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Shorter than [`STEP_TIMEOUT`], so that the collector learns which partitions are done.
+/// Shorter than [`STEP_TIMEOUT`], so that the bucket manager learns which partitions are done.
 const LOWERING_TIMEOUT: Duration = Duration::from_secs(8);
-/// The result for a partition about which the collector has to ask again.
+/// The result for a partition about which the bucket manager has to ask again.
 const NOT_YET: i64 = -1;
 
 /// The part of a restore that the group coordinator carries out.
@@ -31,7 +32,7 @@ pub trait LowerOffsets: Debug + Send + Sync {
     fn lower(&self, journal: i32) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send + '_>>;
 }
 
-/// The collector's way to the brokers.
+/// The bucket manager's way to the brokers.
 pub(crate) trait Steps: Debug + Send + Sync {
     /// Asks a broker about any number of partitions. The response contains one result for each, all from the same broker epoch.
     fn ask<'a>(
@@ -185,7 +186,8 @@ fn request_flush(context: &Context, key: TopicIdPartition, leader_epoch: LeaderE
         let wanted = (leader_epoch, facts.log_end);
         context.requested_flushes.lock().entry(key).and_modify(|known| *known = wanted.max(*known)).or_insert(wanted);
     }
-    // The collector compares only the ends, so it would take any other chain that reaches the log end for complete.
+    // The bucket manager compares only the ends, so it would take any other chain that reaches the log end
+    // for complete.
     is_prefix.then_some(facts.log_end)
 }
 

@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::backups::RestoreSource;
 use crate::bucket::{Bucket, BucketStats};
-use crate::collector::{BackupStatus, CollectorParts, CollectorStatus, ObjectCollector};
+use crate::bucket_manager::{BackupStatus, BucketManager, BucketManagerStatus, ManagerParts};
 use crate::context::{Backlog, Context};
 use crate::reads::{RemoteReads, RemoteReadsParts};
 use crate::restore::BucketRepairSource;
@@ -60,7 +60,7 @@ pub struct TieringParts {
     pub replica_manager: Arc<ReplicaManager>,
     /// The connections to other replicas.
     pub peers: Arc<Peers>,
-    /// The metadata node of this broker, for the collector.
+    /// The metadata node of this broker, for the bucket manager.
     pub controller: ControllerHandle,
     /// The client of the active controller, for proposals.
     pub controller_client: Arc<ControllerClient>,
@@ -91,8 +91,8 @@ pub struct TieringStatus {
     pub problems: Vec<String>,
     /// The requests to the store.
     pub bucket: BucketStats,
-    /// The state of the collector.
-    pub collector: CollectorStatus,
+    /// The state of the bucket manager.
+    pub bucket_manager: BucketManagerStatus,
 }
 
 /// Why a new log start was not confirmed. It may still be committed later.
@@ -112,7 +112,7 @@ pub struct Tiering {
     context: Arc<Context>,
     reads: Arc<RemoteReads>,
     steps: Arc<BrokerSteps>,
-    collector: Arc<ObjectCollector>,
+    bucket_manager: Arc<BucketManager>,
     failure: Arc<FatalFailure>,
     runtime: Handle,
     probes_when_unused: bool,
@@ -161,7 +161,7 @@ impl Tiering {
             round_requested: Notify::new(),
         });
         let steps = Arc::new(BrokerSteps::new(Arc::clone(&context)));
-        let collector = ObjectCollector::new(CollectorParts {
+        let bucket_manager = BucketManager::new(ManagerParts {
             id: context.replicas.id,
             bucket: Arc::clone(&context.bucket),
             settings: Arc::clone(&context.settings),
@@ -173,12 +173,12 @@ impl Tiering {
             restore,
             memory_bytes: memory_bytes / 4,
         });
-        Arc::new(Self { context, reads, steps, collector, failure, runtime, probes_when_unused })
+        Arc::new(Self { context, reads, steps, bucket_manager, failure, runtime, probes_when_unused })
     }
 
     /// Starts the tasks. They end as soon as `stopping` is cancelled, even if they are waiting for the store.
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &TaskTracker, stopping: &CancellationToken) {
-        let Self { context, reads, steps, collector, failure, runtime, probes_when_unused } = &**self;
+        let Self { context, reads, steps, bucket_manager, failure, runtime, probes_when_unused } = &**self;
         steps.start();
         let downloads =
             until_stopped(stopping.clone(), Box::pin(Arc::clone(&steps.downloads).run(Arc::clone(context))));
@@ -189,8 +189,8 @@ impl Tiering {
         failure.spawn(runtime, "remote reads", tasks.track_future(Box::pin(Arc::clone(reads).run(stopping.clone()))));
         failure.spawn(
             runtime,
-            "object collector",
-            tasks.track_future(Box::pin(Arc::clone(collector).run(stopping.clone()))),
+            "bucket manager",
+            tasks.track_future(Box::pin(Arc::clone(bucket_manager).run(stopping.clone()))),
         );
         failure.spawn(runtime, "downloads of backups", tasks.track_future(downloads));
     }
@@ -200,14 +200,14 @@ impl Tiering {
         self.steps.lowering.get_or_init(|| port);
     }
 
-    /// Answers a request from the collector of another broker.
+    /// Answers a request from the bucket manager of another broker.
     pub async fn backup_step(&self, request: BackupStepRequest) -> BackupStepResponse {
         self.steps.answer(request).await
     }
 
     /// The recovery point and the progress of a restore, from memory. `None` unless this broker is the active controller.
     pub fn backup_status(&self) -> Option<BackupStatus> {
-        self.collector.backup_status()
+        self.bucket_manager.backup_status()
     }
 
     /// The reads of records from the bucket.
@@ -217,9 +217,9 @@ impl Tiering {
 
     /// The current state, from memory.
     pub fn status(&self) -> TieringStatus {
-        let (bucket, collector) = (self.context.bucket.stats(), self.collector.status());
+        let (bucket, bucket_manager) = (self.context.bucket.stats(), self.bucket_manager.status());
         let report = self.context.report.lock();
-        let problems = report.blocked.values().chain(&bucket.unreadable).chain(&collector.problems);
+        let problems = report.blocked.values().chain(&bucket.unreadable).chain(&bucket_manager.problems);
         let problems = problems.take(MAX_PROBLEMS).cloned().collect();
         TieringStatus {
             is_probed: report.probe.is_some(),
@@ -228,10 +228,10 @@ impl Tiering {
             gaps_total: report.gaps_total,
             early_deleted_bytes: report.early_deleted_bytes,
             upload_memory_bytes: report.upload_memory_bytes,
-            problem_count: report.blocked.len() + bucket.unreadable.len() + collector.problems.len(),
+            problem_count: report.blocked.len() + bucket.unreadable.len() + bucket_manager.problems.len(),
             problems,
             bucket,
-            collector,
+            bucket_manager,
         }
     }
 

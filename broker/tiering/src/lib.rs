@@ -11,8 +11,8 @@
 //! The crate does no I/O; `odradek-tiering-tasks` runs it. It must not depend on a store, on tokio or on protocol messages.
 
 mod blocks;
+pub mod bucket_manager;
 mod codec;
-pub mod collector;
 mod error;
 mod footer;
 mod index;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The bugs that tests plant in tiered storage, to prove that their checks find them. A release contains none of them.
 
-/// A bug in uploads, in the collector or in a restore.
+/// A bug in uploads, in the bucket manager or in a restore.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum PlantedBug {
     /// The leader proposes an object before its upload has succeeded.
@@ -16,12 +16,12 @@ pub enum PlantedBug {
     ProposalNotRepeated,
     /// The leader continues a chain although compaction has removed tombstones above the chain's end.
     ChainContinuedBelowRemovalOffset,
-    /// The collector judges by the current metadata, instead of a snapshot that is old enough.
-    CollectsByLiveMetadata,
-    /// The collector takes a list that it could not read for an empty one.
-    CollectsByUnreadableList,
-    /// The collector deletes an object outside the chain without comparing its batches with the chain's.
-    CollectsUnprovenOrphan,
+    /// The bucket manager judges by the current metadata, instead of a snapshot that is old enough.
+    DeletesByLiveMetadata,
+    /// The bucket manager takes a list that it could not read for an empty one.
+    DeletesByUnreadableList,
+    /// The bucket manager deletes an object outside the chain without comparing its batches with the chain's.
+    DeletesUnprovenOrphan,
     /// An approved adoption ends the stall without moving any partition to the newer objects.
     AdoptionOnlyEndsStall,
     /// The leader continues a backup although compaction has removed tombstones above its end.
@@ -32,8 +32,8 @@ pub enum PlantedBug {
     DivergedBackupContinued,
     /// A snapshot gets the time of the newest cut as its recovery point, even if it does not cover that cut.
     RecoveryPointUncovered,
-    /// The collector deletes the objects of a deleted topic that is still kept.
-    KeptTopicCollected,
+    /// The bucket manager deletes the objects of a deleted topic that is still kept.
+    DeletesKeptTopic,
     /// A restore leaves the offsets of groups above the restored ends.
     RestoreSkipsLowering,
     /// A restored cluster hands out the producer ids that its source may have used after the snapshot.

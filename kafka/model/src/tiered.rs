@@ -102,7 +102,8 @@ impl TieredPhase {
 pub struct TieredState {
     /// Whether tiered storage is on, off, or being switched.
     pub phase: TieredPhase,
-    /// Rises whenever all objects are given up or replaced. The collector deletes the objects of older generations.
+    /// Rises whenever all objects are given up or replaced. The bucket manager deletes the objects of
+    /// older generations.
     pub generation: u32,
     /// Rises with each change of this state.
     pub version: i64,

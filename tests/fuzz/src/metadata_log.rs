@@ -22,7 +22,7 @@ use odradek_metadata::{Image, MetadataBatch, MetadataLog, Record, SUPPORTED_FEAT
 use odradek_model::{
     ClusterId, LogStart, Promise, SnapshotName, TieredObjects, TieredPhase, TieredState, TopicIdPartition,
 };
-use odradek_tiering::collector::{
+use odradek_tiering::bucket_manager::{
     Evidence, SNAPSHOT_HEADER_BYTES, decode_snapshot, decode_snapshot_header, encode_snapshot,
 };
 

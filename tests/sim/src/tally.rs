@@ -269,9 +269,9 @@ happenings! {
         /// A follower asked its leader where to restart, after OFFSET_MOVED_TO_TIERED_STORAGE.
         FollowerMovedToTieredEnd,
         TieringSwitchedOn,
-        /// The collector deleted an object below the log start, or of an earlier generation.
-        ExpiredObjectCollected,
-        SnapshotCollected,
+        /// The bucket manager deleted an object below the log start, or of an earlier generation.
+        ExpiredObjectRemoved,
+        SnapshotRemoved,
         LiveObjectAtEnd,
         /// A replica had the state of a producer whose batches are in the bucket.
         TieredProducerChecked,
@@ -291,12 +291,12 @@ happenings! {
         ElectedWithoutMarkers,
         TieredRetentionApplied,
         TieringSwitchedOff,
-        /// The collector deleted an uncommitted object whose batches are in the chain.
-        OrphanCollected,
+        /// The bucket manager deleted an uncommitted object whose batches are in the chain.
+        OrphanRemoved,
         /// An uncommitted object remained at the end, because it has other batches or ends above the tiered end.
         OrphanKept,
-        /// The collector deleted an object of a deleted topic.
-        DeletedTopicCollected,
+        /// The bucket manager deleted an object of a deleted topic.
+        ObjectOfDeletedTopicRemoved,
         /// The bucket was checked for a partition whose compaction had removed tombstones.
         CompactedChainChecked,
         /// All volumes were restored from copies that are older than the bucket.
@@ -338,7 +338,7 @@ happenings! {
     /// Required only in long runs of those histories.
     BACKUP_RARE {
         BackupReplaced,
-        BackupObjectCollected,
+        BackupObjectRemoved,
         /// The cluster was destroyed while a write or a deletion was on its way to the bucket.
         WriteOutlivedCluster,
         RestoredOnFewerBrokers,

@@ -234,11 +234,11 @@ pub enum ViolationKind {
     TieredTransactionOpen,
     /// A consumer got OFFSET_OUT_OF_RANGE for a record that was never deleted.
     FalseOutOfRange,
-    /// The collector deleted an object of the committed chain.
+    /// The bucket manager deleted an object of the committed chain.
     LiveObjectDeleted,
-    /// The collector deleted an object that was live less than `remote.log.delete.delay.ms` ago.
+    /// The bucket manager deleted an object that was live less than `remote.log.delete.delay.ms` ago.
     ObjectDeletedEarly,
-    /// The collector deleted an uncommitted object that may have been the only copy of its records.
+    /// The bucket manager deleted an uncommitted object that may have been the only copy of its records.
     UnprovenOrphanDeleted,
     /// There is no snapshot, or the newest one needs an object that is deleted.
     SnapshotIncomplete,

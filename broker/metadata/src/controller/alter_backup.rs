@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Handles the collector's commands for backups and restores. Repeating a command does no harm.
+//! Handles the bucket manager's commands for backups and restores. Repeating a command does no harm.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub const MAX_DOWNLOADED_PARTITIONS: usize = 1_000;
 /// Maximum number of partitions that one batch switches, or of topics that it releases. They take about 400 KB.
 const MAX_BATCH_RECORDS: usize = 10_000;
 
-/// A command of the collector. It has to be repeated as long as the reply is [`CommandProgress::Incomplete`].
+/// A command of the bucket manager. It has to be repeated as long as the reply is [`CommandProgress::Incomplete`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AlterBackup {
     /// If enabled, begins the missing backups, and drops the backup of each topic with `remote.log.copy.disable`.

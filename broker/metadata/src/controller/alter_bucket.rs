@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Handles the commands of the collector, the task beside the active controller that uploads snapshots of the metadata
-//! and deletes objects. Repeating a command does no harm.
+//! Handles the commands of the bucket manager, the task beside the active controller that uploads snapshots of the
+//! metadata and deletes objects. Repeating a command does no harm.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::{Image, Record, StallReason, TieringStall};
 /// Maximum number of topics that one command forgets; further ones are ignored. Their records take 200 KB.
 pub const MAX_FORGOTTEN_TOPICS: usize = 10_000;
 
-/// A command of the collector.
+/// A command of the bucket manager.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AlterBucket {
     /// Stalls tiered storage if one of the listed snapshots is unknown. The controller makes this comparison because
@@ -42,7 +42,7 @@ pub enum AlterBucket {
     Adopt {
         /// The stall whose adoption a person has approved.
         stall_id: i64,
-        /// What the collector has found.
+        /// What the bucket manager has found.
         partition: Box<AdoptedPartition>,
     },
     /// Ends the stall after all partitions were adopted.
@@ -59,16 +59,16 @@ pub enum AlterBucket {
 pub struct AdoptedPartition {
     /// The partition.
     pub key: TopicIdPartition,
-    /// The generation in this cluster's metadata when the collector began its search.
+    /// The generation in this cluster's metadata when the bucket manager began its search.
     pub generation: u32,
-    /// The highest log start that the collector has found.
+    /// The highest log start that the bucket manager has found.
     pub log_start: LogStart,
     /// A chain that is complete down to that start. It counts only if it ends above the tiered end, or at the
     /// tiered end in a newer generation.
     pub objects: Option<TieredObjects>,
     /// Whether the other cluster has deleted this cluster's chain. The partition then starts over from its leader's log.
     pub is_chain_deleted: bool,
-    /// The highest leader epoch that the collector has found.
+    /// The highest leader epoch that the bucket manager has found.
     pub highest_epoch: LeaderEpoch,
 }
 

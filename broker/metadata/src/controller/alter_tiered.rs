@@ -113,7 +113,7 @@ fn state_if_current<'a>(
     (is_leader && is_current && state.phase != TieredPhase::Restoring).then_some(&**state)
 }
 
-/// A correct leader passes these checks. They keep a leader's bug from making the collector delete live objects.
+/// A correct leader passes these checks. They keep a leader's bug from making the bucket manager delete live objects.
 fn check_commit(
     settings: &ControllerSettings,
     proposal: &TieredProposal,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Restores a deleted topic that is still kept, or releases it so that the collector deletes its objects.
+//! Restores a deleted topic that is still kept, or releases it so that the bucket manager deletes its objects.
 
 use bytes::Bytes;
 use odradek_model::{MANAGED_TOPICS, METADATA_TOPIC, TieredState, Timestamp, TopicId, TopicIdPartition};
@@ -111,7 +111,8 @@ fn is_used(image: &Image, id: TopicId) -> bool {
 }
 
 /// Gives up the restore with the new id `id`, unless its topic was created. The id is recorded as deleted, since the
-/// collector needs that proof to delete the copies. The collector must have checked that the id has no other objects.
+/// bucket manager needs that proof to delete the copies. The bucket manager must have checked that the id has no
+/// other objects.
 pub(super) fn fail_restore(image: &Image, id: TopicId, reason: &str, now_ms: Timestamp) -> Vec<Record> {
     let Some(restore) = image.topic_restore_in(RestoreStage::Copying).filter(|restore| restore.id == id) else {
         return Vec::new();

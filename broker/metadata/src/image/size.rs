@@ -20,7 +20,7 @@ const TOPIC_BYTES: usize = 768;
 /// Seven lists of brokers. Their lengths do not count: the replicas of each broker have a limit of their own.
 pub(super) const PARTITION_BYTES: usize = 224;
 /// A tiered state with objects, whether or not it has any yet, so that no commit of an upload exceeds a limit. It takes
-/// about this much memory, and the collector keeps up to two older versions.
+/// about this much memory, and the bucket manager keeps up to two older versions.
 pub(super) const TIERED_PARTITION_BYTES: usize = 256;
 /// The names of a topic and of its account. It is less than [`TOPIC_BYTES`], so a deletion always shrinks the metadata.
 pub(super) const DELETED_TIERED_TOPIC_BYTES: usize = 512;

@@ -20,7 +20,7 @@ pub struct DeletedTieredTopic {
     pub name: TopicName,
     /// When the controller deleted the topic.
     pub deleted_ms: Timestamp,
-    /// What a restore of the topic needs. The collector deletes no object of the topic before this is released.
+    /// What a restore of the topic needs. The bucket manager deletes no object of the topic before this is released.
     pub kept: Option<Arc<KeptTopic>>,
     /// The entry stays in this account's share, or a tenant could fill the metadata by creating and deleting topics.
     pub(crate) account: Account,

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use odradek_metadata::{Image, TopicImage};
 use odradek_model::{BrokerId, TopicIdPartition};
 use odradek_tiering_tasks::bucket::BucketStats;
-use odradek_tiering_tasks::collector::CollectorStatus;
+use odradek_tiering_tasks::bucket_manager::BucketManagerStatus;
 use odradek_tiering_tasks::{BackupStatus, Tiering, TieringStatus};
 
 use super::MetricSources;
@@ -55,7 +55,7 @@ pub(super) fn write(text: &mut Exposition, sources: &MetricSources) {
     );
     write_health(text, &image, &status);
     write_requests(text, &status.bucket);
-    write_collector(text, &status.collector);
+    write_bucket_manager(text, &status.bucket_manager);
     let interval_ms = sources.settings.current_number(&image, sources.replicas.id, "remote.log.snapshot.interval.ms");
     write_backup(text, &image, tiering.backup_status().as_ref(), interval_ms);
     let mut memory = text.gauge("odradek_tiered_memory_bytes", "Memory that tiered storage uses");
@@ -119,26 +119,18 @@ fn write_requests(text: &mut Exposition, bucket: &BucketStats) {
     text.counter("odradek_tiered_list_requests_total", "Requests to list objects").value(bucket.list.requests);
 }
 
-fn write_collector(text: &mut Exposition, collector: &CollectorStatus) {
+fn write_bucket_manager(text: &mut Exposition, manager: &BucketManagerStatus) {
     text.gauge(&format!("{KAFKA_PREFIX}remotedeletelagbytes"), "Bytes of objects that wait for their deletion")
-        .value(collector.delete_lag_bytes);
+        .value(manager.delete_lag_bytes);
     let gauges = [
-        (
-            "snapshot_age_seconds",
-            "Time since the last upload of the metadata",
-            collector.snapshot_age_ms as f64 / 1000.0,
-        ),
-        ("kept_objects", "Unused objects that may contain the only copy of records", collector.kept_objects as f64),
-        (
-            "unknown_prefixes",
-            "Prefixes in the bucket that the metadata does not know",
-            collector.unknown_prefixes as f64,
-        ),
+        ("snapshot_age_seconds", "Time since the last upload of the metadata", manager.snapshot_age_ms as f64 / 1000.0),
+        ("kept_objects", "Unused objects that may contain the only copy of records", manager.kept_objects as f64),
+        ("unknown_prefixes", "Prefixes in the bucket that the metadata does not know", manager.unknown_prefixes as f64),
     ];
     for (name, help, value) in gauges {
         let name = format!("odradek_tiered_{name}");
         let mut family = text.gauge(&name, help);
-        if collector.is_active {
+        if manager.is_active {
             family.value(value);
         }
     }

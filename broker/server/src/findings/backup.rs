@@ -25,7 +25,7 @@ impl Broker {
         let restore = image.cluster_restore()?;
         let status = self.tiering.as_ref().and_then(|tiering| tiering.backup_status());
         let has_progress = status.is_some();
-        // After the end, the collector's progress describes the restores of single topics.
+        // After the end, the bucket manager's progress describes the restores of single topics.
         let progress = status.filter(|_| image.is_restoring()).map(|status| status.restore).unwrap_or_default();
         Some(RestoreView {
             stage: restore.stage.name().to_owned(),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use odradek_metadata::{Image, RestoreRecords};
 use odradek_model::SnapshotName;
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::collector::{SNAPSHOT_HEADER_BYTES, SnapshotHeader, decode_snapshot, decode_snapshot_header};
+use odradek_tiering::bucket_manager::{SNAPSHOT_HEADER_BYTES, SnapshotHeader, decode_snapshot, decode_snapshot_header};
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 
 use super::parallel::in_parallel;

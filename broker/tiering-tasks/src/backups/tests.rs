@@ -14,7 +14,7 @@ use odradek_model::{
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Random;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_tiering::collector::encode_snapshot;
+use odradek_tiering::bucket_manager::encode_snapshot;
 use odradek_tiering::keys::{object_key, snapshot_key};
 use odradek_tiering::{FooterState, ObjectBuilder, ObjectList};
 use tokio::time::{Instant, sleep};

@@ -19,7 +19,7 @@ use odradek_model::{
 };
 use odradek_objects::StoreUrl;
 use odradek_tiering::FOOTER_READ_BYTES;
-use odradek_tiering::collector::is_expired;
+use odradek_tiering::bucket_manager::is_expired;
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;

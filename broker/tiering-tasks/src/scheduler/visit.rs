@@ -8,7 +8,7 @@ use odradek_model::{MonotonicTime, Offset, TieredPhase, Timestamp, TopicIdPartit
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::events::{self, ReplicaEvent};
 use odradek_replication_tasks::{Replica, TieredFacts};
-use odradek_tiering::collector::FlushStage;
+use odradek_tiering::bucket_manager::FlushStage;
 use odradek_tiering::retention::{local_expiry, needs_early_roll, segments_from};
 use odradek_tiering::upload::{LeaderFacts, LeaderSteps, TieredLeader, UploadKind, UploadPlan};
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! BackupStep: the collector beside the active controller asks a broker for one step of a backup or a restore. Each step
-//! can be repeated.
+//! BackupStep: the bucket manager beside the active controller asks a broker for one step of a backup or a restore. Each
+//! step can be repeated.
 
 use odradek_wire_derive::Wire;
 use uuid::Uuid;
@@ -36,7 +36,7 @@ pub struct StepPartition {
     pub topic_id: Uuid,
     /// Partition index.
     pub partition: i32,
-    /// The leader epoch that the collector knows.
+    /// The leader epoch that the bucket manager knows.
     pub leader_epoch: i32,
 }
 

@@ -19,7 +19,8 @@ const INTERVALS: &[(&str, &str)] = &[
     ("remote.log.snapshot.interval.ms", "1000"),
     ("remote.log.delete.delay.ms", "2000"),
 ];
-/// The collector's first round is its daily listing. It counts as finished after this time without a request for a partition.
+/// The bucket manager's first round is its daily listing. It counts as finished after this time without a request for
+/// a partition.
 const QUIET_DURATION: Duration = Duration::from_secs(3);
 /// If the requests have not ceased after this number of waits, the window begins anyway and counts them.
 const MAX_QUIET_WAITS: usize = 10;

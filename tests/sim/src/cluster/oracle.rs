@@ -13,7 +13,8 @@
 //!   unfenced. All brokers publish the same metadata, and it never moves backwards.
 //! - `groups`: committed offsets never decrease.
 //! - `queue`: each job has one owner at a time, and ends up accepted or dead.
-//! - `tiered`: the records in the bucket are complete and final, and the collector deletes exactly the unneeded objects.
+//! - `tiered`: the records in the bucket are complete and final, and the bucket manager deletes exactly the
+//!   unneeded objects.
 //! - `backup`: a backup is a prefix of the committed records, and a restore reaches the recovery point.
 //! - `security`: acknowledged changes to ACLs, credentials and quotas are never lost.
 //! - `transactions`: clients with `read_committed` see committed transactions in full, and see no other transactions.

@@ -58,7 +58,7 @@ pub enum Planted {
     ShareState(ShareStateBug),
     /// In the handling of requests.
     Server(ServerBug),
-    /// In the uploads and the collector of tiered storage.
+    /// In the uploads and the bucket manager of tiered storage.
     Tiering(TieringBug),
 }
 

@@ -126,7 +126,7 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::BackupCommittedBelowCompactedEnd), with_slow_store, &[RestoredRecordMissing]),
     (Tiering(TieringBug::DivergedBackupContinued), with_lost_records, &[RestoredRecordsDiffer]),
     (Tiering(TieringBug::RecoveryPointUncovered), with_slow_store, &[RecoveryPointMissed]),
-    (Tiering(TieringBug::KeptTopicCollected), with_deleted_topic, &[RestoreFailed]),
+    (Tiering(TieringBug::DeletesKeptTopic), with_deleted_topic, &[RestoreFailed]),
     (Tiering(TieringBug::RestoreSkipsLowering), with_records, &[GroupSkipsRecords]),
     (Tiering(TieringBug::RestoreKeepsProducerIds), with_records, &[ProducerIdReused]),
     (Partition(PartitionBug::DownloadWithoutMarkers), with_transactions, &[HangingTransaction]),

@@ -30,7 +30,7 @@ const SEEDS: u64 = 14;
 const EXEMPTIONS: [(Happening, Happening, u64); 6] = [
     (Happening::AdoptionExcused, Happening::ChainAdopted, 5),
     (Happening::OrphanKept, Happening::LiveObjectAtEnd, 10),
-    (Happening::LateObjectKept, Happening::DeletedTopicCollected, 20),
+    (Happening::LateObjectKept, Happening::ObjectOfDeletedTopicRemoved, 20),
     (Happening::CompactedChainExcused, Happening::CompactedChainChecked, 75),
     (Happening::QueueExcused, Happening::QueueDrained, 10),
     (Happening::LeaderlessAtEnd, Happening::PartitionAtEnd, 3),
@@ -166,9 +166,9 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::AbortedMissingFromFooter), with_small_objects, &[TieredOutcomeDiffers]),
     (Tiering(TieringBug::ProposalNotRepeated), with_lost_proposals, &[UploadsStuck]),
     (Tiering(TieringBug::ChainContinuedBelowRemovalOffset), with_compaction, &[HeadBelowRemovalOffset]),
-    (Tiering(TieringBug::CollectsByLiveMetadata), with_retention, &[ObjectDeletedEarly, SnapshotIncomplete]),
-    (Tiering(TieringBug::CollectsByUnreadableList), with_deposed_leaders, &[LiveObjectDeleted]),
-    (Tiering(TieringBug::CollectsUnprovenOrphan), with_lost_records, &[UnprovenOrphanDeleted]),
+    (Tiering(TieringBug::DeletesByLiveMetadata), with_retention, &[ObjectDeletedEarly, SnapshotIncomplete]),
+    (Tiering(TieringBug::DeletesByUnreadableList), with_deposed_leaders, &[LiveObjectDeleted]),
+    (Tiering(TieringBug::DeletesUnprovenOrphan), with_lost_records, &[UnprovenOrphanDeleted]),
     (
         Tiering(TieringBug::AdoptionOnlyEndsStall),
         with_restored_volumes,

@@ -29,16 +29,16 @@ async fn a_tiered_partition_causes_no_request_at_a_start_or_while_it_is_idle() {
     tiered.restart(0).await;
     until_offset(&mut tiered.client().await, LOG_START, |start| start == 0).await;
 
-    // Each round of the collector deletes older snapshots. Only its first round lists the cluster's whole prefix.
+    // Each round of the bucket manager deletes older snapshots. Only its first round lists the cluster's whole prefix.
     let store = &tiered.store;
     let rounds = || store.requests.lock().iter().filter(|request| request.operation == Operation::Delete).count();
-    wait_until_async("the collector's first round is over", || rounds() >= 2).await;
+    wait_until_async("the bucket manager's first round is over", || rounds() >= 2).await;
     let requests = store.requests_for_records();
     for request in &requests {
         assert_eq!((request.operation, request.key.matches('/').count()), (Operation::List, 1), "{request:?}");
     }
     let before = rounds();
-    wait_until_async("the collector runs three more rounds", || rounds() >= before + 3).await;
+    wait_until_async("the bucket manager runs three more rounds", || rounds() >= before + 3).await;
     assert_eq!(store.requests_for_records(), requests);
     tiered.assert_readable(0, 0..20).await;
     tiered.cluster.kill_all().await;

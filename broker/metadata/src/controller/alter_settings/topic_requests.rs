@@ -100,8 +100,8 @@ fn purge(image: &Image, topic: &str) -> Result<Vec<Record>, AlterSettingsError> 
         if let Some(restore) = image.topic_restore_in(RestoreStage::Copying)
             && restore.deleted == id
         {
-            // Failing the restore would delete all objects under its new id, and only the collector can check that these
-            // are copies.
+            // Failing the restore would delete all objects under its new id, and only the bucket manager can check that
+            // these are copies.
             return Err(InvalidChange(format!(
                 "the deleted topic {} is being restored as {}; purge it after that restore has ended",
                 deleted.name, restore.name

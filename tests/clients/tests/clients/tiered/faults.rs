@@ -46,7 +46,7 @@ const BROKER_SETTINGS: [(&str, &str); 14] = [
     ("remote.log.manager.task.interval.ms", "100"),
     ("remote.log.manager.task.retry.backoff.ms", "100"),
     ("remote.log.manager.task.retry.backoff.max.ms", "500"),
-    // The collector runs during the faults too.
+    // The bucket manager runs during the faults too.
     ("remote.log.snapshot.interval.ms", "1000"),
     ("remote.log.delete.delay.ms", "2000"),
     ("remote.log.full.listing.interval.ms", "1000"),
@@ -187,7 +187,8 @@ fn read_during_faults(
     readers.read(rest, &writers.committed).context("after the kills")
 }
 
-/// Moves the tails into the bucket and expires the older records. The collector must then leave exactly the live objects.
+/// Moves the tails into the bucket and expires the older records. The bucket manager must then leave exactly the
+/// live objects.
 fn expire_and_collect(brokers: &BrokerProcesses, store: &StoreServer, committed: &[Vec<String>]) -> Result<()> {
     let (bootstrap, retention) = (brokers.bootstrap(), RETAINED_BYTES.to_string());
     let earlier = store.list(StoreServer::BUCKET)?;

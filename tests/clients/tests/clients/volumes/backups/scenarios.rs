@@ -14,8 +14,9 @@ use odradek_harness::{RegistryProcess, TIMEOUT, eventually};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// With these settings, the collector lists the whole prefix every second, and deletes what a second ago was unneeded.
-const FAST_COLLECTOR: [(&str, &str); 2] =
+/// With these settings, the bucket manager lists the whole prefix every second, and deletes what a second ago
+/// was unneeded.
+const FAST_DELETIONS: [(&str, &str); 2] =
     [("remote.log.delete.delay.ms", "1000"), ("remote.log.full.listing.interval.ms", "1000")];
 const NO_KEPT_TOPICS: [(&str, &str); 1] = [("remote.log.deleted.topic.retention.ms", "0")];
 /// The pause between two listings of a store.
@@ -29,25 +30,25 @@ fn poll(expectation: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()
     })
 }
 
-/// Waits until the collector has finished a round with metadata from after this call. A round deletes the snapshots before its
-/// own. The next snapshot may have been taken already, and only a further round shows the end of the previous one.
-fn wait_for_collector(store: &Store, cluster_id: &str) -> Result<()> {
+/// Waits until the bucket manager has finished a round with metadata from after this call. A round deletes the snapshots
+/// before its own. The next snapshot may have been taken already, and only a further round shows the end of the previous one.
+fn wait_for_deletion_round(store: &Store, cluster_id: &str) -> Result<()> {
     let oldest = || store.snapshots(cluster_id).map(|all| all.first().map_or(0, |(number, _)| *number));
     let next = store.newest_snapshot(cluster_id)?.0 + 1;
-    poll("the collector begins a round", || Ok(oldest()? > next))?;
+    poll("the bucket manager begins a round", || Ok(oldest()? > next))?;
     let judged = oldest()?;
-    poll("the collector begins another round", || Ok(oldest()? > judged))
+    poll("the bucket manager begins another round", || Ok(oldest()? > judged))
 }
 
-fn wait_until_collected(store: &Store, cluster_id: &str, topic_id: u128) -> Result<()> {
-    poll("the objects of a deleted topic are collected", || Ok(store.objects(cluster_id, topic_id)?.is_empty()))
+fn wait_until_removed(store: &Store, cluster_id: &str, topic_id: u128) -> Result<()> {
+    poll("the objects of a deleted topic are removed", || Ok(store.objects(cluster_id, topic_id)?.is_empty()))
 }
 
 #[test]
 fn a_drill_shares_the_bucket_of_a_running_source_with_a_short_retention() -> Result<()> {
     const EXPIRING: &str = "expiring";
     in_directory(|directory| {
-        let mut source = Source::start(&directory, &FAST_COLLECTOR)?;
+        let mut source = Source::start(&directory, &FAST_DELETIONS)?;
         let mut client = source.cluster.client();
         let settings = [("remote.storage.enable", "true"), ("retention.bytes", "20000")];
         eventually(TIMEOUT, || client.create_topic(EXPIRING, &settings))?;
@@ -67,7 +68,7 @@ fn a_drill_shares_the_bucket_of_a_running_source_with_a_short_retention() -> Res
         })?;
 
         let mut drill = Target::with_store(&directory, Store { root: source.store.root.clone() })?;
-        change_settings(&drill.cluster, &[FAST_COLLECTOR.as_slice(), &NO_KEPT_TOPICS].concat())?;
+        change_settings(&drill.cluster, &[FAST_DELETIONS.as_slice(), &NO_KEPT_TOPICS].concat())?;
         drill.start(source.store.restore_from(json!({})))?;
         poll("the restore ends while the source deletes objects", || {
             write()?;
@@ -85,7 +86,7 @@ fn a_drill_shares_the_bucket_of_a_running_source_with_a_short_retention() -> Res
             write()?;
             Ok(source.store.objects(SOURCE, expiring_id)?.iter().all(|object| object.offsets.start >= offsets.end))
         })?;
-        wait_until_collected(&drill.store, RESTORED, deleted_id)?;
+        wait_until_removed(&drill.store, RESTORED, deleted_id)?;
         continue_and_audit(&mut source.cluster, &mut source.ledger)?;
         for (cluster, id) in [(&mut source.cluster, SOURCE), (&mut drill.cluster, RESTORED)] {
             check_no_alerts(&cluster.brokers)?;
@@ -104,7 +105,7 @@ fn a_copy_on_volume_snapshots_neither_deletes_nor_replaces_the_backup() -> Resul
         source.back_up_rounds(2)?;
         let (mut copy, mut ledger) =
             (configure(&directory.join("copy"), SOURCE, &source.store)?, source.ledger.clone());
-        change_settings(&copy, &[FAST_COLLECTOR.as_slice(), &NO_KEPT_TOPICS].concat())?;
+        change_settings(&copy, &[FAST_DELETIONS.as_slice(), &NO_KEPT_TOPICS].concat())?;
         source.cluster.snapshot(0, &copy.brokers.data_dir(0))?;
         source.back_up_rounds(3)?;
         let before = source.store.contents()?;
@@ -139,7 +140,7 @@ fn a_copy_on_volume_snapshots_neither_deletes_nor_replaces_the_backup() -> Resul
 fn deleted_topics_can_be_restored_until_they_are_purged_or_expire() -> Result<()> {
     const TOPICS: [&str; 4] = ["compacted.isr1", "transactional.isr1", "transactional.tiered", "trimmed.tiered"];
     in_directory(|directory| {
-        let mut source = Source::start(&directory, &FAST_COLLECTOR)?;
+        let mut source = Source::start(&directory, &FAST_DELETIONS)?;
         let (mut client, bootstrap) = (source.cluster.client(), source.cluster.brokers.bootstrap());
         let topic_command = |arguments: &[&str], code: i32| {
             run_odradek(&[&["topic"], arguments, &["-b", bootstrap.as_str()]].concat())?.expect_code(code)
@@ -153,20 +154,20 @@ fn deleted_topics_can_be_restored_until_they_are_purged_or_expire() -> Result<()
             purged_ids.push(client.topic_id(topic)?);
             eventually(TIMEOUT, || client.delete_topic(topic))?;
         }
-        wait_for_collector(&source.store, SOURCE)?;
+        wait_for_deletion_round(&source.store, SOURCE)?;
 
         for topic in TOPICS {
             topic_command(&["restore", topic], 0)?;
             topic_command(&["purge", topic, "--yes"], 0)?;
         }
-        purged_ids.into_iter().try_for_each(|id| wait_until_collected(&source.store, SOURCE, id))?;
+        purged_ids.into_iter().try_for_each(|id| wait_until_removed(&source.store, SOURCE, id))?;
         ensure!(!source.store.objects(SOURCE, expiring_id)?.is_empty(), "a purge has deleted another topic's objects");
         check_no_alerts(&source.cluster.brokers)?;
 
         change_settings(&source.cluster, &[("remote.log.deleted.topic.retention.ms", "1000")])?;
         source.cluster.brokers.kill(0)?;
         source.cluster.start_all()?;
-        wait_until_collected(&source.store, SOURCE, expiring_id)?;
+        wait_until_removed(&source.store, SOURCE, expiring_id)?;
         for topic in [TOPICS[0], DELETED_TOPIC] {
             let error = topic_command(&["restore", topic, "--as", "too-late"], 1)?.stderr;
             ensure!(error.contains("no deleted topic"), "the restore of {topic} reports: {error}");

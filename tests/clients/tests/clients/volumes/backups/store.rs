@@ -50,7 +50,7 @@ impl Store {
 
     /// The sorted keys that begin with `prefix`, without unfinished uploads.
     pub(super) fn keys(&self, prefix: &str) -> Result<Vec<String>> {
-        // A running collector may remove a directory during the listing.
+        // A running bucket manager may remove a directory during the listing.
         let paths = eventually(TIMEOUT, || list_tree(&self.root))?;
         let keys = paths.iter().map(|path| path.display().to_string());
         Ok(keys

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks that the collector deletes nothing that is needed, and everything else in the end.
+//! Checks that the bucket manager deletes nothing that is needed, and everything else in the end.
 //!
 //! A deletion is judged when it is sent, since the store may apply it whatever the response. An *orphan* is an object that was
 //! never committed.
@@ -7,7 +7,7 @@
 use odradek_metadata::Image;
 use odradek_model::{ObjectName, TieredState, TopicIdPartition};
 use odradek_objects::MemoryStore;
-use odradek_tiering::collector::decode_snapshot;
+use odradek_tiering::bucket_manager::decode_snapshot;
 use odradek_tiering::keys::ParsedKey;
 
 use super::{Object, Tiered, TieredPartition};
@@ -15,8 +15,8 @@ use crate::cluster::profile::TieredProfile;
 use crate::cluster::store::{describe_key, parse_full_key};
 use crate::{Happening, Tally, Violation, ViolationKind};
 
-/// The snapshots that remain after a round of the collector: the one that it has judged by, the ones that were uploaded during
-/// the delay of deletions, and a margin.
+/// The snapshots that remain after a round of the bucket manager: the one that it has judged by, the ones that were uploaded
+/// during the delay of deletions, and a margin.
 const MAX_SNAPSHOTS: usize = 5;
 
 fn violation(kind: ViolationKind, full_key: &str, problem: &str) -> Violation {
@@ -64,12 +64,12 @@ impl Tiered {
                     let checked = self.partitions.entry(key).or_default().delete_sent(&name, now);
                     tally.note(checked.map_err(|(kind, problem)| violation(kind, full_key, problem))?);
                 }
-                ParsedKey::Snapshot(_) => tally.note(Happening::SnapshotCollected),
+                ParsedKey::Snapshot(_) => tally.note(Happening::SnapshotRemoved),
                 ParsedKey::Probe | ParsedKey::Unknown => {
                     return Err(violation(
                         ViolationKind::LiveObjectDeleted,
                         full_key,
-                        "is not for the collector to delete",
+                        "is not for the bucket manager to delete",
                     ));
                 }
             }
@@ -146,10 +146,10 @@ impl TieredPartition {
         let committed = self.objects.values().filter(|other| other.was_committed);
         match &self.state {
             // The logs contain the records of a backup, so it is enough that no restore needs the object.
-            _ if self.has_backup => Ok(Happening::BackupObjectCollected),
-            None => Ok(Happening::DeletedTopicCollected),
-            Some(state) if is_expired(state, name) => Ok(Happening::ExpiredObjectCollected),
-            Some(state) if is_duplicate(&self.objects[&name.id], state, committed) => Ok(Happening::OrphanCollected),
+            _ if self.has_backup => Ok(Happening::BackupObjectRemoved),
+            None => Ok(Happening::ObjectOfDeletedTopicRemoved),
+            Some(state) if is_expired(state, name) => Ok(Happening::ExpiredObjectRemoved),
+            Some(state) if is_duplicate(&self.objects[&name.id], state, committed) => Ok(Happening::OrphanRemoved),
             Some(_) => {
                 Err((ViolationKind::UnprovenOrphanDeleted, "is deleted, but contains batches that the chain lacks"))
             }
@@ -173,7 +173,7 @@ impl TieredPartition {
             || (name.generation > state.generation && name.leader_epoch == image.partition(key)?.leader_epoch);
         let is_dead = is_expired(state, name)
             || (!may_be_committed && is_duplicate(object, state, self.chain.iter().map(|id| &self.objects[id])));
-        // The collector has to keep the only copy of records. The gap itself was checked at its commit.
+        // The bucket manager has to keep the only copy of records. The gap itself was checked at its commit.
         let mut live = self.chain.iter().map(|id| self.objects[id].entry);
         let is_behind_gap =
             live.any(|gap| gap.record_bytes == 0 && gap.name.base < name.end && name.base < gap.name.end);

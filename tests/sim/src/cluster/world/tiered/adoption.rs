@@ -33,8 +33,8 @@ use crate::cluster::world::World;
 use crate::network::Endpoint;
 use crate::{Happening, Violation, ViolationKind};
 
-/// Enough for a snapshot, the delay of deletions, and a round of the collector.
-const COLLECTOR_MS: u64 = 3 * TieredProfile::DELETE_DELAY_MS;
+/// Enough for a snapshot, the delay of deletions, and a round of the bucket manager.
+const DELETION_ROUND_MS: u64 = 3 * TieredProfile::DELETE_DELAY_MS;
 /// The time after which a request is repeated. It is above the longest wait of a fetch in a broker.
 const RETRY_MS: u64 = 600;
 
@@ -100,7 +100,7 @@ impl World {
             return;
         }
         // The original uploads a snapshot whose name is certainly not in the copies.
-        self.run_until(self.sim.now + COLLECTOR_MS);
+        self.run_until(self.sim.now + DELETION_ROUND_MS);
         if self.sim.violation.is_none() {
             self.restore_all_volumes();
             let outcome = self.check_stall().and_then(|()| self.adopt_bucket());
@@ -137,7 +137,7 @@ impl World {
                 Ok(())
             }
         });
-        self.run_until(self.sim.now + COLLECTOR_MS);
+        self.run_until(self.sim.now + DELETION_ROUND_MS);
         for (key, state) in self.tiered_states() {
             if state.objects.is_some_and(|objects| self.was_live(key, objects.head.name.id)) {
                 self.read_original_records(key, state.tiered_end())?;
@@ -163,7 +163,7 @@ impl World {
             self.alter_settings(SettingsResource::Broker(BrokerSettingsScope::AllBrokers), approval);
             self.run_until(self.sim.now + RETRY_MS);
         }
-        self.run_until(self.sim.now + COLLECTOR_MS);
+        self.run_until(self.sim.now + DELETION_ROUND_MS);
         for (key, original) in promised {
             self.read_original_records(key, original.tiered_end())?;
             self.check_adopted_state(key, &original, &before)?;

@@ -2,7 +2,7 @@
 //! Ends a run with tiered topics, once the cluster has recovered.
 //!
 //! All stable records must reach the bucket, and leave the volumes as far as the local retention says. New consumers then read
-//! each partition from its start, while the collector removes everything but the chains. `fetches` checks what they get.
+//! each partition from its start, while the bucket manager removes everything but the chains. `fetches` checks what they get.
 
 use std::collections::BTreeSet;
 

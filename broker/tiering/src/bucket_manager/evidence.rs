@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The part of a metadata snapshot by which the collector judges objects.
+//! The part of a metadata snapshot by which the bucket manager judges objects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,8 +39,8 @@ impl Evidence {
                 partitions.insert(key, (Arc::clone(state), partition.leader_epoch));
             }
         }
-        let collects_kept = Planted::<PlantedBug>::default().has(PlantedBug::KeptTopicCollected);
-        let released = image.deleted_tiered_topics().filter(|(_, topic)| topic.kept.is_none() || collects_kept);
+        let deletes_kept = Planted::<PlantedBug>::default().has(PlantedBug::DeletesKeptTopic);
+        let released = image.deleted_tiered_topics().filter(|(_, topic)| topic.kept.is_none() || deletes_kept);
         let deleted_topics = released.map(|(id, topic)| (id, topic.deleted_ms)).collect();
         Self { snapshot, is_stalled: image.tiering_stall().is_some(), partitions, deleted_topics }
     }

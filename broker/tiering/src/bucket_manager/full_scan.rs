@@ -12,7 +12,7 @@ use odradek_model::{ObjectName, Offset, Timestamp, TopicId, TopicIdPartition};
 use super::evidence::{Evidence, is_expired};
 use super::findings::Problem;
 
-/// What the collector has to do about a partition.
+/// What the bucket manager has to do about a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ScanStep {
     /// Look this object up in the head's list. If the list lacks the object, it can never be committed.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The collector's decisions about listings, and the format of its snapshots.
+//! The bucket manager's decisions about listings, and the format of its snapshots.
 
 use bytes::Bytes;
 use odradek_metadata::records::{

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Flushes, the recovery point, and the collection of backups and of kept topics.
+//! Flushes, the recovery point, and the deletion of backups and of kept topics.
 use odradek_model::LeaderEpoch;
-use odradek_tiering::collector::decode_snapshot_header;
+use odradek_tiering::bucket_manager::decode_snapshot_header;
 use odradek_wire::private::BackupStepResponse;
 
 use super::*;
@@ -49,7 +49,7 @@ impl Test {
     }
 
     fn create_topic(&mut self, name: &str) -> TopicIdPartition {
-        let key = TopicIdPartition { topic: TopicId(self.collector.parts.random.uuid()), partition: 0 };
+        let key = TopicIdPartition { topic: TopicId(self.manager.parts.random.uuid()), partition: 0 };
         let id = Bytes::copy_from_slice(key.topic.0.as_bytes());
         self.apply(&[TopicRecord { id, name: name.into(), ..TopicRecord::default() }.into()]);
         self.elect(key, 0);
@@ -68,7 +68,7 @@ impl Test {
     fn recovery_point(&self) -> Option<Timestamp> {
         let newest = self.store.objects().into_keys().rfind(|key| key.starts_with("c/snapshots/")).unwrap();
         let point_ms = decode_snapshot_header(&self.store.object(&newest).unwrap()).unwrap().recovery_point_ms;
-        assert_eq!(self.collector.backup_status().unwrap().recovery_point_ms, point_ms);
+        assert_eq!(self.manager.backup_status().unwrap().recovery_point_ms, point_ms);
         point_ms
     }
 }
@@ -77,7 +77,7 @@ impl Test {
 async fn snapshots_go_on_while_a_partition_holds_the_recovery_point_back() {
     let mut test = Test::backup(-1);
     test.run_for(29).await;
-    assert_eq!((test.recovery_point(), test.collector.backup_status().unwrap().age_ms), (None, 29_000));
+    assert_eq!((test.recovery_point(), test.manager.backup_status().unwrap().age_ms), (None, 29_000));
     *test.leaders.log_end.lock() = 30;
     test.run_for(10).await;
     assert_eq!(test.recovery_point(), Some(30_000));
@@ -85,13 +85,13 @@ async fn snapshots_go_on_while_a_partition_holds_the_recovery_point_back() {
     *test.leaders.log_end.lock() = 40;
     test.run_for(30).await;
     assert_eq!(test.recovery_point(), Some(30_000));
-    assert!(test.collector.backup_status().unwrap().lagging.unwrap().contains("offsets 30 to 39"));
-    assert!(test.collector.status().snapshot_age_ms < 10_000);
+    assert!(test.manager.backup_status().unwrap().lagging.unwrap().contains("offsets 30 to 39"));
+    assert!(test.manager.status().snapshot_age_ms < 10_000);
     test.commit(0, 40);
     test.run_for(10).await;
-    assert_eq!((test.recovery_point(), test.collector.backup_status().unwrap().lagging), (Some(70_000), None));
+    assert_eq!((test.recovery_point(), test.manager.backup_status().unwrap().lagging), (Some(70_000), None));
     test.set_controller(false);
-    assert_eq!(test.collector.backup_status(), None);
+    assert_eq!(test.manager.backup_status(), None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -188,7 +188,7 @@ async fn a_deleted_topic_keeps_its_objects_until_its_retention_has_ended() {
     let mut test = Test::with(TieredPhase::Active, &[(DELETED_TOPIC_RETENTION, "300000")]);
     test.decide(&DeleteTopics { topics: vec![TopicReference::Id(test.key.topic)] }.into());
     test.run_for(300 + DELAY).await;
-    assert_eq!((test.stored_bases().len(), test.collector.status().unknown_prefixes), (4, 0));
+    assert_eq!((test.stored_bases().len(), test.manager.status().unknown_prefixes), (4, 0));
     test.run_for(2 * DELAY).await;
     assert!(test.stored_bases().is_empty());
 }
@@ -210,7 +210,7 @@ async fn an_adoption_resets_a_backup_unless_the_other_cluster_has_tiered_the_top
         if phase == TieredPhase::Backup {
             assert_eq!((test.image.tiering_stall(), test.state().generation, test.state().objects), (None, 7, None));
         } else {
-            assert!(test.collector.status().problems[0].contains("remote.storage.enable=true"));
+            assert!(test.manager.status().problems[0].contains("remote.storage.enable=true"));
             assert_eq!(test.state().generation, 1);
         }
     }
@@ -228,7 +228,7 @@ async fn an_adoption_waits_if_the_first_backup_of_a_topic_would_replace_its_tier
         test.approve(stall_id);
         test.run_for(DELAY).await;
         assert!(test.image.tiered(key).is_none());
-        assert!(test.collector.status().problems[0].contains("young --set remote.storage.enable=true"));
+        assert!(test.manager.status().problems[0].contains("young --set remote.storage.enable=true"));
     }
 }
 
@@ -244,7 +244,7 @@ async fn an_adoption_waits_if_a_topic_became_tiered_after_the_last_snapshot() {
         let object = test.upload(None, 50, None);
         test.approve(stall_id);
         test.run_for(3 * DELAY).await;
-        let waits = test.collector.status().problems.iter().any(|problem| problem.contains("has tiered objects"));
+        let waits = test.manager.status().problems.iter().any(|problem| problem.contains("has tiered objects"));
         assert_eq!([waits, test.is_stored(&object)], [phase == TieredPhase::Active; 2]);
     }
 }
@@ -269,7 +269,7 @@ async fn the_age_of_the_recovery_point_survives_changes_of_the_controller() {
             test.run_for(1).await;
             test.set_controller(true);
             test.run_for(19).await;
-            let status = test.collector.backup_status().unwrap();
+            let status = test.manager.backup_status().unwrap();
             assert!(status.recovery_point_ms.is_none() && status.age_ms > term * 20_000, "{status:?}");
         }
     }

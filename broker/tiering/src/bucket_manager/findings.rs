@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the collector has found in the bucket and leaves for a person to look at.
+//! What the bucket manager has found in the bucket and leaves for a person to look at.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The collector's listings, back-off and commands to the controller.
+//! The bucket manager's listings, back-off and commands to the controller.
 use std::time::Duration;
 
 use odradek_metadata::{AlterBackup, AlterBucket, BrokerSettings, CommandProgress, TypedCommand};
 
-use super::{CollectorError, CollectorParts};
+use super::{ManagerError, ManagerParts};
 use crate::bucket::{ListedKey, RemoteError};
 
 /// How long a command waits until this broker has applied it. Large topics can delay that by seconds.
@@ -32,13 +32,13 @@ impl BackOff {
 
 /// Lists the keys below a prefix, one page at a time.
 pub(super) struct Listing<'a> {
-    parts: &'a CollectorParts,
+    parts: &'a ManagerParts,
     prefix: &'a str,
     after: Option<String>,
 }
 
 impl<'a> Listing<'a> {
-    pub(super) fn new(parts: &'a CollectorParts, prefix: &'a str) -> Self {
+    pub(super) fn new(parts: &'a ManagerParts, prefix: &'a str) -> Self {
         Self { parts, prefix, after: None }
     }
 
@@ -53,28 +53,28 @@ impl<'a> Listing<'a> {
 }
 
 /// Executes a command, and waits until this broker's metadata shows its effect.
-pub(super) async fn execute(parts: &CollectorParts, command: AlterBucket) -> Result<(), CollectorError> {
-    apply(parts, command).await?.map_err(|reason| CollectorError::Other(reason.to_owned()))
+pub(super) async fn execute(parts: &ManagerParts, command: AlterBucket) -> Result<(), ManagerError> {
+    apply(parts, command).await?.map_err(|reason| ManagerError::Other(reason.to_owned()))
 }
 
 /// Like [`execute`], for one batch of a command. The inner error is the reason why the controller has rejected it.
 pub(super) async fn alter_backup(
-    parts: &CollectorParts,
+    parts: &ManagerParts,
     command: AlterBackup,
-) -> Result<Result<CommandProgress, String>, CollectorError> {
+) -> Result<Result<CommandProgress, String>, ManagerError> {
     apply(parts, command).await
 }
 
 /// Repeats a command until all its batches are applied.
-pub(super) async fn alter_backup_fully(parts: &CollectorParts, command: AlterBackup) -> Result<(), CollectorError> {
-    while alter_backup(parts, command.clone()).await?.map_err(CollectorError::Other)? == CommandProgress::Incomplete {}
+pub(super) async fn alter_backup_fully(parts: &ManagerParts, command: AlterBackup) -> Result<(), ManagerError> {
+    while alter_backup(parts, command.clone()).await?.map_err(ManagerError::Other)? == CommandProgress::Incomplete {}
     Ok(())
 }
 
-async fn apply<C: TypedCommand>(parts: &CollectorParts, command: C) -> Result<C::Reply, CollectorError> {
+async fn apply<C: TypedCommand>(parts: &ManagerParts, command: C) -> Result<C::Reply, ManagerError> {
     let committed = parts.controller.execute(command).await?;
     if !parts.metadata.applies_within(committed.end, APPLY_TIMEOUT).await {
-        return Err(CollectorError::Other("the broker has not applied the latest metadata".to_owned()));
+        return Err(ManagerError::Other("the broker has not applied the latest metadata".to_owned()));
     }
     Ok(committed.reply)
 }

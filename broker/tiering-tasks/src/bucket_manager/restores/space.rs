@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use odradek_model::BrokerId;
-use odradek_tiering::collector::is_expired;
+use odradek_tiering::bucket_manager::is_expired;
 use odradek_tiering::keys::{ParsedKey, parse_key};
 use odradek_wire::private::BackupStepRequest;
 
@@ -11,19 +11,19 @@ use super::{MAX_SILENT_ROUNDS, POLL_INTERVAL};
 use crate::backups::parallel::in_parallel;
 use crate::backups::walk::{PartitionChain, Target};
 use crate::bucket::RemoteError;
-use crate::collector::requests::Listing;
-use crate::collector::{CollectorError, CollectorParts};
+use crate::bucket_manager::requests::Listing;
+use crate::bucket_manager::{ManagerError, ManagerParts};
 
 /// A restore may take this share of the free space. The rest is for indexes, an uneven placement and the first new records.
 const MAX_USED_PERCENT: u64 = 80;
 
 /// Describes the lack of space, if there is any. `replicas` contains the wanted number of replicas for each of the chains.
 pub(super) async fn find_shortage(
-    parts: &CollectorParts,
+    parts: &ManagerParts,
     target: Target<'_>,
     chains: &[PartitionChain],
     replicas: &[usize],
-) -> Result<Option<String>, CollectorError> {
+) -> Result<Option<String>, ManagerError> {
     let brokers: Vec<BrokerId> = parts
         .metadata
         .image()
@@ -59,12 +59,9 @@ pub(super) async fn find_shortage(
 }
 
 /// Returns `None` if the broker's file system does not report its free space.
-async fn ask_for_free_bytes(
-    parts: &CollectorParts,
-    broker: BrokerId,
-) -> Result<Option<(u64, BrokerId)>, CollectorError> {
+async fn ask_for_free_bytes(parts: &ManagerParts, broker: BrokerId) -> Result<Option<(u64, BrokerId)>, ManagerError> {
     let failure = |reason: String| {
-        CollectorError::Other(format!("cannot check the free space: {reason}; check the log of broker {broker}"))
+        ManagerError::Other(format!("cannot check the free space: {reason}; check the log of broker {broker}"))
     };
     for _ in 0..MAX_SILENT_ROUNDS {
         let response = parts.steps.ask(broker, BackupStepRequest::DOWNLOADED, &[]).await.map_err(failure)?;
@@ -79,7 +76,7 @@ async fn ask_for_free_bytes(
 
 /// The size of the objects that earlier attempts have not copied yet.
 async fn bytes_to_copy(
-    parts: &CollectorParts,
+    parts: &ManagerParts,
     target: Target<'_>,
     chains: &[PartitionChain],
 ) -> Result<u64, RemoteError> {

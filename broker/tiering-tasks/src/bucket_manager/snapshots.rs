@@ -9,7 +9,7 @@ use std::time::Duration;
 use odradek_metadata::{AlterBackup, AlterBucket, Image, MAX_SNAPSHOT_NAMES};
 use odradek_model::{DELETED_TOPIC_RETENTION, MonotonicTime, SnapshotName, TieredPhase};
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::collector::{Cuts, Evidence, encode_snapshot};
+use odradek_tiering::bucket_manager::{Cuts, Evidence, encode_snapshot};
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -17,7 +17,7 @@ use tracing::warn;
 
 use super::flush::flush_all;
 use super::requests::{BackOff, Listing, alter_backup_fully, execute};
-use super::{CollectorError, CollectorParts, ObjectCollector, Term};
+use super::{BucketManager, ManagerError, ManagerParts, Term};
 use crate::backups::MAX_DESCRIBED_SNAPSHOTS;
 use crate::backups::snapshots::SnapshotReader;
 use crate::bucket::RemoteError;
@@ -40,20 +40,20 @@ pub(super) struct ListedSnapshots {
 }
 
 /// Uploads a snapshot at once and then after each interval, and publishes the newest one.
-pub(super) async fn run(collector: &ObjectCollector, term: Term, newest: &watch::Sender<Option<Arc<Uploaded>>>) {
-    let settings = &collector.parts.settings;
+pub(super) async fn run(manager: &BucketManager, term: Term, newest: &watch::Sender<Option<Arc<Uploaded>>>) {
+    let settings = &manager.parts.settings;
     let mut back_off = BackOff::new(settings);
     let mut cuts = Cuts::default();
     loop {
         let started = Instant::now();
-        let outcome = upload(collector, term, &mut cuts).await;
-        collector.refresh_status();
-        if let Some(uploaded) = collector.record_outcome("upload a snapshot of the metadata", outcome) {
-            collector.progress.lock().snapshot_at = Some(uploaded.at);
+        let outcome = upload(manager, term, &mut cuts).await;
+        manager.refresh_status();
+        if let Some(uploaded) = manager.record_outcome("upload a snapshot of the metadata", outcome) {
+            manager.progress.lock().snapshot_at = Some(uploaded.at);
             newest.send_replace(Some(Arc::new(uploaded)));
             back_off = BackOff::new(settings);
             // The time of a flush must not add to the age of the next recovery point.
-            wait_for_interval(&collector.parts, if term.is_backup_enabled { started } else { Instant::now() }).await;
+            wait_for_interval(&manager.parts, if term.is_backup_enabled { started } else { Instant::now() }).await;
         } else {
             back_off.wait().await;
         }
@@ -61,9 +61,9 @@ pub(super) async fn run(collector: &ObjectCollector, term: Term, newest: &watch:
 }
 
 /// Lets the age of the recovery point continue from earlier terms, so that changes of the controller do not hide the alert.
-pub(super) async fn inherit_age(collector: &ObjectCollector) {
-    let parts = &collector.parts;
-    let term_start_ms = collector.progress.lock().age_from_ms;
+pub(super) async fn inherit_age(manager: &BucketManager) {
+    let parts = &manager.parts;
+    let term_start_ms = manager.progress.lock().age_from_ms;
     let had_backups = has_backup(&parts.metadata.image());
     let plan = parts.metadata.image().cluster_restore().and_then(|restore| restore.plan);
     // Only headers are read, to which the limit does not apply.
@@ -80,19 +80,19 @@ pub(super) async fn inherit_age(collector: &ObjectCollector) {
     snapshots.retain(|info| info.problem.is_none() && plan.is_none_or(|plan| info.number > plan.number));
     let oldest_ms = snapshots.last().filter(|_| had_backups).map(|info| info.created_ms);
     let from_ms = snapshots.iter().find_map(|info| info.recovery_point_ms).or(oldest_ms);
-    let mut progress = collector.progress.lock();
+    let mut progress = manager.progress.lock();
     if from_ms.is_some() && progress.recovery_point_ms.is_none() && progress.age_from_ms == term_start_ms {
         progress.age_from_ms = from_ms.min(term_start_ms);
     }
 }
 
-fn interval(parts: &CollectorParts) -> Duration {
+fn interval(parts: &ManagerParts) -> Duration {
     let millis = parts.settings.current_number(&parts.metadata.image(), parts.id, "remote.log.snapshot.interval.ms");
     Duration::from_millis(millis as u64)
 }
 
 /// Waits until an interval has passed since `from`. A new value of the setting applies at once.
-async fn wait_for_interval(parts: &CollectorParts, from: Instant) {
+async fn wait_for_interval(parts: &ManagerParts, from: Instant) {
     let mut applied = parts.metadata.applied();
     loop {
         let known = interval(parts);
@@ -109,18 +109,18 @@ async fn wait_for_interval(parts: &CollectorParts, from: Instant) {
 }
 
 /// Releases the deleted topics whose time is up, switches backups on or off, and flushes them.
-async fn prepare(collector: &ObjectCollector, term: Term, cuts: &mut Cuts) -> Result<(), CollectorError> {
-    let (parts, is_enabled) = (&collector.parts, term.is_backup_enabled);
+async fn prepare(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<(), ManagerError> {
+    let (parts, is_enabled) = (&manager.parts, term.is_backup_enabled);
     let now_ms = parts.clock.now_ms();
     if is_enabled {
         // A copy of the cluster has to stall before it uploads records.
         let listed = list_and_check(parts, None).await?;
         let had_snapshots = parts.metadata.image().bucket().highest_number() > 0;
         let is_emptied = had_snapshots && listed.highest_number == 0 && is_oldest_backup_missing(parts).await?;
-        collector.check_term(term)?;
+        manager.check_term(term)?;
         if is_emptied {
             // Idle partitions would otherwise count as backed up until the next full listing.
-            collector.progress.lock().set_recovery_point(None);
+            manager.progress.lock().set_recovery_point(None);
             alter_backup_fully(parts, AlterBackup::Switch { is_enabled: false }).await?;
             warn!("the bucket has lost its snapshots and backups; uploading all backups again");
         }
@@ -147,7 +147,7 @@ async fn prepare(collector: &ObjectCollector, term: Term, cuts: &mut Cuts) -> Re
 }
 
 /// Whether the store lacks the oldest head of all backups. A newer head may have been uploaded after the store was emptied.
-async fn is_oldest_backup_missing(parts: &CollectorParts) -> Result<bool, RemoteError> {
+async fn is_oldest_backup_missing(parts: &ManagerParts) -> Result<bool, RemoteError> {
     let image = parts.metadata.image();
     let oldest = image
         .topics()
@@ -170,10 +170,10 @@ fn has_backup(image: &Image) -> bool {
     image.topics().flat_map(|topic| topic.tiered_partitions()).any(|(_, state)| state.phase == TieredPhase::Backup)
 }
 
-async fn upload(collector: &ObjectCollector, term: Term, cuts: &mut Cuts) -> Result<Uploaded, CollectorError> {
-    let parts = &collector.parts;
+async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<Uploaded, ManagerError> {
+    let parts = &manager.parts;
     if term.stall.is_none() {
-        Box::pin(prepare(collector, term, cuts)).await?;
+        Box::pin(prepare(manager, term, cuts)).await?;
     }
     // The number also exceeds another cluster's numbers. That cluster would otherwise ignore this snapshot as too old.
     let listed = list_and_check(parts, None).await?.highest_number;
@@ -186,11 +186,11 @@ async fn upload(collector: &ObjectCollector, term: Term, cuts: &mut Cuts) -> Res
     execute(parts, AlterBucket::NameSnapshot(name)).await?;
     // The image is taken before any later name is committed, so a higher number never stands for older metadata.
     let (image, now_ms) = (parts.metadata.image(), parts.clock.now_ms());
-    collector.check_term(term)?;
+    manager.check_term(term)?;
     let (point_ms, lagging) = (cuts.advance(&image), cuts.lagging(&image));
     {
         // Until the PUT has succeeded, a restore may find either this snapshot or the previous one.
-        let mut progress = collector.progress.lock();
+        let mut progress = manager.progress.lock();
         let certain_ms = progress.recovery_point_ms.min(point_ms);
         progress.set_recovery_point(certain_ms);
         progress.lagging = lagging;
@@ -201,13 +201,13 @@ async fn upload(collector: &ObjectCollector, term: Term, cuts: &mut Cuts) -> Res
             .await;
     let key = snapshot_key(name);
     parts.bucket.with_retries(|| parts.bucket.put(&key, bytes.clone())).await?;
-    collector.progress.lock().set_recovery_point(point_ms);
+    manager.progress.lock().set_recovery_point(point_ms);
     Ok(Uploaded { evidence, size: bytes.len() as u64, at: parts.clock.monotonic() })
 }
 
 /// A store without any of the earlier snapshots was probably emptied or replaced. This raises the alert at once, while the
 /// volumes may still hold the records, and not only after the first round of deletions.
-async fn check_one_head(parts: &CollectorParts) {
+async fn check_one_head(parts: &ManagerParts) {
     let image = parts.metadata.image();
     let first = image
         .topics()
@@ -222,9 +222,9 @@ async fn check_one_head(parts: &CollectorParts) {
 
 /// Lists the snapshots, and lets the controller stall tiered storage if one of them is unknown.
 pub(super) async fn list_and_check(
-    parts: &CollectorParts,
+    parts: &ManagerParts,
     wanted: Option<SnapshotName>,
-) -> Result<ListedSnapshots, CollectorError> {
+) -> Result<ListedSnapshots, ManagerError> {
     let mut newest = BTreeSet::new();
     let mut wanted_size = None;
     let mut listing = Listing::new(parts, SNAPSHOT_PREFIX);
@@ -234,7 +234,7 @@ pub(super) async fn list_and_check(
             // No cluster counts this far, and following such a number would use up the remaining ones.
             if name.number > u64::MAX / 2 {
                 let key = parts.bucket.full_key(&listed.key);
-                return Err(CollectorError::Other(format!("the number of {key} is too high; delete it")));
+                return Err(ManagerError::Other(format!("the number of {key} is too high; delete it")));
             }
             if Some(name) == wanted {
                 wanted_size = Some(listed.size);

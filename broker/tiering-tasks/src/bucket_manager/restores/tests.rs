@@ -50,7 +50,7 @@ struct Test {
     image: Image,
     brokers: Arc<Brokers>,
     inbox: ControllerInbox,
-    collector: Arc<ObjectCollector>,
+    manager: Arc<BucketManager>,
 }
 
 impl Test {
@@ -85,7 +85,7 @@ impl Test {
     fn new(source: Source, image: Image, restore: Option<RestoreSource>) -> Self {
         let ((controller, inbox), brokers) = (channel(), Arc::new(Brokers::default()));
         inbox.publish_status(ControllerStatus { epoch: 1, is_controller: true, ..ControllerStatus::default() });
-        let collector = ObjectCollector::new(CollectorParts {
+        let manager = BucketManager::new(ManagerParts {
             id: BrokerId(0),
             bucket: source.bucket(image.cluster_id().unwrap().as_str()),
             settings: Arc::default(),
@@ -97,7 +97,7 @@ impl Test {
             restore,
             memory_bytes: 1 << 20,
         });
-        let mut test = Self { source, image, brokers, inbox, collector };
+        let mut test = Self { source, image, brokers, inbox, manager };
         test.register(0);
         test.register(1);
         test
@@ -124,8 +124,8 @@ impl Test {
         for record in records {
             self.image.apply_mut(1, record).unwrap();
         }
-        self.collector.parts.metadata.publish(Arc::new(self.image.clone()));
-        self.collector.parts.metadata.set_applied(self.image.end_offset());
+        self.manager.parts.metadata.publish(Arc::new(self.image.clone()));
+        self.manager.parts.metadata.set_applied(self.image.end_offset());
     }
 
     fn decide(&mut self, command: &ControllerCommand) -> ControllerReply {
@@ -136,12 +136,12 @@ impl Test {
 
     /// Starts the restore's task as a new controller would, answers its commands once a second, and drops it.
     async fn run_for(&mut self, seconds: u64) {
-        let (collector, is_cluster) = (Arc::clone(&self.collector), self.image.is_restoring());
+        let (manager, is_cluster) = (Arc::clone(&self.manager), self.image.is_restoring());
         let mut task = Box::pin(async move {
             if is_cluster {
-                restore_cluster(&collector).await;
+                restore_cluster(&manager).await;
             } else {
-                restore_topics(&collector).await;
+                restore_topics(&manager).await;
             }
         });
         for _ in 0..seconds {
@@ -156,7 +156,7 @@ impl Test {
     /// Runs the restore for a minute, and checks its stage and a part of its problem. An empty text stands for no problem.
     async fn expect(&mut self, stage: RestoreStage, problem: &str) {
         self.run_for(60).await;
-        let shown = self.collector.progress.lock().restore.problem.clone().unwrap_or_default();
+        let shown = self.manager.progress.lock().restore.problem.clone().unwrap_or_default();
         assert_eq!(self.stage(), stage, "{shown}");
         assert!(shown.contains(problem) && shown.is_empty() == problem.is_empty(), "{shown}");
     }
@@ -319,6 +319,6 @@ async fn the_restore_of_a_cluster_names_a_broker_that_stays_down() {
     test.expect(RestoreStage::Downloading, "scripted").await;
     test.register_as(1, true);
     test.run_for(25).await;
-    assert_eq!(test.collector.progress.lock().restore.problem, None);
+    assert_eq!(test.manager.progress.lock().restore.problem, None);
     test.expect(RestoreStage::Downloading, "broker 1 is down").await;
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The task beside the active controller that uploads snapshots of the metadata and deletes objects.
+//! The task beside the active controller that uploads snapshots of the metadata, deletes objects and runs restores.
 //!
-//! [`odradek_tiering::collector`] explains what may be deleted. The task works in *terms*. A term ends when the controller
-//! steps down, when a stall or the restore of the cluster begins or ends, and when backups begin. All work and
+//! [`odradek_tiering::bucket_manager`] explains what may be deleted. The task works in *terms*. A term ends when the
+//! controller steps down, when a stall or the restore of the cluster begins or ends, and when backups begin. All work and
 //! all evidence are dropped then, so the next term waits for the whole `remote.log.delete.delay.ms` again.
 //!
 //! Two loops run during a term, so that neither delays the other. One uploads the `snapshots`. The other runs rounds of
@@ -27,7 +27,7 @@ use odradek_peers::controller::{ControllerError, ControllerHandle};
 use odradek_platform::clock::{Clock, Random};
 use odradek_replication_tasks::MetadataCache;
 use odradek_tiering::PlantedBug;
-use odradek_tiering::collector::{Findings, Rounds};
+use odradek_tiering::bucket_manager::{Findings, Rounds};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -40,9 +40,9 @@ use crate::steps::Steps;
 /// Maximum number of problems in the status, as in a broker's report.
 const MAX_PROBLEMS: usize = 10;
 
-/// What the collector needs from the rest of the broker.
+/// What the bucket manager needs from the rest of the broker.
 #[derive(Debug)]
-pub struct CollectorParts {
+pub struct ManagerParts {
     /// This broker.
     pub id: BrokerId,
     /// The cluster's part of the object store.
@@ -79,12 +79,12 @@ pub struct BackupStatus {
     pub restore: RestoreProgress,
 }
 
-/// The state of the collector, for metrics and people. It is the default while the collector is not active.
+/// The state of the bucket manager, for metrics and people. It is the default while the bucket manager is not active.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct CollectorStatus {
+pub struct BucketManagerStatus {
     /// Whether this broker is the active controller of a cluster with tiered topics or backups.
     pub is_active: bool,
-    /// The time since the last upload of a snapshot, or since the collector became active.
+    /// The time since the last upload of a snapshot, or since the bucket manager became active.
     pub snapshot_age_ms: i64,
     /// An estimate of the bytes that have expired, but are still in the bucket.
     pub delete_lag_bytes: u64,
@@ -98,13 +98,13 @@ pub struct CollectorStatus {
 
 /// Uploads snapshots and deletes objects while this broker is the active controller.
 #[derive(Debug)]
-pub struct ObjectCollector {
-    parts: CollectorParts,
+pub struct BucketManager {
+    parts: ManagerParts,
     progress: Mutex<Progress>,
     planted: Planted<PlantedBug>,
 }
 
-/// The conditions under which the collector works.
+/// The conditions under which the bucket manager works.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Term {
     epoch: ControllerEpoch,
@@ -115,7 +115,7 @@ struct Term {
     uses_tiering: bool,
 }
 
-/// What the collector has done and found in the current term.
+/// What the bucket manager has done and found in the current term.
 #[derive(Debug, Default)]
 struct Progress {
     /// The time of the last snapshot, or of the term's start; `None` between terms.
@@ -141,7 +141,7 @@ impl Progress {
 
 /// Why a piece of work has to be repeated.
 #[derive(Debug, thiserror::Error)]
-enum CollectorError {
+enum ManagerError {
     #[error(transparent)]
     Remote(#[from] RemoteError),
     #[error(transparent)]
@@ -150,9 +150,9 @@ enum CollectorError {
     Other(String),
 }
 
-impl ObjectCollector {
-    /// Creates the collector. It does nothing before [`Self::run`].
-    pub fn new(parts: CollectorParts) -> Arc<Self> {
+impl BucketManager {
+    /// Creates the bucket manager. It does nothing before [`Self::run`].
+    pub fn new(parts: ManagerParts) -> Arc<Self> {
         Arc::new(Self { parts, progress: Mutex::default(), planted: Planted::default() })
     }
 
@@ -171,14 +171,14 @@ impl ObjectCollector {
     }
 
     /// The current state, from memory.
-    pub fn status(&self) -> CollectorStatus {
+    pub fn status(&self) -> BucketManagerStatus {
         let progress = self.progress.lock();
-        let Some(snapshot_at) = progress.snapshot_at else { return CollectorStatus::default() };
+        let Some(snapshot_at) = progress.snapshot_at else { return BucketManagerStatus::default() };
         let mut problems: Vec<_> =
             progress.failures.iter().map(|(work, error)| format!("The controller cannot {work}: {error}")).collect();
         let (image, prefix) = (self.parts.metadata.image(), self.parts.bucket.full_key(""));
         problems.extend(progress.findings.sentences(&image, &prefix, MAX_PROBLEMS - problems.len()));
-        CollectorStatus {
+        BucketManagerStatus {
             is_active: true,
             snapshot_age_ms: self.parts.clock.monotonic().millis_since(snapshot_at),
             delete_lag_bytes: progress.delete_lag_bytes,
@@ -258,7 +258,7 @@ impl ObjectCollector {
                 );
                 adoption::run(self, id).await;
             } else {
-                info!(epoch = term.epoch, "collector of tiered storage started");
+                info!(epoch = term.epoch, "bucket manager started");
                 tokio::join!(biased; deletions::run(self, term, newest), Box::pin(restores::restore_topics(self)));
             }
         };
@@ -276,15 +276,15 @@ impl ObjectCollector {
     }
 
     /// Fails if the term has ended, although [`Self::run`] has not noticed that yet.
-    fn check_term(&self, term: Term) -> Result<(), CollectorError> {
+    fn check_term(&self, term: Term) -> Result<(), ManagerError> {
         if self.term() == Some(term) {
             return Ok(());
         }
-        Err(CollectorError::Other("the controller has stepped down, or a stall has begun or ended".to_owned()))
+        Err(ManagerError::Other("the controller has stepped down, or a stall has begun or ended".to_owned()))
     }
 
     /// Shows the outcome of an attempt in the status, and logs the first of consecutive failures.
-    fn record_outcome<T>(&self, work: &'static str, outcome: Result<T, CollectorError>) -> Option<T> {
+    fn record_outcome<T>(&self, work: &'static str, outcome: Result<T, ManagerError>) -> Option<T> {
         let mut progress = self.progress.lock();
         if let Err(error) = &outcome {
             if progress.failures.insert(work, error.to_string().chars().take(1000).collect()).is_none() {

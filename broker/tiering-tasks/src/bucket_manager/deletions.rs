@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The rounds in which the collector lists the bucket and deletes what a snapshot proves to be unneeded.
+//! The rounds in which the bucket manager lists the bucket and deletes what a snapshot proves to be unneeded.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use odradek_metadata::{AlterBackup, AlterBucket, MAX_FORGOTTEN_TOPICS};
 use odradek_model::{ObjectName, TieredPhase, TopicIdPartition};
 use odradek_tiering::PlantedBug;
-use odradek_tiering::collector::{Evidence, Findings, FullScan, Problem, RoundPlan, ScanStep, is_expired};
+use odradek_tiering::bucket_manager::{Evidence, Findings, FullScan, Problem, RoundPlan, ScanStep, is_expired};
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, snapshot_key};
 use tokio::sync::watch;
 use tracing::{debug, warn};
@@ -15,40 +15,38 @@ use tracing::{debug, warn};
 use super::orphans::{LiveChain, Verdict};
 use super::requests::{Listing, alter_backup_fully, execute};
 use super::snapshots::{Uploaded, list_and_check};
-use super::{CollectorError, ObjectCollector, Term};
+use super::{BucketManager, ManagerError, Term};
 use crate::bucket::{ListedKey, RemoteError};
 
 const FULL_LISTING_INTERVAL: &str = "remote.log.full.listing.interval.ms";
 
 /// Takes the newest snapshot, waits until it is old enough, runs a round, and starts over.
-pub(super) async fn run(collector: &ObjectCollector, term: Term, mut newest: watch::Receiver<Option<Arc<Uploaded>>>) {
-    let parts = &collector.parts;
+pub(super) async fn run(manager: &BucketManager, term: Term, mut newest: watch::Receiver<Option<Arc<Uploaded>>>) {
+    let parts = &manager.parts;
     while newest.changed().await.is_ok() {
         let snapshot = newest.borrow_and_update().clone();
         let Some(snapshot) = snapshot else { continue };
         let age = Duration::from_millis(parts.clock.monotonic().millis_since(snapshot.at) as u64);
         tokio::time::sleep(parts.settings.time("remote.log.delete.delay.ms").saturating_sub(age)).await;
-        let outcome = run_round(collector, term, &snapshot).await;
-        collector.record_outcome("delete unneeded objects", outcome);
-        collector.refresh_status();
+        let outcome = run_round(manager, term, &snapshot).await;
+        manager.record_outcome("delete unneeded objects", outcome);
+        manager.refresh_status();
     }
 }
 
-async fn run_round(collector: &ObjectCollector, term: Term, snapshot: &Uploaded) -> Result<(), CollectorError> {
-    let (parts, name) = (&collector.parts, snapshot.evidence.snapshot);
+async fn run_round(manager: &BucketManager, term: Term, snapshot: &Uploaded) -> Result<(), ManagerError> {
+    let (parts, name) = (&manager.parts, snapshot.evidence.snapshot);
     if list_and_check(parts, Some(name)).await?.wanted_size != Some(snapshot.size) {
         let key = parts.bucket.full_key(&snapshot_key(name));
-        return Err(CollectorError::Other(format!(
-            "{key} was removed or changed; check what else writes to the bucket"
-        )));
+        return Err(ManagerError::Other(format!("{key} was removed or changed; check what else writes to the bucket")));
     }
     let live =
-        collector.planted.has(PlantedBug::CollectsByLiveMetadata).then(|| Evidence::new(&parts.metadata.image(), name));
+        manager.planted.has(PlantedBug::DeletesByLiveMetadata).then(|| Evidence::new(&parts.metadata.image(), name));
     let evidence = live.as_ref().unwrap_or(&snapshot.evidence);
     let started = parts.clock.monotonic();
-    let plan = collector.progress.lock().rounds.plan(evidence, started, parts.settings.number(FULL_LISTING_INTERVAL));
+    let plan = manager.progress.lock().rounds.plan(evidence, started, parts.settings.number(FULL_LISTING_INTERVAL));
     let mut round = Round {
-        collector,
+        manager,
         term,
         evidence,
         findings: Findings::default(),
@@ -60,13 +58,13 @@ async fn run_round(collector: &ObjectCollector, term: Term, snapshot: &Uploaded)
         RoundPlan::Expired(prefixes) => round.scan_prefixes(prefixes).await,
     };
     let Round { mut findings, failure, .. } = round;
-    let outcome = listed.and(failure.map_or(Ok(()), |error| Err(CollectorError::Remote(error))));
+    let outcome = listed.and(failure.map_or(Ok(()), |error| Err(ManagerError::Remote(error))));
     let image = parts.metadata.image();
     findings.drop_obsolete(&image);
     if let Some(first) = findings.sentences(&image, &parts.bucket.full_key(""), 1).pop() {
         warn!(%first, "listing of the bucket found objects that need attention");
     }
-    let mut progress = collector.progress.lock();
+    let mut progress = manager.progress.lock();
     if plan != RoundPlan::Full || outcome.is_err() {
         findings.keep(std::mem::take(&mut progress.findings));
     }
@@ -75,7 +73,7 @@ async fn run_round(collector: &ObjectCollector, term: Term, snapshot: &Uploaded)
 }
 
 struct Round<'a> {
-    collector: &'a ObjectCollector,
+    manager: &'a BucketManager,
     term: Term,
     evidence: &'a Evidence,
     findings: Findings,
@@ -86,9 +84,9 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
-    async fn scan_prefixes(&mut self, prefixes: &[String]) -> Result<(), CollectorError> {
+    async fn scan_prefixes(&mut self, prefixes: &[String]) -> Result<(), ManagerError> {
         for prefix in prefixes {
-            let mut listing = Listing::new(&self.collector.parts, prefix);
+            let mut listing = Listing::new(&self.manager.parts, prefix);
             while let Some(page) = listing.next_page().await? {
                 self.delete_expired(&page).await?;
                 if page.last().is_some_and(|last| self.evidence.ends_expired_objects(&parse_key(&last.key))) {
@@ -99,8 +97,8 @@ impl Round<'_> {
         Ok(())
     }
 
-    async fn scan_bucket(&mut self) -> Result<(), CollectorError> {
-        let parts = &self.collector.parts;
+    async fn scan_bucket(&mut self) -> Result<(), ManagerError> {
+        let parts = &self.manager.parts;
         let deleted_by_ms = parts.clock.now_ms().saturating_sub(parts.settings.number(FULL_LISTING_INTERVAL));
         let mut scan = FullScan::new(self.evidence);
         let mut listing = Listing::new(parts, "");
@@ -123,7 +121,7 @@ impl Round<'_> {
             self.report(key, head, Problem::Missing);
         }
         for (key, generation) in std::mem::take(&mut self.broken_backups) {
-            self.collector.check_term(self.term)?;
+            self.manager.check_term(self.term)?;
             alter_backup_fully(parts, AlterBackup::Reset { key, generation, highest_listed: generation }).await?;
             warn!(topic_id = %key.topic, partition = key.partition, "backup has lost an object; starting over");
         }
@@ -134,9 +132,9 @@ impl Round<'_> {
         Ok(())
     }
 
-    async fn take_step(&mut self, key: TopicIdPartition, step: ScanStep) -> Result<(), CollectorError> {
+    async fn take_step(&mut self, key: TopicIdPartition, step: ScanStep) -> Result<(), ManagerError> {
         let state = self.evidence.state(key).expect("the scan returns steps only for the partitions of its evidence");
-        let chain = LiveChain { collector: self.collector, key, state };
+        let chain = LiveChain { manager: self.manager, key, state };
         match step {
             ScanStep::Report(name, problem) => self.report(key, name, problem),
             ScanStep::ReportHole(offset) => match chain.entry_at(offset).await {
@@ -160,7 +158,7 @@ impl Round<'_> {
 
     fn report(&mut self, key: TopicIdPartition, name: ObjectName, problem: Problem) {
         self.findings.add(key, name, problem);
-        let object = self.collector.parts.bucket.full_key(&object_key(key, &name));
+        let object = self.manager.parts.bucket.full_key(&object_key(key, &name));
         let error = match problem {
             Problem::KeptOrphan => return,
             Problem::Missing => RemoteError::Missing { key: object },
@@ -171,7 +169,7 @@ impl Round<'_> {
 
     /// Raises the alert for a missing or damaged object, unless the offsets of `name` have been deleted since the snapshot.
     fn read_failed(&mut self, key: TopicIdPartition, name: &ObjectName, error: RemoteError) {
-        let parts = &self.collector.parts;
+        let parts = &self.manager.parts;
         if matches!(error, RemoteError::Unavailable(_)) {
             self.failure = Some(error);
         } else if let Some(state) = parts.metadata.image().tiered(key).filter(|state| !is_expired(state, name)) {
@@ -183,7 +181,7 @@ impl Round<'_> {
         }
     }
 
-    async fn delete_expired(&mut self, page: &[ListedKey]) -> Result<(), CollectorError> {
+    async fn delete_expired(&mut self, page: &[ListedKey]) -> Result<(), ManagerError> {
         let mut keys = Vec::new();
         for listed in page {
             if self.evidence.is_expired(&parse_key(&listed.key)) {
@@ -193,9 +191,9 @@ impl Round<'_> {
         if keys.is_empty() { Ok(()) } else { self.delete(&keys).await }
     }
 
-    async fn delete(&mut self, keys: &[String]) -> Result<(), CollectorError> {
-        self.collector.check_term(self.term)?;
-        let parts = &self.collector.parts;
+    async fn delete(&mut self, keys: &[String]) -> Result<(), ManagerError> {
+        self.manager.check_term(self.term)?;
+        let parts = &self.manager.parts;
         match parts.bucket.with_retries(|| parts.bucket.delete(keys)).await {
             Ok(()) => debug!(count = keys.len(), first = ?keys.first(), "objects deleted"),
             Err(error) => self.failure = Some(error),

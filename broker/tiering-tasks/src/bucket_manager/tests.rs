@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The collector with a bucket in memory and the controller's real decisions, on a paused clock.
+//! The bucket manager with a bucket in memory and the controller's real decisions, on a paused clock.
 mod backup;
 
 use std::pin::Pin;
@@ -59,7 +59,7 @@ struct Test {
     store: MemoryStore,
     image: Image,
     inbox: ControllerInbox,
-    collector: Arc<ObjectCollector>,
+    manager: Arc<BucketManager>,
     task: Pin<Box<dyn Future<Output = ()> + Send>>,
     key: TopicIdPartition,
     /// Four objects with ten offsets each.
@@ -90,7 +90,7 @@ impl Test {
         let (store, cluster) = (MemoryStore::new(1), ClusterId::new("c").unwrap());
         store.set_faults(StoreFaults { has_short_pages: true, ..StoreFaults::default() });
         let (controller, inbox) = channel();
-        let collector = ObjectCollector::new(CollectorParts {
+        let manager = BucketManager::new(ManagerParts {
             id: BrokerId(0),
             bucket: Arc::new(Bucket::new(Arc::new(store.clone()), &cluster, &settings, platform.clone())),
             settings,
@@ -102,12 +102,12 @@ impl Test {
             restore: None,
             memory_bytes: 1 << 20,
         });
-        let task = Box::pin(Arc::clone(&collector).run(CancellationToken::new()));
+        let task = Box::pin(Arc::clone(&manager).run(CancellationToken::new()));
         let mut test = Self {
             store,
             image: Image::empty(),
             inbox,
-            collector,
+            manager,
             task,
             key,
             chain: Vec::new(),
@@ -134,7 +134,7 @@ impl Test {
     /// Stores an object with one batch for each offset. The batch at `differs_at` has another value than in the chain.
     fn upload(&self, previous: Option<&Footer>, end: Offset, differs_at: Option<Offset>) -> Footer {
         let before = previous.map(|footer| footer.entry.name).unwrap_or_default();
-        let id = self.collector.parts.random.number();
+        let id = self.manager.parts.random.number();
         let name = ObjectName {
             generation: self.generation,
             base: before.end,
@@ -195,15 +195,15 @@ impl Test {
         for record in records {
             self.image.apply_mut(1, record).unwrap();
         }
-        self.collector.parts.metadata.publish(Arc::new(self.image.clone()));
-        self.collector.parts.metadata.set_applied(self.image.end_offset());
+        self.manager.parts.metadata.publish(Arc::new(self.image.clone()));
+        self.manager.parts.metadata.set_applied(self.image.end_offset());
     }
 
     fn decide(&mut self, command: &ControllerCommand) -> ControllerReply {
-        let has_backups = self.collector.is_backup_enabled(&self.image);
+        let has_backups = self.manager.is_backup_enabled(&self.image);
         let configured = Arc::new(BTreeMap::from([(BACKUP_ENABLE.to_owned(), has_backups.to_string())]));
         let settings = ControllerSettings { configured, ..ControllerSettings::default() };
-        let decision = decide(&self.image, &settings, command, self.collector.parts.clock.now_ms());
+        let decision = decide(&self.image, &settings, command, self.manager.parts.clock.now_ms());
         self.apply(&decision.records);
         decision.reply
     }
@@ -212,7 +212,7 @@ impl Test {
         self.inbox.publish_status(ControllerStatus { epoch: 1, is_controller, ..ControllerStatus::default() });
     }
 
-    /// Runs the collector, and answers its commands once a second.
+    /// Runs the bucket manager, and answers its commands once a second.
     async fn run_for(&mut self, seconds: u64) {
         for _ in 0..seconds {
             assert!(timeout(Duration::from_secs(1), &mut self.task).await.is_err());
@@ -230,7 +230,7 @@ impl Test {
         self.restore_later(old).await
     }
 
-    /// Lets the collector work, and then restores older metadata. Returns the id of the stall.
+    /// Lets the bucket manager work, and then restores older metadata. Returns the id of the stall.
     async fn restore_later(&mut self, old: Image) -> i64 {
         self.run_for(2 * DELAY).await;
         self.set_controller(false);
@@ -250,11 +250,11 @@ async fn objects_are_deleted_only_after_a_snapshot_has_shown_them_expired_for_th
     test.commit(25, 30);
     test.run_for(DELAY).await;
     assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
-    assert_eq!(test.collector.status().delete_lag_bytes, test.chain[2].entry.bytes_before);
+    assert_eq!(test.manager.status().delete_lag_bytes, test.chain[2].entry.bytes_before);
     test.run_for(DELAY).await;
     assert_eq!(test.stored_bases(), [20, 30]);
     assert!(test.store.take_deleted().iter().any(|key| key.starts_with("c/snapshots/")));
-    assert_eq!((test.collector.status().delete_lag_bytes, test.store.requests(Operation::Get)), (0, 0));
+    assert_eq!((test.manager.status().delete_lag_bytes, test.store.requests(Operation::Get)), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -265,7 +265,10 @@ async fn only_the_controller_works_and_a_new_one_waits_for_the_whole_delay() {
     test.set_controller(false);
     let listings = test.store.requests(Operation::List);
     test.run_for(2 * DELAY).await;
-    assert_eq!((test.collector.status(), test.store.requests(Operation::List)), (CollectorStatus::default(), listings));
+    assert_eq!(
+        (test.manager.status(), test.store.requests(Operation::List)),
+        (BucketManagerStatus::default(), listings)
+    );
     test.set_controller(true);
     test.run_for(DELAY - 1).await;
     assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
@@ -279,7 +282,7 @@ async fn a_snapshot_that_has_vanished_proves_nothing() {
     test.store.remove(test.store.objects().keys().find(|key| key.starts_with("c/snapshots/")).unwrap());
     test.run_for(DELAY).await;
     assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
-    assert!(test.collector.status().problems[0].contains("was removed"));
+    assert!(test.manager.status().problems[0].contains("was removed"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -291,12 +294,12 @@ async fn only_orphans_that_the_chain_duplicates_are_deleted() {
     test.store.insert("c/notes", Bytes::new());
     test.run_for(2 * DELAY).await;
     assert_eq!(orphans.each_ref().map(|orphan| test.is_stored(orphan)), [false, false, true, true]);
-    let status = test.collector.status();
+    let status = test.manager.status();
     assert_eq!((status.kept_objects, status.unknown_prefixes, test.stored_bases()), (2, 1, vec![0, 10, 20, 30]));
     test.commit(25, 30);
     test.run_for(3 * DELAY).await;
     assert!(!orphans.iter().any(|orphan| test.is_stored(orphan)) && test.store.object("c/notes").is_some());
-    assert_eq!(test.collector.status().kept_objects, 0);
+    assert_eq!(test.manager.status().kept_objects, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -309,7 +312,7 @@ async fn a_lost_object_raises_the_alert_and_its_duplicate_is_kept() {
             test.run_for(2 * DELAY).await;
             assert!(duplicate.is_none_or(|duplicate| test.is_stored(&duplicate)), "object {lost}");
             assert_eq!(test.stored_bases().len(), 3);
-            let (reports, path) = (test.collector.parts.bucket.stats().unreadable, test.path(&test.chain[lost]));
+            let (reports, path) = (test.manager.parts.bucket.stats().unreadable, test.path(&test.chain[lost]));
             assert!(matches!(&reports[..], [report] if report.contains(&path)), "object {lost}: {reports:?}");
         }
     }
@@ -321,13 +324,13 @@ async fn the_prefix_of_a_deleted_topic_is_emptied_despite_an_outage_and_a_late_u
     test.store.set_outage(Some(StoreErrorKind::Unavailable));
     test.decide(&DeleteTopics { topics: vec![TopicReference::Id(test.key.topic)] }.into());
     test.run_for(2 * DELAY).await;
-    assert!(test.collector.status().snapshot_age_ms > DELAY as i64 * 1000);
+    assert!(test.manager.status().snapshot_age_ms > DELAY as i64 * 1000);
     test.store.set_outage(None);
     test.run_for(2 * DELAY).await;
     assert!(test.stored_bases().is_empty() && test.image.uses_tiering());
     let late = test.upload(None, 10, None);
     test.run_for(3 * FULL_INTERVAL).await;
-    assert!(!test.is_stored(&late) && !test.image.uses_tiering() && !test.collector.status().is_active);
+    assert!(!test.is_stored(&late) && !test.image.uses_tiering() && !test.manager.status().is_active);
 }
 
 #[tokio::test(start_paused = true)]
@@ -339,7 +342,7 @@ async fn a_restored_cluster_deletes_nothing_until_it_may_adopt_the_bucket() {
     // In this time the unknown snapshots become older than all names in the metadata.
     test.run_for(5 * DELAY).await;
     assert!(test.store.take_deleted().is_empty() && test.image.tiering_stall().is_some());
-    assert!(test.collector.status().snapshot_age_ms < 20_000);
+    assert!(test.manager.status().snapshot_age_ms < 20_000);
 
     test.approve(stall_id);
     test.run_for(2 * DELAY).await;
@@ -378,7 +381,7 @@ async fn an_adoption_waits_for_a_head_that_cannot_be_read() {
     test.store.insert(&path, intact.slice(..intact.len() - 1));
     test.approve(stall_id);
     test.run_for(DELAY).await;
-    assert!(test.image.tiering_stall().is_some() && test.collector.status().problems[0].contains(&path));
+    assert!(test.image.tiering_stall().is_some() && test.manager.status().problems[0].contains(&path));
     test.store.insert(&path, intact);
     test.run_for(DELAY).await;
     assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
@@ -398,7 +401,7 @@ async fn an_adoption_passes_a_lost_object_but_not_an_unfinished_upload() {
     test.approve(stall_id);
     test.run_for(2 * DELAY).await;
     assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
-    assert!(test.collector.status().problems[0].contains(&test.path(&test.chain[2])));
+    assert!(test.manager.status().problems[0].contains(&test.path(&test.chain[2])));
 }
 
 #[tokio::test(start_paused = true)]
@@ -425,7 +428,7 @@ async fn an_emptied_store_is_reported_before_the_first_round() {
         test.store.remove(key);
     }
     test.run_for(DELAY / 2).await;
-    assert!(test.collector.parts.bucket.stats().unreadable[0].contains(&test.path(&test.chain[2])));
+    assert!(test.manager.parts.bucket.stats().unreadable[0].contains(&test.path(&test.chain[2])));
 }
 
 #[tokio::test(start_paused = true)]
@@ -441,7 +444,7 @@ async fn an_adoption_waits_while_the_retention_is_shorter_than_in_the_lost_metad
     test.approve(stall_id);
     for (name, value) in [("retention.ms", "604800000"), ("retention.bytes", "-1")] {
         test.run_for(DELAY).await;
-        let problem = test.collector.status().problems.remove(0);
+        let problem = test.manager.status().problems.remove(0);
         assert!(problem.contains(&format!("`odradek topic alter t --set {name}={value}`")), "{problem}");
         assert_eq!(test.image.tiered(test.key).unwrap().tiered_end(), 30);
         test.apply(&[set(name, value)]);
@@ -477,7 +480,7 @@ async fn after_a_second_restore_a_person_chooses_between_chains_that_differ() {
         assert_eq!(test.image.tiering_stall().is_some(), differs_at.is_some());
         if differs_at.is_some() {
             let path = test.path(&test.chain[3]);
-            assert!(test.collector.status().problems.iter().any(|problem| problem.contains(&path)));
+            assert!(test.manager.status().problems.iter().any(|problem| problem.contains(&path)));
             test.store.remove(&path);
             test.run_for(DELAY).await;
         }

@@ -9,7 +9,7 @@ use odradek_metadata::{
 use odradek_model::{MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SnapshotName, TopicId, TopicIdPartition};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
-use odradek_tiering::collector::encode_snapshot;
+use odradek_tiering::bucket_manager::encode_snapshot;
 use odradek_tiering::keys::{snapshot_key, topic_prefix};
 use tracing::{info, warn};
 
@@ -19,21 +19,21 @@ use crate::backups::snapshots::Snapshot;
 use crate::backups::walk::{PartitionChain, Target, Transfer, Walk, WalkOutcome};
 use crate::backups::{Backup, Backups};
 use crate::bucket::{Bucket, RemoteError};
+use crate::bucket_manager::requests::{Listing, alter_backup, execute};
+use crate::bucket_manager::snapshots::list_and_check;
+use crate::bucket_manager::{BucketManager, ManagerError, ManagerParts};
 use crate::chain::GIVEN_UP_TEXT;
-use crate::collector::requests::{Listing, alter_backup, execute};
-use crate::collector::snapshots::list_and_check;
-use crate::collector::{CollectorError, CollectorParts, ObjectCollector};
 
 /// Copies the chosen backup into the cluster's own prefix, and commits the plan.
-pub(super) async fn copy_cluster(collector: &ObjectCollector) -> Result<(), CollectorError> {
-    let parts = &collector.parts;
+pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerError> {
+    let parts = &manager.parts;
     let Some(source) = &parts.restore else {
         let problem = "the restore has lost its source; specify `restoreFrom` or --restore-from again";
-        return Err(CollectorError::Other(problem.to_owned()));
+        return Err(ManagerError::Other(problem.to_owned()));
     };
     let own = parts.metadata.image();
     if own.brokers().filter(|broker| broker.is_active()).count() < source.brokers {
-        show_problem(collector, None);
+        show_problem(manager, None);
         return Ok(());
     }
     list_and_check(parts, None).await?;
@@ -42,22 +42,22 @@ pub(super) async fn copy_cluster(collector: &ObjectCollector) -> Result<(), Coll
         Backups::new(Arc::clone(&source.store), &parts.settings, Arc::clone(&parts.clock)).for_broker(&own, parts.id);
     let backup = Box::pin(backups.open(&source.choice)).await?;
     let records = backup.snapshot.records().await?;
-    on_blocking_thread(move || records.check(&own)).await.map_err(CollectorError::Other)?;
+    on_blocking_thread(move || records.check(&own)).await.map_err(ManagerError::Other)?;
 
     let transfer = source.copy_url.as_ref().map_or(Transfer::Upload, Transfer::Copy);
     let target = Target { bucket: &parts.bucket, transfer, accepts_loss: source.choice.accepts_loss };
     let chains = PartitionChain::all_in(&backup.snapshot.image);
     let replicas: Vec<_> = chains.iter().map(|chain| wanted_replicas(&backup.snapshot.image, chain)).collect();
     if let Some(shortage) = find_shortage(parts, target, &chains, &replicas).await? {
-        return Err(CollectorError::Other(shortage));
+        return Err(ManagerError::Other(shortage));
     }
-    let outcome = copy_objects(collector, &backup.bucket, target, &chains).await?;
+    let outcome = copy_objects(manager, &backup.bucket, target, &chains).await?;
     if Box::pin(backups.superseding_snapshot(&source.choice, &backup, &outcome)).await?.is_some() {
         info!(source = %backup.cluster, "the source has deleted expired objects; continuing with its newest snapshot");
         return Ok(());
     }
     if outcome.loss_count > 0 && !target.accepts_loss {
-        return Err(CollectorError::Other(describe_unaccepted_losses(&outcome, "`acceptLoss` or --accept-loss")));
+        return Err(ManagerError::Other(describe_unaccepted_losses(&outcome, "`acceptLoss` or --accept-loss")));
     }
     let Backup { cluster, snapshot, .. } = backup;
     let origin = RestoreOrigin {
@@ -67,7 +67,7 @@ pub(super) async fn copy_cluster(collector: &ObjectCollector) -> Result<(), Coll
         loss_count: outcome.loss_count,
         losses: loss_messages(&outcome),
     };
-    let plan = Box::pin(upload_plan(collector, snapshot, &outcome)).await?;
+    let plan = Box::pin(upload_plan(manager, snapshot, &outcome)).await?;
     commit(parts, AlterBackup::Plan { plan, origin }).await.map(drop)
 }
 
@@ -81,11 +81,11 @@ fn wanted_replicas(source: &Image, chain: &PartitionChain) -> usize {
 
 /// Uploads the adjusted snapshot under a name of this cluster, whose prefix thereby becomes a whole backup.
 async fn upload_plan(
-    collector: &ObjectCollector,
+    manager: &BucketManager,
     snapshot: Snapshot,
     outcome: &WalkOutcome,
-) -> Result<SnapshotName, CollectorError> {
-    let parts = &collector.parts;
+) -> Result<SnapshotName, ManagerError> {
+    let parts = &manager.parts;
     let (recovery_point_ms, mut image) = (snapshot.info.recovery_point_ms, Arc::unwrap_or_clone(snapshot.image));
     let mut changes: Vec<Record> =
         outcome.shortened.iter().map(|(key, state)| TieredPartitionRecord::new(*key, state).into()).collect();
@@ -93,7 +93,7 @@ async fn upload_plan(
     // The source's stall and the names of its snapshots say nothing about this cluster's prefix.
     changes.push(TieredClusterRecord::default().into());
     // The source may have handed out producer ids and schema ids after its snapshot.
-    if !collector.planted.has(PlantedBug::RestoreKeepsProducerIds) {
+    if !manager.planted.has(PlantedBug::RestoreKeepsProducerIds) {
         changes.push(image.skip_lost_producer_ids());
     }
 
@@ -107,7 +107,7 @@ async fn upload_plan(
         applied.map(|()| encode_snapshot(&image, name, now_ms, recovery_point_ms))
     };
     let bytes = on_blocking_thread(encode).await.map_err(|error| {
-        CollectorError::Other(format!("the snapshot contradicts its objects: {error}; specify another snapshot"))
+        ManagerError::Other(format!("the snapshot contradicts its objects: {error}; specify another snapshot"))
     })?;
     execute(parts, AlterBucket::NameSnapshot(name)).await?;
     let key = snapshot_key(name);
@@ -117,15 +117,15 @@ async fn upload_plan(
 
 /// Copies the objects of a deleted topic to the new id, and creates the topic. An obstacle that needs a person ends the
 /// restore, so that it does not block the restores of other topics.
-pub(super) async fn copy_topic(collector: &ObjectCollector, id: TopicId) -> Result<(), CollectorError> {
-    let parts = &collector.parts;
+pub(super) async fn copy_topic(manager: &BucketManager, id: TopicId) -> Result<(), ManagerError> {
+    let parts = &manager.parts;
     let Some(restore) = parts.metadata.image().topic_restore().filter(|restore| restore.id == id).cloned() else {
         return Ok(());
     };
     Box::pin(check_only_copies(parts, restore.deleted, id)).await?;
     let deleted = parts.metadata.image().deleted_tiered_topic(restore.deleted).cloned();
     let Some((name, kept)) = deleted.and_then(|deleted| Some((deleted.name, deleted.kept?))) else {
-        return fail_topic(collector, id, "the deleted topic is no longer kept").await;
+        return fail_topic(manager, id, "the deleted topic is no longer kept").await;
     };
     let mut chains = Vec::new();
     for (state, partition) in kept.states.iter().zip(0..) {
@@ -135,24 +135,24 @@ pub(super) async fn copy_topic(collector: &ObjectCollector, id: TopicId) -> Resu
     let target = Target { bucket: &parts.bucket, transfer: Transfer::Rebind(id), accepts_loss: restore.accepts_loss };
     let replicas = vec![kept.replication_factor as usize; chains.len()];
     if let Some(shortage) = find_shortage(parts, target, &chains, &replicas).await? {
-        return fail_topic(collector, id, &shortage).await;
+        return fail_topic(manager, id, &shortage).await;
     }
-    let outcome = copy_objects(collector, &parts.bucket, target, &chains).await?;
+    let outcome = copy_objects(manager, &parts.bucket, target, &chains).await?;
     if outcome.loss_count > 0 && !target.accepts_loss {
-        return fail_topic(collector, id, &describe_unaccepted_losses(&outcome, "--accept-loss")).await;
+        return fail_topic(manager, id, &describe_unaccepted_losses(&outcome, "--accept-loss")).await;
     }
     let states =
         chains.iter().map(|chain| outcome.shortened.get(&chain.key).copied().unwrap_or(*chain.state)).collect();
     let (losses, placement_seed) = (loss_messages(&outcome), parts.random.number());
     match alter_backup(parts, AlterBackup::CreateTopic { id, states, losses, placement_seed }).await? {
         Ok(_) => Ok(()),
-        Err(reason) => fail_topic(collector, id, &reason).await,
+        Err(reason) => fail_topic(manager, id, &reason).await,
     }
 }
 
 /// Fails if the new id has other objects than the copies of earlier attempts. The restore then has to wait, since both its
-/// success and its failure would let the collector delete those objects.
-async fn check_only_copies(parts: &CollectorParts, deleted: TopicId, id: TopicId) -> Result<(), CollectorError> {
+/// success and its failure would let the bucket manager delete those objects.
+async fn check_only_copies(parts: &ManagerParts, deleted: TopicId, id: TopicId) -> Result<(), ManagerError> {
     let (old_prefix, new_prefix) = (topic_prefix(deleted), topic_prefix(id));
     let (mut old, mut new) = (Listing::new(parts, &old_prefix), Listing::new(parts, &new_prefix));
     let mut originals: Vec<String> = Vec::new();
@@ -165,7 +165,7 @@ async fn check_only_copies(parts: &CollectorParts, deleted: TopicId, id: TopicId
                 originals = next.into_iter().map(|listed| listed.key).collect();
             }
             if originals.binary_search(&original).is_err() && listed.size != GIVEN_UP_TEXT.len() as u64 {
-                return Err(CollectorError::Other(format!(
+                return Err(ManagerError::Other(format!(
                     "the new topic id already has objects that the deleted topic lacks, such as {}; move them out of \
                      the bucket",
                     parts.bucket.full_key(&listed.key)
@@ -176,19 +176,19 @@ async fn check_only_copies(parts: &CollectorParts, deleted: TopicId, id: TopicId
     Ok(())
 }
 
-async fn fail_topic(collector: &ObjectCollector, id: TopicId, reason: &str) -> Result<(), CollectorError> {
+async fn fail_topic(manager: &BucketManager, id: TopicId, reason: &str) -> Result<(), ManagerError> {
     warn!(topic_id = %id, reason, "the restore of a deleted topic has failed");
-    commit(&collector.parts, AlterBackup::FailTopic { id, reason: truncate(reason) }).await.map(drop)
+    commit(&manager.parts, AlterBackup::FailTopic { id, reason: truncate(reason) }).await.map(drop)
 }
 
 async fn copy_objects(
-    collector: &ObjectCollector,
+    manager: &BucketManager,
     source: &Bucket,
     target: Target<'_>,
     chains: &[PartitionChain],
 ) -> Result<WalkOutcome, RemoteError> {
-    let progress = |done, total| show_progress(collector, done, total);
-    let outcome = Walk::new(source, Some(target), chains, collector.parts.memory_bytes, &progress).run().await?;
+    let progress = |done, total| show_progress(manager, done, total);
+    let outcome = Walk::new(source, Some(target), chains, manager.parts.memory_bytes, &progress).run().await?;
     if target.accepts_loss {
         // The metadata stores only the first few.
         for loss in &outcome.losses {

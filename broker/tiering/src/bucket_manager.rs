@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The decisions of the collector, which is the only part of a cluster that deletes objects.
+//! The decisions of the bucket manager, which is the only part of a cluster that deletes objects.
 //!
-//! The collector judges by a snapshot of the metadata that has been in the bucket for a while. So slow readers can finish,
-//! and that snapshot and all newer ones can be restored. By this [`Evidence`], an object may be deleted in two cases:
+//! The bucket manager judges by a snapshot of the metadata that has been in the bucket for a while. So slow readers can
+//! finish, and that snapshot and all newer ones can be restored. By this [`Evidence`], an object may be deleted in two cases:
 //!
 //! - It has *expired*: its topic is deleted and no longer kept, its generation is older, or it ends at or below the log start.
 //! - It is an *orphan*, an upload that was never committed and never can be, and the chain contains each of its batches.

@@ -17,13 +17,13 @@ use std::time::Duration;
 
 use odradek_metadata::{AlterBackup, CommandProgress, Image, RestoreStage};
 use odradek_model::{SnapshotName, TopicId};
-use odradek_tiering::collector::max_snapshot_bytes;
+use odradek_tiering::bucket_manager::max_snapshot_bytes;
 use odradek_tiering::keys::snapshot_key;
 use tracing::{info, warn};
 
 use super::requests::{BackOff, alter_backup};
 use super::snapshots::list_and_check;
-use super::{CollectorError, CollectorParts, ObjectCollector};
+use super::{BucketManager, ManagerError, ManagerParts};
 use crate::backups::snapshots::SnapshotReader;
 use crate::backups::{BackupError, RestoreProgress};
 
@@ -66,29 +66,29 @@ impl Work {
     }
 }
 
-impl From<BackupError> for CollectorError {
+impl From<BackupError> for ManagerError {
     fn from(error: BackupError) -> Self {
         Self::Other(error.to_string())
     }
 }
 
 /// Restores the cluster. Never completes.
-pub(super) async fn restore_cluster(collector: &ObjectCollector) {
-    follow_metadata(collector, Work::for_cluster).await;
+pub(super) async fn restore_cluster(manager: &BucketManager) {
+    follow_metadata(manager, Work::for_cluster).await;
 }
 
 /// Restores each deleted topic that a person asks for. Never completes, and needs no timer while it is idle.
-pub(super) async fn restore_topics(collector: &ObjectCollector) {
-    follow_metadata(collector, Work::for_topic).await;
+pub(super) async fn restore_topics(manager: &BucketManager) {
+    follow_metadata(manager, Work::for_topic).await;
 }
 
 /// Does the work that the metadata asks for, and drops it as soon as the metadata asks for something else.
-async fn follow_metadata(collector: &ObjectCollector, wanted: fn(&Image) -> Option<Work>) {
-    let metadata = &collector.parts.metadata;
+async fn follow_metadata(manager: &BucketManager, wanted: fn(&Image) -> Option<Work>) {
+    let metadata = &manager.parts.metadata;
     let mut applied = metadata.applied();
     loop {
         let work = wanted(&metadata.image());
-        collector.progress.lock().restore = RestoreProgress::default();
+        manager.progress.lock().restore = RestoreProgress::default();
         let outdated = async {
             while wanted(&metadata.image()) == work {
                 // The cache owns the sender, so this wait cannot fail.
@@ -98,31 +98,31 @@ async fn follow_metadata(collector: &ObjectCollector, wanted: fn(&Image) -> Opti
         tokio::select! {
             biased;
             () = outdated => {}
-            () = repeat(collector, work) => {}
+            () = repeat(manager, work) => {}
         }
     }
 }
 
 /// Attempts the work again and again. An attempt also succeeds if it merely has to wait.
-async fn repeat(collector: &ObjectCollector, work: Option<Work>) {
+async fn repeat(manager: &BucketManager, work: Option<Work>) {
     let Some(work) = work else { return std::future::pending().await };
     info!(stage = ?work, "stage of the restore started");
-    let mut back_off = BackOff::new(&collector.parts.settings);
+    let mut back_off = BackOff::new(&manager.parts.settings);
     let mut down_since = None;
     loop {
         let outcome = match work {
-            Work::CopyCluster => Box::pin(copying::copy_cluster(collector)).await,
-            Work::Load(plan) => Box::pin(load(collector, plan)).await,
-            Work::DownloadCluster => Box::pin(downloading::finish_cluster(collector, &mut down_since)).await,
-            Work::CopyTopic(id) => Box::pin(copying::copy_topic(collector, id)).await,
+            Work::CopyCluster => Box::pin(copying::copy_cluster(manager)).await,
+            Work::Load(plan) => Box::pin(load(manager, plan)).await,
+            Work::DownloadCluster => Box::pin(downloading::finish_cluster(manager, &mut down_since)).await,
+            Work::CopyTopic(id) => Box::pin(copying::copy_topic(manager, id)).await,
             Work::DownloadTopic(id) => {
-                Box::pin(downloading::commit_downloads(collector, Some(id), &mut down_since)).await.map(drop)
+                Box::pin(downloading::commit_downloads(manager, Some(id), &mut down_since)).await.map(drop)
             }
         };
         if let Err(error) = outcome {
-            if show_problem(collector, Some(&error.to_string())) {
+            if show_problem(manager, Some(&error.to_string())) {
                 // The previous problem was overcome, so this failure is not a repeated one.
-                back_off = BackOff::new(&collector.parts.settings);
+                back_off = BackOff::new(&manager.parts.settings);
             }
             back_off.wait().await;
         } else {
@@ -132,10 +132,10 @@ async fn repeat(collector: &ObjectCollector, work: Option<Work>) {
 }
 
 /// Reads the plan from the cluster's own bucket, and commits its records.
-async fn load(collector: &ObjectCollector, plan: SnapshotName) -> Result<(), CollectorError> {
-    let parts = &collector.parts;
+async fn load(manager: &BucketManager, plan: SnapshotName) -> Result<(), ManagerError> {
+    let parts = &manager.parts;
     let start_over = |reason: String| {
-        CollectorError::Other(format!("{reason}; put the snapshot back, or repeat the restore with a new cluster"))
+        ManagerError::Other(format!("{reason}; put the snapshot back, or repeat the restore with a new cluster"))
     };
     let Some(size) = list_and_check(parts, Some(plan)).await?.wanted_size else {
         return Err(start_over(format!("{} is missing", parts.bucket.full_key(&snapshot_key(plan)))));
@@ -148,7 +148,7 @@ async fn load(collector: &ObjectCollector, plan: SnapshotName) -> Result<(), Col
     };
     loop {
         let loaded = parts.metadata.image().cluster_restore().map_or(0, |restore| restore.loaded);
-        show_progress(collector, loaded, records.count());
+        show_progress(manager, loaded, records.count());
         let command = AlterBackup::Load { plan, records: records.clone(), placement_seed: parts.random.number() };
         if matches!(commit(parts, command).await?, CommandProgress::Complete) {
             return Ok(());
@@ -157,14 +157,14 @@ async fn load(collector: &ObjectCollector, plan: SnapshotName) -> Result<(), Col
 }
 
 /// Executes a command whose rejection is an obstacle like any other.
-async fn commit(parts: &CollectorParts, command: AlterBackup) -> Result<CommandProgress, CollectorError> {
-    alter_backup(parts, command).await?.map_err(CollectorError::Other)
+async fn commit(parts: &ManagerParts, command: AlterBackup) -> Result<CommandProgress, ManagerError> {
+    alter_backup(parts, command).await?.map_err(ManagerError::Other)
 }
 
 /// Fails during a stall. No person can end it, since no client gets in before the end of the restore.
-fn check_no_stall(parts: &CollectorParts) -> Result<(), CollectorError> {
+fn check_no_stall(parts: &ManagerParts) -> Result<(), ManagerError> {
     let Some(stall) = parts.metadata.image().tiering_stall() else { return Ok(()) };
-    Err(CollectorError::Other(format!(
+    Err(ManagerError::Other(format!(
         "tiered storage is stalled; repeat the restore with empty volumes and a cluster id that was never used. {}",
         stall.reason
     )))
@@ -172,17 +172,17 @@ fn check_no_stall(parts: &CollectorParts) -> Result<(), CollectorError> {
 
 /// Shows progress, and clears the problem. An attempt that only repeats earlier work changes neither, so the status of a
 /// blocked restore stays the same.
-fn show_progress(collector: &ObjectCollector, done: u64, total: u64) {
-    let shown = &mut collector.progress.lock().restore;
+fn show_progress(manager: &BucketManager, done: u64, total: u64) {
+    let shown = &mut manager.progress.lock().restore;
     if done > shown.done || total != shown.total {
         *shown = RestoreProgress { done, total, problem: None };
     }
 }
 
 /// Sets or clears the problem. Returns whether this is the first of consecutive problems, which is also logged.
-fn show_problem(collector: &ObjectCollector, problem: Option<&str>) -> bool {
+fn show_problem(manager: &BucketManager, problem: Option<&str>) -> bool {
     let text: Option<String> = problem.map(|problem| problem.chars().take(MAX_PROBLEM_CHARS).collect());
-    let previous = std::mem::replace(&mut collector.progress.lock().restore.problem, text);
+    let previous = std::mem::replace(&mut manager.progress.lock().restore.problem, text);
     let is_first = previous.is_none() && problem.is_some();
     if is_first {
         warn!(problem, "the restore cannot continue; retrying later");

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::{MAX_SILENT_ROUNDS, POLL_INTERVAL, check_no_stall, commit, show_problem, show_progress};
 use crate::backups::parallel::in_parallel;
-use crate::collector::flush::flush_partitions;
-use crate::collector::{CollectorError, CollectorParts, ObjectCollector};
+use crate::bucket_manager::flush::flush_partitions;
+use crate::bucket_manager::{BucketManager, ManagerError, ManagerParts};
 
 /// The upload of the lowered offsets is small. If it takes longer than this, the status shows a problem.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,21 +36,21 @@ struct Responses {
 
 /// Commits the finished downloads. Once none is left, lowers the offsets of groups, and ends the restore of the cluster.
 pub(super) async fn finish_cluster(
-    collector: &ObjectCollector,
+    manager: &BucketManager,
     down_since: &mut Option<Instant>,
-) -> Result<(), CollectorError> {
-    let parts = &collector.parts;
-    if !commit_downloads(collector, None, down_since).await? {
+) -> Result<(), ManagerError> {
+    let parts = &manager.parts;
+    if !commit_downloads(manager, None, down_since).await? {
         return Ok(());
     }
-    if !collector.planted.has(PlantedBug::RestoreSkipsLowering) && !lower_offsets(collector).await {
+    if !manager.planted.has(PlantedBug::RestoreSkipsLowering) && !lower_offsets(manager).await {
         return Ok(());
     }
     // Otherwise a restore of this cluster could combine the old offsets with new records, and groups would skip those.
     let keys = backed_up_offsets_partitions(&parts.metadata.image());
     if !flush_partitions(parts, &keys, FLUSH_TIMEOUT).await {
         check_no_stall(parts)?;
-        return Err(CollectorError::Other(format!(
+        return Err(ManagerError::Other(format!(
             "the brokers have not uploaded {OFFSETS_TOPIC}; check their logs, and their access to the store"
         )));
     }
@@ -60,11 +60,11 @@ pub(super) async fn finish_cluster(
 /// Asks the replicas of one topic, or of all topics, and commits the partitions that all their replicas have downloaded.
 /// Returns whether no partition was left to ask about. `down_since` stores since when the rounds have missed a broker.
 pub(super) async fn commit_downloads(
-    collector: &ObjectCollector,
+    manager: &BucketManager,
     only: Option<TopicId>,
     down_since: &mut Option<Instant>,
-) -> Result<bool, CollectorError> {
-    let (parts, image) = (&collector.parts, collector.parts.metadata.image());
+) -> Result<bool, ManagerError> {
+    let (parts, image) = (&manager.parts, manager.parts.metadata.image());
     let (mut requests, mut done, mut remaining) = (Requests::new(), 0, 0);
     for topic in image.topics().filter(|topic| only.is_none_or(|id| id == topic.id)) {
         for ((key, state), partition) in topic.tiered_partitions().zip(&topic.partitions) {
@@ -78,7 +78,7 @@ pub(super) async fn commit_downloads(
             }
         }
     }
-    show_progress(collector, done, done + remaining);
+    show_progress(manager, done, done + remaining);
     if remaining == 0 {
         return Ok(true);
     }
@@ -90,7 +90,7 @@ pub(super) async fn commit_downloads(
     let Responses { completed, problem, .. } = ask_brokers(parts, BackupStepRequest::DOWNLOADED, requests).await;
     let problem =
         problem.or_else(|| down.map(|id| format!("broker {id} is down, and has to download its replicas; start it")));
-    show_problem(collector, problem.as_deref());
+    show_problem(manager, problem.as_deref());
     // The controller checks that all replicas are listed, since only it knows the current assignments and broker epochs.
     let downloaded: Vec<_> = completed.into_iter().map(|(key, brokers)| DownloadedPartition { key, brokers }).collect();
     for partitions in downloaded.chunks(MAX_DOWNLOADED_PARTITIONS) {
@@ -102,8 +102,8 @@ pub(super) async fn commit_downloads(
 /// Waits until each group coordinator has lowered the offsets that lie above the restored ends, and all replicas have fsynced
 /// the changes. Otherwise a loss of power or an unclean election could bring the higher offsets back. Returns false if the
 /// log of a coordinator was lost meanwhile, and has to be downloaded first.
-async fn lower_offsets(collector: &ObjectCollector) -> bool {
-    let parts = &collector.parts;
+async fn lower_offsets(manager: &BucketManager) -> bool {
+    let parts = &manager.parts;
     let (mut lowered, mut rounds) = (BTreeSet::<TopicIdPartition>::new(), 0);
     loop {
         let image = parts.metadata.image();
@@ -141,7 +141,7 @@ async fn lower_offsets(collector: &ObjectCollector) -> bool {
         }
         rounds += 1;
         if rounds > MAX_SILENT_ROUNDS {
-            show_problem(collector, problem.as_deref());
+            show_problem(manager, problem.as_deref());
         }
         if lowered.len() == topic.partitions.len() {
             return true;
@@ -160,7 +160,7 @@ fn backed_up_offsets_partitions(image: &Image) -> Vec<TopicIdPartition> {
 }
 
 /// Asks the brokers in parallel. A broker that does not respond has completed nothing, and is asked again in the next round.
-async fn ask_brokers(parts: &CollectorParts, kind: i8, requests: Requests) -> Responses {
+async fn ask_brokers(parts: &ManagerParts, kind: i8, requests: Requests) -> Responses {
     let requests: Vec<_> = requests.into_iter().collect();
     let ask = |index: usize| {
         let response = parts.steps.ask(requests[index].0, kind, &requests[index].1);

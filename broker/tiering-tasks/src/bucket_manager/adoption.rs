@@ -14,7 +14,7 @@ use odradek_model::{
     TieredState, TopicDefaults, TopicIdPartition, TopicOverrides, TopicSettings,
 };
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::collector::{ChainFinder, Evidence, decode_snapshot, is_expired, max_snapshot_bytes};
+use odradek_tiering::bucket_manager::{ChainFinder, Evidence, decode_snapshot, is_expired, max_snapshot_bytes};
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, snapshot_key, topic_prefix};
 use odradek_tiering::{Footer, PlantedBug};
 use tracing::{info, warn};
@@ -22,7 +22,7 @@ use tracing::{info, warn};
 use super::orphans::{LiveChain, Verdict};
 use super::requests::{BackOff, Listing, alter_backup_fully, execute};
 use super::snapshots::list_and_check;
-use super::{CollectorError, CollectorParts, ObjectCollector};
+use super::{BucketManager, ManagerError, ManagerParts};
 use crate::bucket::RemoteError;
 use crate::chain;
 
@@ -36,8 +36,8 @@ struct Adoption {
 }
 
 /// Waits for the approval of the stall, and returns when the stall has ended.
-pub(super) async fn run(collector: &ObjectCollector, stall_id: i64) {
-    let parts = &collector.parts;
+pub(super) async fn run(manager: &BucketManager, stall_id: i64) {
+    let parts = &manager.parts;
     let mut applied = parts.metadata.applied();
     let mut back_off = BackOff::new(&parts.settings);
     let mut adoption = None;
@@ -51,7 +51,7 @@ pub(super) async fn run(collector: &ObjectCollector, stall_id: i64) {
                 // Clients need unused ids during the stall. The adoption reads the snapshot again, and reports its errors.
                 needs_snapshot = matches!(
                     Box::pin(read_snapshot_and_skip_ids(parts)).await,
-                    Err(CollectorError::Remote(RemoteError::Unavailable(_)))
+                    Err(ManagerError::Remote(RemoteError::Unavailable(_)))
                 );
                 if needs_snapshot {
                     back_off.wait().await;
@@ -61,18 +61,18 @@ pub(super) async fn run(collector: &ObjectCollector, stall_id: i64) {
             // The cache owns the sender, so this wait cannot fail.
             let _ = applied.changed().await;
         }
-        let outcome = if is_approved(RESUME_STALL_ID) || collector.planted.has(PlantedBug::AdoptionOnlyEndsStall) {
+        let outcome = if is_approved(RESUME_STALL_ID) || manager.planted.has(PlantedBug::AdoptionOnlyEndsStall) {
             resume(parts, stall_id).await.map(|()| true)
         } else {
-            take_step(collector, stall_id, &mut adoption).await
+            take_step(manager, stall_id, &mut adoption).await
         };
         let outcome = outcome.map_err(|error| match error {
-            CollectorError::Remote(damage @ RemoteError::Damaged { .. }) => {
-                CollectorError::Other(format!("{damage}; restore it, or move it out of the bucket to go on without it"))
+            ManagerError::Remote(damage @ RemoteError::Damaged { .. }) => {
+                ManagerError::Other(format!("{damage}; restore it, or move it out of the bucket to go on without it"))
             }
             other => other,
         });
-        match collector.record_outcome("end the stall", outcome) {
+        match manager.record_outcome("end the stall", outcome) {
             Some(true) => return,
             Some(false) => back_off = BackOff::new(&parts.settings),
             None => back_off.wait().await,
@@ -80,7 +80,7 @@ pub(super) async fn run(collector: &ObjectCollector, stall_id: i64) {
     }
 }
 
-async fn resume(parts: &CollectorParts, stall_id: i64) -> Result<(), CollectorError> {
+async fn resume(parts: &ManagerParts, stall_id: i64) -> Result<(), ManagerError> {
     let adopted_through = list_and_check(parts, None).await?.highest_number;
     info!(stall_id, "resuming tiered storage with the cluster's own metadata");
     execute(parts, AlterBucket::EndStall { stall_id, adopted_through }).await
@@ -88,11 +88,11 @@ async fn resume(parts: &CollectorParts, stall_id: i64) -> Result<(), CollectorEr
 
 /// Begins the adoption, adopts one partition, or ends the stall. Returns whether the stall has ended.
 async fn take_step(
-    collector: &ObjectCollector,
+    manager: &BucketManager,
     stall_id: i64,
     progress: &mut Option<Adoption>,
-) -> Result<bool, CollectorError> {
-    let parts = &collector.parts;
+) -> Result<bool, ManagerError> {
+    let parts = &manager.parts;
     let Some(adoption) = progress.as_mut() else {
         *progress = Some(begin(parts).await?);
         info!(stall_id, "adoption of the bucket was approved; searching for newer records");
@@ -106,11 +106,11 @@ async fn take_step(
     if let Some(state) = state.filter(|state| state.phase == TieredPhase::Backup) {
         reset_backup(parts, key, state.generation).await?;
     } else if let Some(state) = state.filter(|state| state.phase == TieredPhase::Active) {
-        let found = search(collector, key, &state, adoption.lost.as_ref()).await?;
+        let found = search(manager, key, &state, adoption.lost.as_ref()).await?;
         if found.objects.is_some() || found.is_chain_deleted || found.log_start > state.log_start {
             let (log_start, tiered_end) = (found.log_start.0, found.objects.map(|objects| objects.head.name.end));
             let outcome = execute(parts, AlterBucket::Adopt { stall_id, partition: Box::new(found) }).await;
-            outcome.map_err(|error| CollectorError::Other(format!("{}: {error}", partition_prefix(key))))?;
+            outcome.map_err(|error| ManagerError::Other(format!("{}: {error}", partition_prefix(key))))?;
             info!(topic_id = %key.topic, partition = key.partition, log_start, tiered_end, "partition adopted");
         }
     }
@@ -120,7 +120,7 @@ async fn take_step(
 
 /// Lets a backup start over, because the other cluster may have deleted its objects. The new generation exceeds all listed ones,
 /// so the other cluster's objects expire.
-async fn reset_backup(parts: &CollectorParts, key: TopicIdPartition, generation: u32) -> Result<(), CollectorError> {
+async fn reset_backup(parts: &ManagerParts, key: TopicIdPartition, generation: u32) -> Result<(), ManagerError> {
     let (prefix, mut highest_listed) = (partition_prefix(key), 0);
     let mut listing = Listing::new(parts, &prefix);
     while let Some(page) = listing.next_page().await? {
@@ -133,7 +133,7 @@ async fn reset_backup(parts: &CollectorParts, key: TopicIdPartition, generation:
     alter_backup_fully(parts, AlterBackup::Reset { key, generation, highest_listed }).await
 }
 
-async fn begin(parts: &CollectorParts) -> Result<Adoption, CollectorError> {
+async fn begin(parts: &ManagerParts) -> Result<Adoption, ManagerError> {
     let adopted_through = list_and_check(parts, None).await?.highest_number;
     let lost = read_snapshot_and_skip_ids(parts).await?;
     Box::pin(check_newest_objects(parts, lost.as_ref().filter(|lost| !lost.is_stalled))).await?;
@@ -145,14 +145,14 @@ fn tiered_partitions(image: &Image) -> Vec<TopicIdPartition> {
 }
 
 /// Reads the newest unknown snapshot, and skips the producer ids that its cluster has used.
-async fn read_snapshot_and_skip_ids(parts: &CollectorParts) -> Result<Option<Evidence>, CollectorError> {
+async fn read_snapshot_and_skip_ids(parts: &ManagerParts) -> Result<Option<Evidence>, ManagerError> {
     let Some(name) = parts.metadata.image().bucket().newest_unknown else { return Ok(None) };
     let key = snapshot_key(name);
     let Some(size) = list_and_check(parts, Some(name)).await?.wanted_size else {
         warn!(%key, "unknown snapshot was removed from the bucket; adopting only the log starts that objects contain");
         return Ok(None);
     };
-    let damaged = |reason: String| CollectorError::Remote(parts.bucket.damaged(&key, reason));
+    let damaged = |reason: String| ManagerError::Remote(parts.bucket.damaged(&key, reason));
     if size > max_snapshot_bytes(&parts.metadata.image(), parts.id) {
         return Err(damaged(format!("its {size} bytes are too many for the broker's memory limit")));
     }
@@ -168,7 +168,7 @@ async fn read_snapshot_and_skip_ids(parts: &CollectorParts) -> Result<Option<Evi
     };
     let (evidence, used, checked) = on_blocking_thread(decode).await.map_err(damaged)?;
     execute(parts, AlterBucket::SkipProducerIds { used }).await?;
-    checked.map(|()| Some(evidence)).map_err(CollectorError::Other)
+    checked.map(|()| Some(evidence)).map_err(ManagerError::Other)
 }
 
 /// Fails if a topic has become tiered only in the lost metadata. The only copy of its tiered records would be deleted after the
@@ -207,7 +207,7 @@ fn backup_generation(image: &Image, key: TopicIdPartition, has_backups: bool) ->
 }
 
 /// Like [`check_backups`], for a topic that became tiered after the last snapshot. Only the footers show such a switch.
-async fn check_newest_objects(parts: &CollectorParts, trusted: Option<&Evidence>) -> Result<(), CollectorError> {
+async fn check_newest_objects(parts: &ManagerParts, trusted: Option<&Evidence>) -> Result<(), ManagerError> {
     let (image, has_backups) = (parts.metadata.image(), parts.settings.number(BACKUP_ENABLE) != 0);
     let topics: Vec<_> = image.topics().map(|topic| (topic.id, topic.name.clone())).collect();
     for (id, topic) in topics {
@@ -229,7 +229,7 @@ async fn check_newest_objects(parts: &CollectorParts, trusted: Option<&Evidence>
         }
         for (key, (name, size)) in newest {
             if !parts.bucket.with_retries(|| chain::read_footer(&parts.bucket, key, name, size)).await?.is_backup {
-                return Err(CollectorError::Other(format!(
+                return Err(ManagerError::Other(format!(
                     "topic {topic} has tiered objects below {}, but is not tiered in this cluster, so they would be \
                      deleted; run `odradek topic alter {topic} --set remote.storage.enable=true`, change its Topic \
                      resource, or move the objects out of the bucket",
@@ -273,12 +273,12 @@ fn retention_limits(overrides: &TopicOverrides, defaults: &TopicDefaults) -> [(&
 
 /// Finds the log start and the best chain of a partition.
 async fn search(
-    collector: &ObjectCollector,
+    manager: &BucketManager,
     key: TopicIdPartition,
     state: &TieredState,
     lost: Option<&Evidence>,
-) -> Result<AdoptedPartition, CollectorError> {
-    let parts = &collector.parts;
+) -> Result<AdoptedPartition, ManagerError> {
+    let parts = &manager.parts;
     // A stalled cluster may have been restored itself, so its commits prove nothing against other chains.
     let trusted = lost.filter(|lost| !lost.is_stalled);
     let is_superseded = |name: &ObjectName| trusted.is_some_and(|lost| lost.is_superseded(key, name));
@@ -301,7 +301,7 @@ async fn search(
                 is_chain_deleted = false;
             }
             if !is_superseded(&name) {
-                finder.visit(name, listed.size).map_err(|error| CollectorError::Other(format!("{prefix}: {error}")))?;
+                finder.visit(name, listed.size).map_err(|error| ManagerError::Other(format!("{prefix}: {error}")))?;
             }
         }
     }
@@ -339,7 +339,7 @@ async fn search(
                     .and_then(|lost| lost.state(key))
                     .map_or(0, |lost| lost.tiered_end().max(state.tiered_end()));
                 let chosen = TieredState { generation: listed.head.generation, log_start, objects, ..state };
-                let live = LiveChain { collector, key, state: &chosen };
+                let live = LiveChain { manager, key, state: &chosen };
                 check_later_uploads(&live, listed.head, decided, state.generation, trusted).await?;
             }
             return Ok(AdoptedPartition { log_start, objects, ..without_chain });
@@ -358,8 +358,8 @@ async fn check_later_uploads(
     decided: Offset,
     own_generation: u32,
     trusted: Option<&Evidence>,
-) -> Result<(), CollectorError> {
-    let (parts, key) = (&chosen.collector.parts, chosen.key);
+) -> Result<(), ManagerError> {
+    let (parts, key) = (&chosen.manager.parts, chosen.key);
     // A generation that no metadata has reached may never have been committed, so the earlier ones still compete with it.
     let reached = trusted.and_then(|lost| lost.state(key)).map_or(0, |lost| lost.generation).max(own_generation);
     let generations = reached.min(head.generation)..=head.generation;
@@ -378,7 +378,7 @@ async fn check_later_uploads(
                 Verdict::ChainUnreadable(_, error) => return Err(error.into()),
                 Verdict::Unproven => {
                     let [later, longer] = [name, head].map(|name| parts.bucket.full_key(&object_key(key, &name)));
-                    return Err(CollectorError::Other(format!(
+                    return Err(ManagerError::Other(format!(
                         "object {later} from a later leader differs from the chain that ends with {longer}; move the \
                          object whose records you give up out of the bucket"
                     )));
@@ -392,7 +392,7 @@ async fn check_later_uploads(
 /// Whether the objects from `base` to `footer` belong to the chain of a committed state, although an earlier object is
 /// missing. That object was lost, and must not cost all records after it. Other holes are uploads that never finished.
 async fn continues_committed(
-    parts: &CollectorParts,
+    parts: &ManagerParts,
     key: TopicIdPartition,
     base: Offset,
     footer: &Footer,
@@ -412,7 +412,7 @@ async fn continues_committed(
 
 /// Walks through the head's list, to find the oldest object and the largest timestamp.
 async fn summarize(
-    parts: &CollectorParts,
+    parts: &ManagerParts,
     key: TopicIdPartition,
     footer: &Footer,
     log_start: LogStart,

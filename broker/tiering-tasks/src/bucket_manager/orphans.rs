@@ -4,10 +4,10 @@ use bytes::Bytes;
 use odradek_model::{ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
 use odradek_records::BatchHeader;
 use odradek_tiering::PlantedBug;
-use odradek_tiering::collector::duplicated_until;
+use odradek_tiering::bucket_manager::duplicated_until;
 use odradek_tiering::keys::object_key;
 
-use super::ObjectCollector;
+use super::BucketManager;
 use crate::bucket::RemoteError;
 use crate::chain;
 
@@ -30,7 +30,7 @@ pub(super) enum Verdict {
 
 /// The chain of one partition, as a snapshot describes it.
 pub(super) struct LiveChain<'a> {
-    pub(super) collector: &'a ObjectCollector,
+    pub(super) manager: &'a BucketManager,
     pub(super) key: TopicIdPartition,
     pub(super) state: &'a TieredState,
 }
@@ -38,7 +38,7 @@ pub(super) struct LiveChain<'a> {
 impl LiveChain<'_> {
     /// The object that contains an offset between the log start and the tiered end.
     pub(super) async fn entry_at(&self, offset: Offset) -> Result<ObjectEntry, RemoteError> {
-        let parts = &self.collector.parts;
+        let parts = &self.manager.parts;
         let entries =
             parts.bucket.with_retries(|| chain::entries_at(&parts.bucket, self.key, self.state, offset)).await?;
         let found = entries.first().filter(|entry| (entry.name.base..entry.name.end).contains(&offset));
@@ -51,20 +51,20 @@ impl LiveChain<'_> {
     /// Judges an object that ends between the log start and the tiered end. Fails if the store is unavailable, or if the
     /// head's list cannot be read.
     pub(super) async fn examine(&self, name: ObjectName, size: u64) -> Result<Verdict, RemoteError> {
-        let planted = self.collector.planted;
+        let planted = self.manager.planted;
         let mut offset = name.base.max(self.state.log_start.0);
         let mut live = match self.entry_at(offset).await {
-            Err(_) if planted.has(PlantedBug::CollectsByUnreadableList) => return Ok(Verdict::Duplicate),
+            Err(_) if planted.has(PlantedBug::DeletesByUnreadableList) => return Ok(Verdict::Duplicate),
             entry => entry?,
         };
         if live.name == name {
             return Ok(Verdict::Live { size: live.size });
         }
-        if planted.has(PlantedBug::CollectsUnprovenOrphan) {
+        if planted.has(PlantedBug::DeletesUnprovenOrphan) {
             return Ok(Verdict::Duplicate);
         }
         if self.state.phase.is_backup() {
-            let bucket = &self.collector.parts.bucket;
+            let bucket = &self.manager.parts.bucket;
             match bucket.with_retries(|| chain::read_footer(bucket, self.key, name, size)).await {
                 // The topic was tiered in metadata that is lost, so the logs may lack these records.
                 Ok(footer) if !footer.is_backup => return Ok(Verdict::Unproven),
@@ -103,7 +103,7 @@ impl LiveChain<'_> {
     /// The orphan of a backup is not compared, since compaction makes it differ and the logs contain its records. But it may hide
     /// a hole in the listing, so this reads the chain's footers from `live` to the orphan's `end`.
     async fn examine_backup(&self, mut live: ObjectEntry, end: Offset) -> Result<Verdict, RemoteError> {
-        let parts = &self.collector.parts;
+        let parts = &self.manager.parts;
         loop {
             let ObjectEntry { name, size, .. } = live;
             match parts.bucket.with_retries(|| chain::read_footer(&parts.bucket, self.key, name, size)).await {
@@ -117,7 +117,7 @@ impl LiveChain<'_> {
     }
 
     async fn read(&self, name: ObjectName, size: u64, offset: Offset) -> Result<Bytes, RemoteError> {
-        let parts = &self.collector.parts;
+        let parts = &self.manager.parts;
         parts.bucket.with_retries(|| chain::read_batches(&parts.bucket, self.key, name, size, offset, READ_BYTES)).await
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use odradek_metadata::{AlterBackup, Image};
 use odradek_model::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use odradek_platform::task_set::TaskSet;
-use odradek_tiering::collector::{Cuts, FlushStage, flushed_end};
+use odradek_tiering::bucket_manager::{Cuts, FlushStage, flushed_end};
 use odradek_wire::private::BackupStepRequest;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
 use super::requests::alter_backup_fully;
-use super::{CollectorParts, ObjectCollector};
+use super::{BucketManager, ManagerParts};
 
 /// How often a cluster without any backup looks for a topic.
 const FIRST_BACKUP_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,21 +22,21 @@ const FIRST_BACKUP_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 
-/// Waits for a topic and begins its backup, which ends the collector's term. Never returns.
-pub(super) async fn begin_first_backup(collector: &ObjectCollector) {
-    let parts = &collector.parts;
+/// Waits for a topic and begins its backup, which ends the bucket manager's term. Never returns.
+pub(super) async fn begin_first_backup(manager: &BucketManager) {
+    let parts = &manager.parts;
     loop {
         let has_topic = parts.metadata.image().unprotected_topics().next().is_some();
         if has_topic {
             let outcome = alter_backup_fully(parts, AlterBackup::Switch { is_enabled: true }).await;
-            collector.record_outcome("begin the backups", outcome);
+            manager.record_outcome("begin the backups", outcome);
         }
         sleep(FIRST_BACKUP_INTERVAL).await;
     }
 }
 
 /// Flushes all protected partitions, stage by stage, within `interval`. A stage that times out holds back only the recovery point.
-pub(super) async fn flush_all(parts: &CollectorParts, cuts: &mut Cuts, interval: Duration) {
+pub(super) async fn flush_all(parts: &ManagerParts, cuts: &mut Cuts, interval: Duration) {
     let stages = FlushStage::partitions(&parts.metadata.image());
     for (stage, keys) in stages {
         if !flush(parts, &keys, interval / FlushStage::COUNT, cuts).await {
@@ -46,12 +46,12 @@ pub(super) async fn flush_all(parts: &CollectorParts, cuts: &mut Cuts, interval:
 }
 
 /// Waits until all records that these partitions hold now are committed to the bucket. Returns false after the timeout.
-pub(super) async fn flush_partitions(parts: &CollectorParts, keys: &[TopicIdPartition], timeout: Duration) -> bool {
+pub(super) async fn flush_partitions(parts: &ManagerParts, keys: &[TopicIdPartition], timeout: Duration) -> bool {
     flush(parts, keys, timeout, &mut Cuts::default()).await
 }
 
 /// Unanswered requests end with the call, since a late answer would not hold for the next cut.
-async fn flush(parts: &CollectorParts, keys: &[TopicIdPartition], timeout: Duration, cuts: &mut Cuts) -> bool {
+async fn flush(parts: &ManagerParts, keys: &[TopicIdPartition], timeout: Duration, cuts: &mut Cuts) -> bool {
     let (started, mut pause) = (Instant::now(), FIRST_PAUSE);
     let mut pending = Pending::new(keys);
     // Each broker gets one request at a time, so a silent broker delays no other.

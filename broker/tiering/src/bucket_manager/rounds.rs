@@ -22,13 +22,13 @@ pub enum RoundPlan {
 #[derive(Debug, Default)]
 pub struct Rounds {
     last_full: Option<MonotonicTime>,
-    partitions: BTreeMap<TopicIdPartition, Collected>,
+    partitions: BTreeMap<TopicIdPartition, DeletedPart>,
     deleted_topics: BTreeSet<TopicId>,
 }
 
 /// The state up to which a partition's expired objects are deleted.
 #[derive(Clone, Copy, Debug)]
-struct Collected {
+struct DeletedPart {
     start: (u32, LogStart),
     bytes_before: u64,
     remote_bytes: u64,
@@ -37,7 +37,7 @@ struct Collected {
 /// The generation and the log start of a partition in which nothing has ever expired.
 const FIRST_START: (u32, LogStart) = (1, LogStart(0));
 
-impl Collected {
+impl DeletedPart {
     fn new(state: &TieredState) -> Self {
         Self {
             start: (state.generation, state.log_start),
@@ -51,7 +51,7 @@ impl Rounds {
     /// Begins with a full round. Until then, the lag of deletions counts from this image.
     pub fn new(image: &Image) -> Self {
         let states = image.topics().flat_map(|topic| topic.tiered_partitions());
-        Self { partitions: states.map(|(key, state)| (key, Collected::new(state))).collect(), ..Self::default() }
+        Self { partitions: states.map(|(key, state)| (key, DeletedPart::new(state))).collect(), ..Self::default() }
     }
 
     /// Plans the round that judges by `evidence`.
@@ -63,7 +63,7 @@ impl Rounds {
         let deleted = evidence.deleted_topics.keys().filter(|id| !self.deleted_topics.contains(*id));
         prefixes.extend(deleted.copied().map(topic_prefix));
         for (key, (state, _)) in &evidence.partitions {
-            if self.partitions.get(key).map_or(FIRST_START, |collected| collected.start)
+            if self.partitions.get(key).map_or(FIRST_START, |deleted| deleted.start)
                 != (state.generation, state.log_start)
             {
                 prefixes.push(partition_prefix(*key));
@@ -77,18 +77,17 @@ impl Rounds {
         if *plan == RoundPlan::Full {
             self.last_full = Some(started);
         }
-        self.partitions = evidence.partitions.iter().map(|(key, (state, _))| (*key, Collected::new(state))).collect();
+        self.partitions = evidence.partitions.iter().map(|(key, (state, _))| (*key, DeletedPart::new(state))).collect();
         self.deleted_topics = evidence.deleted_topics.keys().copied().collect();
     }
 
     /// An estimate of the bytes that have expired by the current image, but are not deleted yet. It leaves out partitions
     /// that are newer than the last round.
     pub fn delete_lag_bytes(&self, image: &Image) -> u64 {
-        let lags = self.partitions.iter().map(|(key, collected)| {
-            let state = image.tiered(*key).filter(|state| state.generation == collected.start.0);
-            let expired =
-                state.and_then(|state| state.objects?.oldest.bytes_before.checked_sub(collected.bytes_before));
-            expired.unwrap_or(collected.remote_bytes)
+        let lags = self.partitions.iter().map(|(key, deleted)| {
+            let state = image.tiered(*key).filter(|state| state.generation == deleted.start.0);
+            let expired = state.and_then(|state| state.objects?.oldest.bytes_before.checked_sub(deleted.bytes_before));
+            expired.unwrap_or(deleted.remote_bytes)
         });
         lags.fold(0, u64::saturating_add)
     }
