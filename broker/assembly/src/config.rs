@@ -69,7 +69,6 @@
 //! memoryLimitBytes: 536870912            # optional; default: the cgroup's limit, else the machine's memory
 //! workerThreads: 2                       # optional; default: the cores this process may use
 //! bootIdFile: /srv/boot-id               # optional; for tests; default: the kernel's, which changes with each boot
-//! logsOpenedAtStart: 1000                # optional; for tests; the next start defers only the logs beyond this number
 //! log:                                   # optional
 //!   format: json                         # text (default) or json
 //!   level: info                          # in the syntax of RUST_LOG
@@ -160,8 +159,6 @@ pub struct Config {
     /// File with the machine's boot id. A broker that starts with another one may have lost records that were not
     /// fsynced. [`KERNEL_BOOT_ID`], unless a test simulates losses of power.
     pub boot_id_file: PathBuf,
-    /// The start after a clean stop of this process defers only the logs beyond this number; `None` for the default.
-    pub logs_opened_at_start: Option<usize>,
     /// Log output.
     pub log: LogConfig,
     /// Kafka's broker settings.
@@ -275,7 +272,6 @@ struct File {
     memory_limit_bytes: Option<u64>,
     worker_threads: Option<usize>,
     boot_id_file: Option<PathBuf>,
-    logs_opened_at_start: Option<usize>,
     #[serde(default)]
     log: LogConfig,
     #[serde(default)]
@@ -406,7 +402,6 @@ impl Config {
             memory_limit_bytes: file.memory_limit_bytes,
             worker_threads: file.worker_threads,
             boot_id_file: file.boot_id_file.unwrap_or_else(|| KERNEL_BOOT_ID.into()),
-            logs_opened_at_start: file.logs_opened_at_start,
             log: file.log,
             settings: BrokerSettings::parse(given)?,
             version: "",

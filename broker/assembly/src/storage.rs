@@ -140,13 +140,12 @@ pub(crate) struct StorageOptions<'a> {
 }
 
 impl Storage {
-    /// Opens the folder. The image contains the whole metadata log. The boolean says whether an earlier process in this pod
-    /// held the broker Lease last.
+    /// Opens the folder. The boolean says whether an earlier process in this pod held the broker Lease last.
     pub(crate) fn open(
         disk: &Arc<dyn Disk>,
         options: &StorageOptions<'_>,
         random: &dyn Random,
-    ) -> Result<(Self, QuorumLog, Image, bool), StorageError> {
+    ) -> Result<(Self, QuorumLog, bool), StorageError> {
         let path = options.path;
         let lock = |lease: &Path| BrokerLock::acquire(disk.as_ref(), lease, options.broker_id);
         let broker_lock = options.shared_lease_file.map(lock).transpose()?;
@@ -164,9 +163,9 @@ impl Storage {
         let storage = Self { folder, incarnation: random.uuid(), _broker_lock: broker_lock };
         let last_holder = storage.folder.identity().last_holder.as_deref();
         let restarted = last_holder.is_some() && last_holder == options.pod_uid;
-        let (log, image) = open_metadata_log(disk, options, storage.voter(), random)?;
+        let log = open_metadata_log(disk, options, storage.voter(), random)?;
         storage.folder.repair_identity()?;
-        Ok((storage, QuorumLog::new(log)?, image, restarted))
+        Ok((storage, QuorumLog::new(log)?, restarted))
     }
 
     /// Records that this pod has acquired the broker Lease, for [`Self::open`] after a restart of its container.
@@ -200,7 +199,7 @@ fn open_metadata_log(
     options: &StorageOptions<'_>,
     voter: Voter,
     random: &dyn Random,
-) -> Result<(MetadataLog, Image), StorageError> {
+) -> Result<MetadataLog, StorageError> {
     let dir = options.path.join(METADATA_FOLDER);
     let own_lease = options.lease.filter(|_| options.is_single_broker).map(FileLease::read).transpose()?.flatten();
     let expected = ExpectedMetadata {
@@ -210,7 +209,7 @@ fn open_metadata_log(
     let error = match MetadataLog::open_expecting(Arc::clone(disk), &dir, expected) {
         Ok((log, image, report)) => {
             tracing::debug!(?report, end = image.end_offset(), "opened metadata log");
-            return Ok((log, image));
+            return Ok(log);
         }
         Err(error) if error.is_damage() => error,
         Err(error) => return Err(error.into()),
@@ -221,8 +220,7 @@ fn open_metadata_log(
     if let Some(image) = image.as_ref().filter(is_alone) {
         tracing::warn!(%error, "replacing the damaged promise file; no metadata is lost, and no other broker relies on it");
         MetadataLog::replace_promise(disk.as_ref(), &dir, image)?;
-        let (log, image, _) = MetadataLog::open(Arc::clone(disk), &dir)?;
-        return Ok((log, image));
+        return Ok(MetadataLog::open(Arc::clone(disk), &dir)?.0);
     }
     let sets = read_promise(disk.as_ref(), &dir).ok().and_then(|stored| VoterSets::decode(&stored.voters).ok());
     // An older copy of the promise file may be from the time when the cluster had one voter.
@@ -239,8 +237,7 @@ fn open_metadata_log(
         disk.sync_dir(options.path)?;
     }
     MetadataLog::format_for_rebuild(disk.as_ref(), &dir)?;
-    let (log, image, _) = MetadataLog::open(Arc::clone(disk), &dir)?;
-    Ok((log, image))
+    Ok(MetadataLog::open(Arc::clone(disk), &dir)?.0)
 }
 
 fn check_space(disk: &dyn Disk, path: &Path, needed: u64) -> Result<(), StorageError> {

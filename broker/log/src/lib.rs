@@ -47,7 +47,6 @@ mod batch_order;
 mod cache;
 mod checkpoint;
 mod cleaner;
-mod closed_logs;
 mod damage;
 mod damaged_ranges;
 mod directory;
@@ -97,7 +96,6 @@ pub use checkpoint::{
     read_offset_checkpoint, write_offset_checkpoint,
 };
 pub use cleaner::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, CleaningStats, CleaningStep};
-pub use closed_logs::{CLOSED_LOGS, ClosedLog, decode_closed_logs, encode_closed_logs};
 pub use damage::{DamageKind, ExpectedLog, LogDamage, remove_damage_marker};
 pub use disk_access::DiskAccess;
 pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch, read_leader_epoch_at};

@@ -4,7 +4,6 @@
 //! Despite the reserve, another program or an earlier broker version may have filled the volume. This module must
 //! delete only files that contain no state of their own.
 
-use crate::closed_logs::CLOSED_LOGS;
 use crate::file_names::{FileKind, INDEX_CHECKSUM};
 use crate::partition_files::remove_indexes;
 use crate::volume::UNSYNCED_TOPIC_ID;
@@ -81,12 +80,6 @@ fn incompressible_bytes() -> Vec<u8> {
 
 fn make_room(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
     let entries = disk.list(folder)?;
-    // Including the temporary file of an interrupted stop.
-    for list in entries.iter().filter(|entry| !entry.is_dir && entry.name.starts_with(CLOSED_LOGS)) {
-        if let Err(error) = disk.remove_file(&folder.join(&list.name)) {
-            tracing::warn!(%error, "cannot delete a file to make room for the start");
-        }
-    }
     let names = || entries.iter().filter(|entry| entry.is_dir).map(|entry| entry.name.as_str());
     let is_log = |name: &&str| name.rsplit_once('-').is_some_and(|(_, index)| index.parse::<u32>().is_ok());
     let unused = names().filter(|name| name.ends_with(DELETED_SUFFIX)).chain(names().filter(|name| *name == SPARE_DIR));

@@ -12,10 +12,6 @@ pub enum ReplicaEvent {
     Opened(TopicIdPartition),
     /// The start has opened the logs, and has found these to be damaged.
     Recovered(Vec<TopicIdPartition>),
-    /// These logs are no longer deferred. Each is open or offline.
-    DeferralEnded(Vec<TopicIdPartition>),
-    /// A log that was opened after the start is damaged. It stays offline until the broker is restarted.
-    DamageFoundLate(TopicIdPartition),
     /// The controller knows that these logs are damaged.
     DamageReported(Vec<TopicIdPartition>),
     /// A leader has taken the offset of a fetch for the follower's log end.

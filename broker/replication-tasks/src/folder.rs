@@ -5,7 +5,6 @@
 //! deleted partitions. All its operations block. It must not depend on the wire protocol.
 mod check;
 mod checkpoint_updates;
-mod deferral;
 mod metadata_at_start;
 mod moved;
 mod partition_dirs;
@@ -26,8 +25,8 @@ use odradek_log::{
 };
 use odradek_metadata::Image;
 use odradek_model::{
-    BrokerEpoch, BrokerId, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicIdPartition,
-    TopicName, TopicPartition, TopicSettings,
+    BrokerEpoch, BrokerId, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName,
+    TopicPartition, TopicSettings,
 };
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_platform::health::LogRecovery;
@@ -42,13 +41,8 @@ pub use self::moved::{MovedReplica, MovedStep};
 use self::partition_dirs::KnownDir;
 pub use self::set_aside::{SetAsideDirectory, delete_set_aside, list_set_aside, set_aside_name};
 pub use self::strays::Strays;
-use crate::deferred_logs::DeferredLogs;
 
 pub use odradek_log::prepare_space_for_start;
-
-/// The default of [`ReplicaFolder::logs_opened_at_start`]. These take a fraction of a second, so a smaller broker would gain
-/// nothing by finding damage later.
-pub const LOGS_OPENED_AT_START: usize = 1_000;
 
 /// The clean-shutdown marker (`CleanShutdownFileHandler`).
 const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
@@ -96,12 +90,6 @@ pub struct ReplicaFolder {
     creating: Mutex<()>,
     /// The folders that this process has listed or created, until their logs are open.
     known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
-    /// The broker epochs in the metadata with which the last run ended.
-    epochs_of_last_run: BTreeMap<BrokerId, BrokerEpoch>,
-    /// See [`Self::deferred`].
-    deferred: DeferredLogs,
-    /// How many of the busiest logs the next start opens before it serves clients, although it could defer them.
-    pub logs_opened_at_start: usize,
     /// See [`Self::set_aside`].
     set_aside: Mutex<Arc<[SetAsideDirectory]>>,
     /// See [`Self::take_moved`].
@@ -149,7 +137,7 @@ pub trait FolderReplicas {
     /// The open ones.
     fn open_replicas(&self) -> Vec<(TopicPartition, ReplicaOffsets)>;
 
-    /// Those that are deferred or could not be opened. They keep their last known offsets.
+    /// Those that could not be opened. They keep their last known offsets.
     fn offline_replicas(&self) -> Vec<TopicPartition>;
 }
 
@@ -248,9 +236,6 @@ impl ReplicaFolder {
             written,
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
-            epochs_of_last_run: BTreeMap::new(),
-            deferred: DeferredLogs::default(),
-            logs_opened_at_start: LOGS_OPENED_AT_START,
             set_aside: Mutex::default(),
             moved: Mutex::default(),
             planted: Planted::default(),
@@ -358,10 +343,7 @@ impl ReplicaFolder {
         let is_identified = is_created || (!spec.is_new && known == Some(KnownDir::Identified(spec.topic_id)));
         // The checkpoints identify partitions by name. If the topic was deleted and created again while this broker
         // was down, the old log start offset would hide new records, and the old high watermark would commit them.
-        // For a deferred log, `closed-logs` has shown that they belong to this topic, even if the directory has lost its id.
-        let key = TopicIdPartition { topic: spec.topic_id, partition: spec.index };
-        let is_known = is_identified || self.deferred.get(key).is_some();
-        let is_new = spec.is_new || (!is_known && read_topic_id(self.disk.as_ref(), &dir)? != Some(spec.topic_id));
+        let is_new = spec.is_new || (!is_identified && read_topic_id(self.disk.as_ref(), &dir)? != Some(spec.topic_id));
         if is_new && !is_created {
             self.create_partition_dir(spec)?;
         }

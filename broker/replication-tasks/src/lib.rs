@@ -13,7 +13,6 @@
 //! - [`load`] averages the traffic of each partition.
 //!
 //! This crate must not depend on sockets or on clients' requests. It reaches other brokers through traits.
-mod deferred_logs;
 pub mod events;
 pub mod folder;
 pub mod load;
@@ -33,7 +32,6 @@ mod scrubber;
 mod traffic;
 mod worklists;
 
-pub use deferred_logs::DeferredLogs;
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use odradek_replication::RepairState;
 pub use odradek_replication::jobs::{DamageReport, DamagedReplica};

@@ -2,7 +2,6 @@
 //! Opens, changes and closes the replicas of this broker as the metadata requires (`ReplicaManager`), and runs their
 //! periodic tasks.
 mod creations;
-mod late_opening;
 mod metadata_applier;
 mod repairs;
 mod restores;
@@ -11,7 +10,6 @@ mod shortages;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odradek_disk::DiskError;
@@ -59,8 +57,6 @@ const SET_ASIDE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const REMOVAL_BACK_OFF: Duration = Duration::from_secs(5);
 /// Attempts of that removal, which take a day. A broker that lacks open files for longer needs a restart anyway.
 const MAX_REMOVAL_ATTEMPTS: u32 = 17_280;
-/// How long a stop waits for deferred logs that are being opened, which usually takes some tens of milliseconds.
-const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub struct ReplicaManager {
@@ -89,9 +85,6 @@ pub struct ReplicaManager {
     shortages: Mutex<Shortages>,
     /// New replicas of the published image whose logs are still to be created.
     deferred_creations: Mutex<DeferredCreations>,
-    /// Whether the stop has begun to close the logs. It is locked while deferred logs are opened, so that none of them
-    /// changes after the clean-shutdown marker is written.
-    is_closed: Mutex<bool>,
     /// The settings of the replica that was last opened or changed.
     last_settings: Mutex<Arc<TopicSettings>>,
 }
@@ -156,7 +149,6 @@ impl ReplicaManager {
             waiting_leaders: Mutex::default(),
             shortages: Mutex::default(),
             deferred_creations: Mutex::default(),
-            is_closed: Mutex::default(),
             last_settings: Mutex::default(),
         }
     }
@@ -188,10 +180,7 @@ impl ReplicaManager {
     /// Fails if the process lacks file descriptors or memory for its logs, or if the boot id cannot be stored.
     pub fn complete_recovery(&self) -> Result<Vec<TopicIdPartition>, DiskError> {
         self.check_start()?;
-        // A start with deferred logs has to be fast, and the clean stop before it has stored the ids.
-        if self.replicas.folder.deferred().is_empty() {
-            self.replicas.store_ids();
-        }
+        self.replicas.store_ids();
         self.replicas.folder.release_previous_offsets(self.replicas.offline_replicas());
         self.store_boot_id_if_recovered()?;
         let damaged = std::mem::take(&mut *self.damaged.lock());
@@ -220,7 +209,6 @@ impl ReplicaManager {
     /// is published. If a later image has many new replicas, [`Self::create_next_logs`] has to follow. Blocks on the disk.
     pub fn apply(&self, delta: &MetadataDelta<'_>, image: &Arc<Image>, is_new: bool, update_coordinators: impl Fn()) {
         self.replicas.folder.reserve_for_metadata(image.size());
-        self.open_logs_needed_by(delta, image);
         delta.apply(&mut Applier::new(self, image, is_new, update_coordinators));
         self.replication.leadership_changed();
     }
@@ -372,12 +360,6 @@ impl ReplicaManager {
 
     /// Fsyncs and closes all logs, and writes the clean-shutdown marker. Blocks.
     pub fn close(&self) {
-        if let Some(mut is_closed) = self.is_closed.try_lock_for(OPENING_TIMEOUT) {
-            *is_closed = true;
-        } else {
-            tracing::warn!("timed out while waiting for deferred logs to open; the next start recovers the logs");
-            self.replicas.has_unfinished_opening.store(true, Ordering::Relaxed);
-        }
         self.replicas.store_ids();
         if let Err(error) = jobs::close_logs(&mut &*self.replicas) {
             tracing::error!(%error, "unclean stop; the next start recovers the logs");

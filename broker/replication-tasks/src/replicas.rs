@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The replicas of this broker, by topic.
-mod closed_logs;
 mod job_port;
 mod load_task;
 
@@ -84,8 +83,6 @@ pub struct Replicas {
     pub disk_threads: Arc<DiskThreads>,
     /// The measured load of the partitions.
     pub load: LoadMeter,
-    /// Whether the stop has given up waiting for deferred logs. Their files may still change, so the stop is not clean.
-    pub(crate) has_unfinished_opening: AtomicBool,
     maps: RwLock<Maps>,
     worklists: Arc<Worklists>,
     /// A bit for each task whose next checkpoint has to read all replicas: they have come or gone, or a write has failed.
@@ -122,7 +119,6 @@ impl Replicas {
             folder,
             disk_threads,
             load,
-            has_unfinished_opening: AtomicBool::new(false),
             maps: RwLock::default(),
             worklists: Arc::default(),
             full_checkpoints: AtomicU16::new(u16::MAX),
@@ -396,7 +392,7 @@ impl FolderReplicas for Replicas {
     }
 
     fn offline_replicas(&self) -> Vec<TopicPartition> {
-        let mut offline = self.folder.deferred().names();
+        let mut offline = Vec::new();
         for topic in self.topics() {
             let at = |partition: &i32| TopicPartition { topic: topic.name.clone(), partition: *partition };
             offline.extend(topic.offline.iter().map(at));

@@ -55,11 +55,6 @@ pub(crate) async fn run(parts: ScrubberParts, stopping: CancellationToken) {
             let damaged = on_blocking_thread(verify).await;
             events::report(|| damaged.into_iter().map(ReplicaEvent::DamageVerified));
         }
-        // A round lists the logs only once, and may take days. It would skip the deferred logs, and lose its stored position.
-        if !parts.replicas.folder.deferred().is_empty() {
-            pause(POLL_INTERVAL_MS).await;
-            continue;
-        }
         match scrubber.next_step(&&*parts.replicas, parts.current_settings()) {
             ScrubStep::Wait(until) => {
                 let left_ms = until.map(|until| until.millis_since(parts.replicas.clock.monotonic()) + 1);

@@ -16,10 +16,6 @@ pub enum PlantedBug {
     DamageForgotten,
     /// A broker registers with the end of its metadata log, though an interrupted start has fetched a part of it.
     InterruptedStartForgotten,
-    /// A start defers the log of a partition with further replicas, so the controller may elect it despite damage.
-    ReplicatedLogDeferred,
-    /// A deferred log leads although its recovery has found that records are missing.
-    LateDamageIgnored,
     /// A follower asks for as many bytes after a timeout as before.
     SlowFetchesRepeated,
     /// A fetch session accepts a request with any epoch, so a repeated request takes it back to earlier offsets.

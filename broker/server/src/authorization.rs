@@ -21,7 +21,6 @@ use uuid::Uuid;
 
 use crate::broker::Broker;
 use crate::cluster::BROKER_PRINCIPAL_KIND;
-use crate::needed_logs::NeededLogs;
 
 /// The permissions of one client. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -286,10 +285,6 @@ pub(crate) trait Authorize: Request {
     fn needs_receiving_broker(&self) -> bool {
         false
     }
-
-    /// Names the logs that have to be open for the allowed parts. Called only while the start has deferred logs. The
-    /// handler finds no replica for a deferred log that is not named here, so the client has to retry.
-    fn name_needed_logs(&self, _logs: &mut NeededLogs) {}
 }
 
 /// Moves the items for which `is_allowed` is false out of the list, as `refused` shows them in the response.

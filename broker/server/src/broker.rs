@@ -322,10 +322,6 @@ impl Broker {
         let Platform { failure, runtime, .. } = &self.platform;
         self.start_replication(tasks, stopping);
         self.replica_manager.spawn_tasks(tasks, stopping);
-        if !self.replicas.folder.deferred().is_empty() {
-            let opening = tasks.track_future(Arc::clone(self).open_deferred_logs(stopping.clone()));
-            failure.spawn(runtime, "opening of deferred logs", opening);
-        }
         if let Some(tiering) = &self.tiering {
             tiering.set_offset_lowering(Arc::new(OffsetLowering(Arc::clone(&self.groups.coordinators))));
             tiering.spawn_tasks(tasks, stopping);

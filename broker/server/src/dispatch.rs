@@ -42,7 +42,6 @@ use self::request_meter::RequestMeter;
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::metrics::{Metrics, TimedRequest};
-use crate::needed_logs::NeededLogs;
 use crate::planted::PlantedBug;
 use crate::queues::leader::holds_jobs;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
@@ -129,19 +128,6 @@ impl Dispatcher {
         if may_forward && !self.broker.cluster.controller_client.is_controller() {
             return forwarding::forward(self, request, connection);
         }
-        // Other brokers do not follow a deferred log, and their requests must not hold up other partitions.
-        if !self.broker.replicas.folder.deferred().is_empty()
-            && !request.has_awaited_logs
-            && connection.authenticated_peer().is_none()
-        {
-            let mut logs = NeededLogs::new(Arc::clone(&self.broker.replicas));
-            body.name_needed_logs(&mut logs);
-            // Fetches are authorized only by their handlers, and the wait would reveal that a topic exists.
-            logs.retain_topics(|id| access.is_topic_visible("", id));
-            if !logs.is_empty() {
-                return self.begin_once_open(logs, request, connection);
-            }
-        }
         let context = RequestContext { version, header, connection, request_bytes: request.bytes.len(), access };
         let outcome = handler(&self.broker, &context, body);
         let outcome = match refusals {
@@ -150,22 +136,6 @@ impl Dispatcher {
         };
         let started = self.respond(outcome, reply, connection, request.is_on_request_thread);
         if may_forward { forwarding::forward_after_handover(self, started, request, connection) } else { started }
-    }
-
-    /// Starts a request again once its logs are open. Until then no later request of the connection is started.
-    fn begin_once_open(
-        &self,
-        logs: NeededLogs,
-        request: ParsedRequest,
-        connection: &ConnectionContext,
-    ) -> StartedRequest {
-        logs.request(connection.account());
-        let request = ParsedRequest { has_awaited_logs: true, is_on_request_thread: false, ..request };
-        let (this, connection) = (self.clone(), connection.clone());
-        StartedRequest::Starting(Box::pin(async move {
-            connection.stopping.run_until_cancelled(logs.wait()).await;
-            this.begin(request, &connection)
-        }))
     }
 
     /// Encodes the response when the handler has it. `is_on_request_thread`: the calling thread may do expensive work.
@@ -293,8 +263,6 @@ pub(crate) struct ParsedRequest {
     pub(crate) is_answered_here: bool,
     /// Whether the thread that starts the request may do expensive work.
     pub(crate) is_on_request_thread: bool,
-    /// Whether the request has already waited for deferred logs, which it does only once.
-    pub(crate) has_awaited_logs: bool,
 }
 
 /// [`Listener::run`], boxed so that the code of connections is compiled in this crate, which every profile optimises.
@@ -404,15 +372,7 @@ impl Dispatcher {
             return Err(RequestOutcome::Close(CloseReason::UnknownRequest));
         }
         let received = Instant::now();
-        Ok(ParsedRequest {
-            header,
-            decoder,
-            bytes,
-            received,
-            is_answered_here: false,
-            is_on_request_thread: false,
-            has_awaited_logs: false,
-        })
+        Ok(ParsedRequest { header, decoder, bytes, received, is_answered_here: false, is_on_request_thread: false })
     }
 
     /// Starts the request, on another thread if it is expensive.

@@ -72,7 +72,6 @@ pub mod groups;
 pub mod http;
 pub mod loggers;
 pub mod metrics;
-mod needed_logs;
 pub mod planted;
 mod producer_limit;
 pub mod queues;

@@ -284,7 +284,6 @@ impl<'a> SharedConfig<'a> {
             worker_threads: several
                 .then(|| std::thread::available_parallelism().map_or(1, |cores| cores.get().min(MAX_WORKERS))),
             boot_id_file: self.options.boot_id_file.clone(),
-            logs_opened_at_start: None,
             log: LogConfig::default(),
             settings,
             tiered_storage: self.store.map(|store| TieredStorage::Configured(store.config())),

@@ -14,10 +14,10 @@ mod edits;
 pub mod frames;
 pub mod group_journal;
 pub mod log_files;
-pub mod log_lists;
 pub mod metadata_log;
 pub mod proxy_state;
 pub mod proxy_writes;
+pub mod replica_ids;
 pub mod requests;
 pub mod sasl;
 pub mod schema_records;
@@ -38,10 +38,10 @@ pub const TARGETS: [(&str, Target); 16] = [
     ("frames", frames::check),
     ("group_journal", group_journal::check),
     ("log_files", log_files::check),
-    ("log_lists", log_lists::check),
     ("metadata_log", metadata_log::check),
     ("proxy_state", proxy_state::check),
     ("proxy_writes", proxy_writes::check),
+    ("replica_ids", replica_ids::check),
     ("requests", requests::check),
     ("sasl", sasl::check),
     ("schema_records", schema_records::check),

@@ -118,8 +118,6 @@ happenings! {
         LogDamagedBeyondBudget,
         /// Log recovery found the damage.
         DamageFound,
-        /// A log that the start had deferred was opened.
-        LogOpenedLate,
         /// A damaged segment was repaired from other replicas, or its log was copied again.
         LogRepaired,
         DiskFull,

@@ -45,17 +45,13 @@ pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> R
             is_single_broker: matches!(config.coordination, Coordination::SingleBroker),
             pod_uid: pod_uid.as_deref(),
         };
-        let (storage, log, image, restarted) = Storage::open(&disk, &options, random.as_ref())?;
+        let (storage, log, restarted) = Storage::open(&disk, &options, random.as_ref())?;
         let exclusion = VoterExclusion::read(&disk, &config.data_folder)?;
         let mut folder = ReplicaFolder::open(disk, config.data_folder.clone())?;
         folder.limit_open_segments(open_files.active_segments, open_files.sealed_segments);
-        folder.logs_opened_at_start = config.logs_opened_at_start.unwrap_or(folder.logs_opened_at_start);
         let boot_id = boot_id(&config.boot_id_file);
         folder.set_boot_id(&boot_id)?;
         let metadata_at_start = folder.store_metadata_at_start(log.position())?;
-        if !log.is_rebuilding() {
-            folder.set_epochs_of_last_run(&image);
-        }
         Ok::<_, StorageError>(OpenedStorage { storage, log, folder, boot_id, metadata_at_start, exclusion, restarted })
     });
     Ok(opened.await??)

@@ -47,7 +47,6 @@ pub(crate) fn config(folder: &Path, given: &[(&str, &str)]) -> Config {
         memory_limit_bytes: Some(512 << 20),
         worker_threads: None,
         boot_id_file: KERNEL_BOOT_ID.into(),
-        logs_opened_at_start: None,
         log: LogConfig::default(),
         settings: settings(all).unwrap(),
         version: "1.2.3",

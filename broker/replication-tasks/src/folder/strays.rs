@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use odradek_disk::DiskError;
-use odradek_log::{CLOSED_LOGS, DELETED_SUFFIX, ReplicaIds, read_latest_leader_epoch, read_topic_id};
+use odradek_log::{DELETED_SUFFIX, ReplicaIds, read_latest_leader_epoch, read_topic_id};
 use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{BrokerId, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use uuid::Uuid;
@@ -68,9 +68,7 @@ impl ReplicaFolder {
     ) -> Result<Strays, DiskError> {
         let (mut strays, mut found, mut set_aside) = (Strays::default(), Vec::new(), Vec::new());
         let deleted_topics: BTreeSet<_> = image.deleted_topic_ids().collect();
-        let entries = self.disk.list(&self.path)?;
-        let has_closed_logs = entries.iter().any(|entry| !entry.is_dir && entry.name == CLOSED_LOGS);
-        for entry in entries.into_iter().filter(|entry| entry.is_dir) {
+        for entry in self.disk.list(&self.path)?.into_iter().filter(|entry| entry.is_dir) {
             let damaged = partition_of_damaged_directory(&entry.name);
             if entry.name.ends_with(DELETED_SUFFIX) || damaged.is_some_and(|key| deleted_topics.contains(&key.topic)) {
                 strays.deleted.push(self.path.join(&entry.name));
@@ -81,9 +79,6 @@ impl ReplicaFolder {
             } else {
                 found.extend(self.partition_named(&entry.name));
             }
-        }
-        if has_closed_logs {
-            self.defer_logs((image, broker), &mut found)?;
         }
         let (mut doomed, mut moved, mut unproven) = (Vec::new(), Vec::new(), Vec::new());
         let read = |at: &TopicPartition| read_topic_id(self.disk.as_ref(), &self.dir(&at.topic, at.partition));

@@ -10,8 +10,7 @@ use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{LeaderEpoch, TopicIdPartition, TopicPartition, TopicSettings};
 use odradek_platform::health::VitalThread;
 use odradek_replication::{
-    CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, Planted, PlantedBug, ReplicaAction, TieredDelta,
-    role_change,
+    CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, TieredDelta, role_change,
 };
 
 use super::ReplicaManager;
@@ -32,7 +31,7 @@ pub(super) struct Applier<'a, F> {
     image: &'a Arc<Image>,
     /// Whether opened replicas are new on this broker.
     is_new: bool,
-    /// Whether offline and deferred replicas are opened.
+    /// Whether offline replicas are opened.
     is_retry: bool,
     update_coordinators: F,
 }
@@ -56,7 +55,7 @@ impl<'a, F> Applier<'a, F> {
         Self { manager, image, is_new, is_retry: false, update_coordinators }
     }
 
-    /// For another attempt to open offline replicas, and for the logs that the start has deferred.
+    /// For another attempt to open offline replicas.
     pub(super) fn for_retry(self) -> Self {
         Self { is_retry: true, ..self }
     }
@@ -66,9 +65,6 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     type Closed = Arc<Replica>;
 
     fn action(&self, change: &PartitionDelta<'_>) -> ReplicaAction {
-        if !self.is_retry && self.manager.replicas.folder.deferred().get(change.key).is_some() {
-            return ReplicaAction::Keep;
-        }
         let topic = self.manager.replicas.topic_by_id(change.key.topic);
         let replica = topic.as_ref().and_then(|topic| topic.partition(change.key.partition));
         let settings = replica.map(|replica| replica.settings());
@@ -376,8 +372,7 @@ impl ReplicaManager {
         }
         if let Some(damage) = &report.damage {
             self.record_damage(change, damage);
-            if is_retry && !Planted::default().has(PlantedBug::LateDamageIgnored) {
-                events::report(|| [ReplicaEvent::DamageFoundLate(change.key)]);
+            if is_retry {
                 // The controller may have elected this replica meanwhile. The next start reports the damage before that.
                 return (None, false);
             }
@@ -427,7 +422,6 @@ impl ReplicaManager {
         self.note_attempt(change.key, is_new, None);
         if !is_new {
             self.record_damage(change, &format!("cannot open the log: {error}"));
-            events::report(|| is_retry.then_some(ReplicaEvent::DamageFoundLate(change.key)));
         }
     }
 

@@ -2,7 +2,6 @@
 //! Gives the background jobs of [`odradek_replication::jobs`] access to the replicas of this broker. Must not decide the
 //! order of steps, which belongs in the jobs.
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use odradek_disk::DiskError;
 use odradek_log::{CompletedFlush, FlushHandle, LogError};
@@ -118,13 +117,10 @@ impl ClosingReplicas for &Replicas {
     }
 
     fn has_offline_replicas(&self) -> bool {
-        self.offline() > 0 || self.has_unfinished_opening.load(Ordering::Relaxed)
+        self.offline() > 0
     }
 
     fn mark_clean_shutdown(&mut self, epoch: Option<BrokerEpoch>) -> Result<(), DiskError> {
-        if let Some(epoch) = epoch {
-            self.folder.store_closed_logs(epoch, &self.logs_to_defer())?;
-        }
         self.folder.mark_clean_shutdown(epoch)
     }
 }

@@ -19,12 +19,10 @@ use odradek_wire::messages::{
 };
 use odradek_wire::{ErrorCode, Text};
 use tokio::time::{Instant, timeout_at};
-use uuid::Uuid;
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::error_table::{delete_records_code, raise_start_code, replica_of};
-use crate::needed_logs::NeededLogs;
 use crate::request::{HandlerOutcome, RequestContext};
 
 /// The offset that stands for the high watermark.
@@ -56,12 +54,6 @@ impl Authorize for DeleteRecordsRequest {
             DeleteRecordsTopicResult { name: topic.name.detached(), partitions: partitions.collect() }
         });
         Authorization::without(refused, |response| &mut response.topics)
-    }
-
-    fn name_needed_logs(&self, logs: &mut NeededLogs) {
-        for topic in &self.topics {
-            logs.add(&topic.name, Uuid::nil(), topic.partitions.iter().map(|requested| requested.partition_index));
-        }
     }
 }
 

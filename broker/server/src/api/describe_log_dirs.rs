@@ -3,11 +3,10 @@
 //! There is one log directory, and replicas do not move between directories.
 mod load_report;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use odradek_disk::DiskError;
-use odradek_model::TopicIdPartition;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::Replica;
 use odradek_replication_tasks::folder::VolumeSpace;
@@ -67,29 +66,16 @@ fn describe(
     let requested: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index))).collect()
     });
+    let is_requested = |replica: &Replica| {
+        requested.as_ref().is_none_or(|requested| requested.contains(&(&*replica.topic, replica.index)))
+    };
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     // A client that wants only the reports names no partition, and must not cause a visit of each replica.
-    let (deferred, candidates) = if requested.as_ref().is_some_and(HashSet::is_empty) {
-        (BTreeMap::new(), Vec::new())
-    } else {
-        (broker.replicas.folder.deferred().all(), broker.replicas.topics())
-    };
+    let candidates =
+        if requested.as_ref().is_some_and(HashSet::is_empty) { Vec::new() } else { broker.replicas.topics() };
     for topic in candidates {
-        let mut partitions = Vec::new();
-        for (index, replica) in (0..).zip(&topic.partitions) {
-            if requested.as_ref().is_some_and(|requested| !requested.contains(&(&*topic.name, index))) {
-                continue;
-            }
-            if let Some(replica) = replica {
-                partitions.push(partition(broker, replica));
-            } else if let Some(log) = deferred.get(&TopicIdPartition { topic: topic.id, partition: index }) {
-                partitions.push(DescribeLogDirsPartition {
-                    partition_index: index,
-                    partition_size: i64::try_from(log.size_bytes).unwrap_or(i64::MAX),
-                    ..DescribeLogDirsPartition::default()
-                });
-            }
-        }
+        let replicas = topic.partitions.iter().flatten().filter(|replica| is_requested(replica));
+        let partitions: Vec<_> = replicas.map(|replica| partition(broker, replica)).collect();
         if !partitions.is_empty() {
             topics.push(DescribeLogDirsTopic { name: (*topic.name).into(), partitions });
         }

@@ -13,12 +13,10 @@ use odradek_wire::messages::{
     DescribeProducersTopicResponse, ProducerState,
 };
 use odradek_wire::{ErrorCode, Text};
-use uuid::Uuid;
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::error_table::{leadership_code, replica_of};
-use crate::needed_logs::NeededLogs;
 use crate::request::{HandlerOutcome, RequestContext};
 use crate::request_memory::{ASK_FOR_FEWER, ResponseSpace};
 
@@ -31,12 +29,6 @@ impl Authorize for DescribeProducersRequest {
             DescribeProducersTopicResponse { name: topic.name.detached(), partitions }
         });
         Authorization::without(refused, |response| &mut response.topics)
-    }
-
-    fn name_needed_logs(&self, logs: &mut NeededLogs) {
-        for topic in &self.topics {
-            logs.add(&topic.name, Uuid::nil(), topic.partition_indexes.iter().copied());
-        }
     }
 }
 

@@ -42,7 +42,6 @@ use crate::error_table::fetch_session_code;
 use crate::fetch_limits::WaitPermit;
 use crate::fetch_sessions::{begin_request, session_of, summary_of};
 use crate::metrics::GaugeGuard;
-use crate::needed_logs::NeededLogs;
 use crate::planted::PlantedBug;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 use crate::request_threads::FEW_PARTITIONS;
@@ -59,14 +58,7 @@ const PAUSE_FACTOR: u32 = 4;
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 /// The session may have further partitions, so each one is checked when it is resolved.
-impl Authorize for FetchRequest {
-    fn name_needed_logs(&self, logs: &mut NeededLogs) {
-        logs.limit_wait(self.max_wait_ms);
-        for topic in &self.topics {
-            logs.add(&topic.topic, topic.topic_id, topic.partitions.iter().map(|requested| requested.partition));
-        }
-    }
-}
+impl Authorize for FetchRequest {}
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,

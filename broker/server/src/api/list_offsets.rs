@@ -11,7 +11,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_model::{LeaderEpoch, TopicIdPartition};
+use odradek_model::LeaderEpoch;
 use odradek_partition::{Isolation, ListedOffset, OffsetSpec};
 use odradek_platform::task_set::TaskSet;
 use odradek_platform::threads::on_blocking_thread;
@@ -25,13 +25,11 @@ use odradek_wire::messages::{
 };
 use odradek_wire::{ErrorCode, Text};
 use tokio::time::{Instant, timeout, timeout_at};
-use uuid::Uuid;
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::error_table::{leadership_code, list_offsets_code, replica_of};
 use crate::fetch_limits::FetchAccount;
-use crate::needed_logs::NeededLogs;
 use crate::request::{HandlerOutcome, RequestContext};
 use crate::tiered_reader::{RemoteSearch, TieredReader};
 
@@ -96,13 +94,6 @@ impl Authorize for ListOffsetsRequest {
         });
         Authorization::without(refused, |response| &mut response.topics)
     }
-
-    fn name_needed_logs(&self, logs: &mut NeededLogs) {
-        for topic in &self.topics {
-            let lookups = topic.partitions.iter().filter(|partition| partition.timestamp != LATEST_TIMESTAMP);
-            logs.add(&topic.name, Uuid::nil(), lookups.map(|partition| partition.partition_index));
-        }
-    }
 }
 
 pub(crate) fn handle(
@@ -166,15 +157,8 @@ fn resolve(broker: &Broker, version: i16, request: &ListOffsetsRequest, sender: 
         }
     }
     let topics = request.topics.iter().map(|topic| {
-        let has_deferred_logs = !broker.replicas.folder.deferred().is_empty();
-        let mut replicas = broker.replicas.topic(&topic.name);
+        let replicas = broker.replicas.topic(&topic.name);
         let lookups = topic.partitions.iter().map(|partition| {
-            let mut deferred_end = None;
-            if has_deferred_logs {
-                deferred_end = end_of_deferred_log(broker, &topic.name, partition);
-                // The log may have been opened in the meantime, and then only its replica knows the end.
-                replicas = broker.replicas.topic(&topic.name);
-            }
             let target = if duplicates.contains(&(&*topic.name, partition.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
@@ -184,31 +168,11 @@ fn resolve(broker: &Broker, version: i16, request: &ListOffsetsRequest, sender: 
                     Ok(Target { replica: Arc::clone(replica), spec, sender, current_epoch })
                 })
             };
-            let is_absent = matches!(target, Err(ErrorCode::NotLeaderOrFollower));
-            let progress = deferred_end.filter(|_| is_absent).map_or(Progress::NotStarted, Progress::Done);
-            Lookup { index: partition.partition_index, target, progress }
+            Lookup { index: partition.partition_index, target, progress: Progress::NotStarted }
         });
         (topic.name.clone(), lookups.collect())
     });
     ResolvedRequest { topics: topics.collect(), isolation: super::isolation(request.isolation_level), version }
-}
-
-/// Returns the offset that the last stop has stored, if the latest offset is requested, the log is not open yet, and this
-/// broker is the leader. The partition has no other replica, so nothing can have been appended since.
-fn end_of_deferred_log(
-    broker: &Broker,
-    topic: &str,
-    requested: &ListOffsetsPartition,
-) -> Option<Result<ListedOffset, ErrorCode>> {
-    let image = broker.image();
-    let key = TopicIdPartition { topic: image.topic(topic)?.id, partition: requested.partition_index };
-    let log = broker.replicas.folder.deferred().get(key).filter(|_| requested.timestamp == LATEST_TIMESTAMP)?;
-    let epoch = image.partition(key).filter(|partition| partition.leader == Some(broker.id))?.leader_epoch;
-    Some(match requested.current_leader_epoch {
-        known if known > epoch => Err(ErrorCode::UnknownLeaderEpoch),
-        known if (0..epoch).contains(&known) => Err(ErrorCode::FencedLeaderEpoch),
-        _ => Ok(ListedOffset { timestamp: -1, offset: log.end_offset, leader_epoch: Some(epoch) }),
-    })
 }
 
 fn spec(partition: &ListOffsetsPartition, version: i16) -> Result<OffsetSpec, ErrorCode> {

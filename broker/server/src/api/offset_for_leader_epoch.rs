@@ -8,12 +8,10 @@ use odradek_wire::messages::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition,
     OffsetForLeaderTopic, OffsetForLeaderTopicResult,
 };
-use uuid::Uuid;
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::error_table::{leadership_code, replica_of};
-use crate::needed_logs::NeededLogs;
 use crate::request::{HandlerOutcome, RequestContext};
 
 impl Authorize for OffsetForLeaderEpochRequest {
@@ -28,12 +26,6 @@ impl Authorize for OffsetForLeaderEpochRequest {
             OffsetForLeaderTopicResult { topic: topic.topic.detached(), partitions }
         });
         Authorization::without(refused, |response| &mut response.topics)
-    }
-
-    fn name_needed_logs(&self, logs: &mut NeededLogs) {
-        for topic in &self.topics {
-            logs.add(&topic.topic, Uuid::nil(), topic.partitions.iter().map(|requested| requested.partition));
-        }
     }
 }
 

@@ -29,7 +29,6 @@ use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
 use crate::error_table::{append_code, leadership_code, older_transaction_code, produce_code, produce_outcome_code};
 use crate::metrics::GaugeGuard;
-use crate::needed_logs::NeededLogs;
 use crate::producer_limit::UNCOUNTED_PRODUCERS;
 use crate::refused_batches::SentBatch;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
@@ -75,12 +74,6 @@ impl Authorize for ProduceRequest {
             }
         });
         Authorization::without(refused, |response| &mut response.responses)
-    }
-
-    fn name_needed_logs(&self, logs: &mut NeededLogs) {
-        for topic in &self.topic_data {
-            logs.add(&topic.name, topic.topic_id, topic.partition_data.iter().map(|data| data.index));
-        }
     }
 }
 

@@ -27,21 +27,13 @@ use crate::authorization::Authorize;
 use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
 use crate::fetch_limits::FetchAccount;
-use crate::needed_logs::NeededLogs;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 
 /// The wait of a client that asks the brokers in turn. With three brokers, it returns to each within 100 ms.
 const TURN_WAIT: Duration = Duration::from_millis(40);
 
 /// [`Session`] checks the group, and each topic of the session.
-impl Authorize for ShareFetchRequest {
-    fn name_needed_logs(&self, logs: &mut NeededLogs) {
-        logs.limit_wait(self.max_wait_ms);
-        for topic in &self.topics {
-            logs.add("", topic.topic_id, topic.partitions.iter().map(|requested| requested.partition_index));
-        }
-    }
-}
+impl Authorize for ShareFetchRequest {}
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,

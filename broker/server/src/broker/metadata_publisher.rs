@@ -7,10 +7,7 @@ use odradek_disk::DiskError;
 use odradek_metadata::Image;
 use odradek_model::{MANAGED_TOPICS, PartitionEpoch, TopicIdPartition};
 use odradek_platform::health::{Phase, VitalThread};
-use odradek_platform::simulation::{self, WorkKind};
-use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::MetadataDelta;
-use tokio_util::sync::CancellationToken;
 
 use super::Broker;
 use crate::restore::rules_out_restore;
@@ -20,9 +17,8 @@ const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 
 impl Broker {
-    /// Opens the replicas at start, except for the deferred ones, reports the progress, and publishes the image. Returns the
-    /// replicas whose logs are damaged or missing, which the controller must know before it elects this broker. Blocks on
-    /// the disk.
+    /// Opens all replicas at start, reports the progress, and publishes the image. Returns the replicas whose logs
+    /// are damaged or missing, which the controller must know before it elects this broker. Blocks on the disk.
     ///
     /// # Errors
     /// Fails if an I/O error prevents preparing the data directory, or if the process lacks file descriptors or memory
@@ -58,22 +54,6 @@ impl Broker {
             self.platform.health.end_steps(VitalThread::MetadataPublisher);
         }
         has_created
-    }
-
-    /// Opens the logs that the start has deferred, until all are open or the broker stops.
-    pub async fn open_deferred_logs(self: Arc<Self>, stopping: CancellationToken) {
-        while !self.replicas.folder.deferred().is_empty() && !stopping.is_cancelled() {
-            simulation::take_time(WorkKind::MetadataImage).await;
-            let broker = Arc::clone(&self);
-            on_blocking_thread(move || {
-                let _one_at_a_time = broker.publishing.lock();
-                broker.replica_manager.open_next_deferred_logs();
-                // Wakes the requests that wait for these logs.
-                broker.replicas.metadata.set_applied(broker.image().end_offset());
-                broker.platform.health.end_steps(VitalThread::MetadataPublisher);
-            })
-            .await;
-        }
     }
 
     fn apply(&self, image: &Arc<Image>, is_new: bool) {

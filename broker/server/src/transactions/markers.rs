@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use odradek_coordinator_tasks::{Action, GroupCoordinators};
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, MonotonicTime, OFFSETS_TOPIC, TopicIdPartition, TransactionVersion};
+use odradek_model::{BrokerId, MonotonicTime, OFFSETS_TOPIC, TransactionVersion};
 use odradek_partition::Acks;
 use odradek_peers::PeerLane;
 use odradek_records::{BatchBuilder, TransactionMarker};
@@ -205,9 +205,6 @@ impl WritingMarker {
             return Self::Offsets(Arc::clone(&transactions.groups), partition, marker);
         }
         let topic = transactions.replicas.topic(topic);
-        if let Some(topic) = &topic {
-            transactions.replicas.folder.deferred().request_for_broker(TopicIdPartition { topic: topic.id, partition });
-        }
         let replica = match replica_of(topic.as_deref(), partition) {
             Ok(replica) => replica,
             Err(code) => return Self::Refused(code),

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a test says what went wrong by failing")]
 mod checkpoints;
 mod damage;
-mod deferred_logs;
 mod full_volume;
 mod many_partitions;
 
@@ -136,10 +135,6 @@ impl Random for SequentialRandom {
 struct Rig {
     disk: SimulatedDisk,
     ignores_case: bool,
-    /// The broker settings of the next start.
-    settings: BTreeMap<String, String>,
-    /// The local metadata of the next start, before it catches up.
-    last_run: Image,
     gate: Arc<Gate>,
     runtime: Runtime,
 }
@@ -164,7 +159,7 @@ impl Rig {
         });
         disk.create_dir_all(Path::new(DATA)).unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
-        Self { disk, ignores_case: false, settings: BTreeMap::new(), last_run: Image::empty(), gate, runtime }
+        Self { disk, ignores_case: false, gate, runtime }
     }
 
     /// Starts a broker on the present content of the disk.
@@ -182,12 +177,11 @@ impl Rig {
         let disk: Arc<dyn Disk> = if self.ignores_case { Arc::new(IgnoredCase(disk)) } else { Arc::new(disk) };
         let mut folder = ReplicaFolder::open(disk, PathBuf::from(DATA))?;
         folder.set_boot_id(boot_id)?;
-        folder.set_epochs_of_last_run(&self.last_run);
         let failure = Arc::new(FatalFailure::default());
         let broker = Broker::new(BrokerParts {
             id: BrokerId(1),
             cluster_id: ClusterId::new("test").unwrap(),
-            settings: BrokerSettings::parse(self.settings.clone()).unwrap(),
+            settings: BrokerSettings::parse(BTreeMap::new()).unwrap(),
             listeners: Vec::new(),
             clock: Arc::new(FixedClock),
             random: Arc::new(SequentialRandom::default()),

@@ -42,13 +42,6 @@ const KNOWN_FAULTS: [&str; 9] = [
     "__metadata/last.log:Empty",
 ];
 
-/// Damage that a single broker meets only after its start, and an outdated list of its logs.
-const DEFERRED_FAULTS: [&str; 2] = [
-    "deferred=true plain.isr1-0/:Backup plain.isr2-0/middle.log:Delete transactional.isr1-0/middle.txnindex:Empty \
-     trimmed.isr1-0/partition.metadata:Delete trimmed.isr2-0/partition.metadata:FlipBit",
-    "deferred=true closed-logs:Backup",
-];
-
 /// Damage of tiered partitions. Both cases use the same single broker, which has no other copy of its records than the bucket.
 const TIERED_FAULTS: [&str; 2] = [
     "bucket=true plain.isr1-0/first.object:Delete plain.isr2-0/last.object:Empty queue.isr1-0/middle.object:FlipBit \
@@ -64,7 +57,7 @@ fn run_cases(cases: Vec<Case>) -> Result<()> {
 
 #[test]
 fn damage_that_once_lost_records_is_repaired_or_reported() -> Result<()> {
-    run_cases(KNOWN_FAULTS.iter().chain(&DEFERRED_FAULTS).map(|case| case.parse()).collect::<Result<_>>()?)
+    run_cases(KNOWN_FAULTS.iter().map(|case| case.parse()).collect::<Result<_>>()?)
 }
 
 #[test]

@@ -136,7 +136,6 @@ fn config(folder: &Path) -> Config {
         memory_limit_bytes: Some(512 << 20),
         worker_threads: Some(1),
         boot_id_file: KERNEL_BOOT_ID.into(),
-        logs_opened_at_start: None,
         log: LogConfig::default(),
         settings: settings(given).expect("valid settings"),
         version: env!("CARGO_PKG_VERSION"),

@@ -53,8 +53,6 @@ pub(super) enum Fault {
     Kill(usize, u64),
     /// Kills the process of that incarnation, which has just found a damaged log and has not reported it yet.
     KillBeforeReport(usize, u64),
-    /// An administrator ends the process of that incarnation, which has found a damaged log after its start.
-    RestartForDamage(usize, u64),
     /// The disk is not full any more.
     FreeDisk(usize),
     LoseLease(u32),
@@ -141,7 +139,7 @@ impl World {
             return;
         }
         let is_repair = matches!(fault, Fault::Start(_) | Fault::FreeDisk(_) | Fault::Join(_) | Fault::Leave(_));
-        if self.sim.is_healed() && !matches!(fault, Fault::Start(_) | Fault::RestartForDamage(..)) {
+        if self.sim.is_healed() && !matches!(fault, Fault::Start(_)) {
             return;
         }
         let is_part_of_data_loss = matches!(fault, Fault::Restore(_) | Fault::KillBeforeReport(..));
@@ -160,9 +158,7 @@ impl World {
                 self.restarting.remove(&id);
                 self.start(id);
             }
-            Fault::Kill(id, incarnation)
-            | Fault::KillBeforeReport(id, incarnation)
-            | Fault::RestartForDamage(id, incarnation) => {
+            Fault::Kill(id, incarnation) | Fault::KillBeforeReport(id, incarnation) => {
                 if self.sim.process(id).incarnation == incarnation && self.sim.is_running(id) {
                     self.kill_for_a_while(id, Outage::ProcessDeath);
                 }

@@ -68,19 +68,11 @@ pub(super) enum ProcessObservation {
     },
     /// The log was truncated, or is closed.
     CompactionAbandoned(TopicIdPartition),
-    /// The start has opened all replicas except for the deferred ones, and has found some of their logs damaged.
+    /// The replicas are open: all of them, and those with damaged logs.
     Recovered {
         opened: Vec<TopicIdPartition>,
-        deferred: Vec<TopicIdPartition>,
         damaged: Vec<TopicIdPartition>,
     },
-    /// Deferred logs are open now. The damaged ones among them end where they should, but lack earlier records.
-    OpenedLate {
-        opened: Vec<TopicIdPartition>,
-        damaged: Vec<TopicIdPartition>,
-    },
-    /// A log that was opened after the start is damaged, and stays offline.
-    DamageFoundLate(TopicIdPartition),
     /// The controller knows that these logs are damaged.
     DamageReported(Vec<TopicIdPartition>),
     /// A verification has found damage in a segment.
@@ -117,10 +109,7 @@ impl ProcessObservation {
             Self::CompactionAbandoned(key) => format!("abandons compaction of {} of {}", key.partition, key.topic),
             Self::Store(event) => format!("store: {event}"),
             Self::BecameController => "is active controller".to_owned(),
-            Self::DamageFoundLate(key) => format!("takes the damaged {} of {} offline", key.partition, key.topic),
-            Self::Recovered { opened, damaged, .. } | Self::OpenedLate { opened, damaged } => {
-                format!("opened {} replicas, damaged {damaged:?}", opened.len())
-            }
+            Self::Recovered { opened, damaged } => format!("opened {} replicas, damaged {damaged:?}", opened.len()),
             Self::DamageReported(keys) => format!("reported the damaged {keys:?}"),
             Self::DamageVerified(key) => format!("finds damage in {} of {}", key.partition, key.topic),
             Self::Unreadable(key, reason) => format!("cannot read {} of {}: {reason}", key.partition, key.topic),

@@ -107,8 +107,6 @@ impl Oracle {
             | ProcessObservation::CompactionCompleted { .. }
             | ProcessObservation::CompactionAbandoned(_)
             | ProcessObservation::Recovered { .. }
-            | ProcessObservation::OpenedLate { .. }
-            | ProcessObservation::DamageFoundLate(_)
             | ProcessObservation::DamageVerified(_)
             | ProcessObservation::Unreadable(..)
             | ProcessObservation::Repaired(_)

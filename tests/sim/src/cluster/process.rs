@@ -32,7 +32,7 @@ use tokio_util::task::TaskTracker;
 
 use self::host::Host;
 pub(super) use self::host::Identity;
-pub(super) use self::start::{RECOVERY_TIMEOUT_MS, UNCLEAN_STOP};
+pub(super) use self::start::RECOVERY_TIMEOUT_MS;
 use super::message::{CallId, Request, Response, WorkerConnection};
 use super::observation::ProcessObservation;
 use crate::network::Endpoint;
@@ -98,8 +98,6 @@ pub(super) struct Process {
     stopping: CancellationToken,
     client_requests: TaskTracker,
     connections: BTreeMap<(Endpoint, Option<WorkerConnection>), Arc<ConnectionContext>>,
-    /// Held while a client's batch waits for a deferred log. As on a real connection, its later batches start afterwards.
-    produce_turns: BTreeMap<Endpoint, Arc<tokio::sync::Mutex<()>>>,
     /// A number for each open replica, which is unique in a run.
     replica_numbers: BTreeMap<TopicIdPartition, u64>,
     was_controller: bool,

@@ -171,8 +171,6 @@ pub struct Profile {
     pub absences: bool,
     /// Whether volumes are restored from snapshots.
     pub restores: bool,
-    /// Whether clean stops are followed by damage to the logs that the next start defers.
-    pub damages_closed_logs: bool,
     /// Chance that a fetch is slow if the follower is not in sync.
     pub slow_copies: u64,
     /// Whether there is another topic, whose partitions have one replica each.
@@ -273,7 +271,6 @@ impl Profile {
             retention: random.per_mille(300),
             deletes_records: Random::new(seed ^ 0xde1e).per_mille(350),
             loses_power_after_deletions: false,
-            damages_closed_logs: false,
             compacted: random.pick(&[0, 1, 1, 2]),
             delete_retention_ms: random.pick(&[1_500, 6_000, 86_400_000]),
             compacts_transactions: false,

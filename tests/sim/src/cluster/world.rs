@@ -41,7 +41,7 @@ use super::links::MetadataWatch;
 use super::message::{CallId, Message, Request, Response};
 use super::observation::ProcessObservation;
 use super::oracle::Oracle;
-use super::process::{Identity, Input, Output, Process, UNCLEAN_STOP};
+use super::process::{Identity, Input, Output, Process};
 use super::profile::{Profile, RETENTION, TieredProfile};
 use super::scheduler::Timers;
 use super::store::StoreClient;
@@ -268,10 +268,7 @@ impl World {
 
     /// A process has ended with an error.
     fn handle_failure(&mut self, id: usize, reason: &str) {
-        // A broker with an offline replica writes no clean-shutdown marker.
-        let is_expected = self.machines[id].disk.is_crashed()
-            || self.machines[id].was_full
-            || (reason == UNCLEAN_STOP && self.has_any_unreported_damage(id));
+        let is_expected = self.machines[id].disk.is_crashed() || self.machines[id].was_full;
         self.sim.trace(|| format!("{id} failed: {reason}"));
         self.kill(id, Outage::ProcessDeath);
         self.restart_later(id);
@@ -411,7 +408,6 @@ impl World {
             Output::Exit(Ok(())) => {
                 self.sim.tally.note(Happening::CleanShutdown);
                 self.kill(id, Outage::ProcessDeath);
-                self.damage_closed_log(id);
                 self.restart_later(id);
             }
             Output::Exit(Err(reason)) => self.handle_failure(id, &reason),
@@ -442,17 +438,7 @@ impl World {
                 self.note_topics();
                 self.update_member_topics();
             }
-            ProcessObservation::OpenedLate { opened, damaged } => {
-                self.sim.tally.add(Happening::LogOpenedLate, opened.len() as u64);
-                self.check_recovery(id, opened, damaged);
-                self.check_recovered_log_starts(id, opened);
-            }
-            ProcessObservation::DamageFoundLate(key) => {
-                self.check_recovery(id, &[*key], &[*key]);
-                self.restart_for_damage(id);
-            }
-            ProcessObservation::Recovered { opened, deferred, damaged } => {
-                self.retain_damage(id, &[&opened[..], &deferred[..]].concat());
+            ProcessObservation::Recovered { opened, damaged } => {
                 self.check_recovery(id, opened, damaged);
                 self.check_recovered_log_starts(id, opened);
                 self.interrupt_damage_report(id);

@@ -108,28 +108,6 @@ fn deleted_records_stay_deleted_if_the_power_fails_right_afterwards() {
     crate::histories::check_all(("ODRADEK_DELETION_SEEDS", 100), with_power_losses_after_deletions, run, &[]);
 }
 
-/// Late images also slow down the opening of deferred logs, so that requests and faults meet them.
-fn with_damaged_closed_logs(seed: u64) -> Profile {
-    let profile = Profile::with(seed, Emphasis::Restarts);
-    Profile { damages_closed_logs: true, sole: profile.brokers > 1, restores: false, image_lag: 400, ..profile }
-}
-
-#[test]
-#[ignore = "minutes: make sim-mistakes"]
-fn deferred_logs_are_complete_or_offline() {
-    let expected: &[Happening] = &[Happening::LogOpenedLate, Happening::LogDamagedBeyondBudget];
-    crate::histories::check_all(("ODRADEK_DEFERRAL_SEEDS", 100), with_damaged_closed_logs, run, &[expected]);
-}
-
-#[test]
-#[ignore = "minutes: make sim-mistakes"]
-fn every_planted_bug_about_deferred_logs_is_found() {
-    find_planted_bugs_in(
-        with_damaged_closed_logs,
-        &[(Planted::Replication(ReplicationBug::LateDamageIgnored), &[DamageMissed])],
-    );
-}
-
 /// These histories are short, because only the first batches of a producer can overtake each other.
 fn with_many_refusals(seed: u64) -> Profile {
     let refusals = Refusals { early: 0, verification: 400, write: 150 };

@@ -100,7 +100,6 @@ pub(super) async fn answer(queues: &Arc<Queues>, call: ShareCall) -> ShareAnswer
 }
 
 fn led_replica(queues: &Queues, partition: TopicIdPartition) -> Option<(Arc<Replica>, PartitionView)> {
-    queues.replicas.folder.deferred().request_for_broker(partition);
     let replica = queues.replicas.replica(partition)?;
     let view = replica.view(None).ok()?;
     Some((replica, view))

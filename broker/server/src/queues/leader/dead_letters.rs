@@ -100,7 +100,6 @@ pub(crate) async fn append_dead_letters(
     partition: TopicIdPartition,
     batch: Bytes,
 ) -> Result<(), ErrorCode> {
-    queues.replicas.folder.deferred().request_for_broker(partition);
     let replica = queues.replicas.replica(partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
     // The cluster has accepted the jobs, so limits that are meant for producers must not keep their letters out.
     let rules = ProduceRules {

@@ -172,25 +172,19 @@ fn a_lost_log_is_still_reported_after_a_start_without_space() {
 #[test]
 fn a_log_without_a_topic_id_does_not_pass_to_a_later_topic() {
     let old = with_topic(&Image::empty(), 1, "orders", None);
-    let deleted = without_topic(&old, 1);
-    let (new, unknown) = (with_topic(&deleted, 2, "orders", None), Image::empty());
-    for (case, last_run, image, records, is_set_aside) in [
-        ("the same topic", &old, &old, 3, false),
-        ("a rebuilt metadata log", &unknown, &old, 3, false),
-        ("an interrupted creation", &old, &new, 0, false),
-        ("a later topic", &old, &new, 3, true),
-        ("an interrupted deletion", &deleted, &new, 3, true),
-        ("a later topic and a rebuilt metadata log", &unknown, &new, 3, true),
-        ("a later topic that was stored in the metadata log or a snapshot, but not applied", &new, &new, 3, true),
+    let new = with_topic(&without_topic(&old, 1), 2, "orders", None);
+    for (case, image, records, is_set_aside) in [
+        ("the same topic", &old, 3, false),
+        ("an interrupted creation", &new, 0, false),
+        ("a later topic", &new, 3, true),
     ] {
-        let mut rig = Rig::new();
+        let rig = Rig::new();
         let first = rig.start(&old);
         for sequence in 0..records {
             append(&first.replica("orders"), sequence);
         }
         rig.kill();
         rig.disk.remove_file(Path::new("/data/orders-0/partition.metadata")).unwrap();
-        rig.last_run.clone_from(last_run);
         let (second, damaged) = rig.try_start(image).unwrap();
         let has_stray = rig.disk.list(Path::new(DATA)).unwrap().iter().any(|entry| entry.name.ends_with("-stray"));
         assert_eq!((has_stray, !damaged.is_empty()), (is_set_aside, is_set_aside), "{case}");
@@ -203,7 +197,7 @@ fn an_interrupted_start_does_not_pass_a_log_without_a_topic_id_to_a_later_topic(
     let old = with_topic(&Image::empty(), 1, "orders", None);
     let new = with_topic(&without_topic(&old, 1), 2, "orders", None);
     for call in 0..1_000 {
-        let mut rig = Rig::new();
+        let rig = Rig::new();
         let first = rig.start(&old);
         append(&first.replica("orders"), 0);
         rig.kill();
@@ -213,8 +207,6 @@ fn an_interrupted_start_does_not_pass_a_log_without_a_topic_id_to_a_later_topic(
         let is_over = !rig.disk.is_crashed();
         rig.disk.crash_at(None);
         rig.kill();
-        // The interrupted start has stored a metadata snapshot with the new topic.
-        rig.last_run.clone_from(&new);
         assert_eq!(rig.start(&new).replica("orders").log_end(), 0, "crash in call {call}");
         if is_over {
             return;

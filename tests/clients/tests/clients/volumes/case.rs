@@ -57,8 +57,6 @@ pub(super) struct Case {
     pub(super) victim: i32,
     pub(super) start: Start,
     pub(super) has_scrubber: bool,
-    /// Whether the broker keeps its list of closed logs, and so opens them only while it serves clients.
-    pub(super) defers_logs: bool,
     /// Chooses among the files of a target, and the position of the damage.
     pub(super) seed: u64,
     /// Targets as [`super::files::targets`] names them, or else only objects. At most one is in each partition.
@@ -67,10 +65,9 @@ pub(super) struct Case {
 
 impl Display for Case {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { brokers, has_bucket, stop, reboot, victim, start, has_scrubber, defers_logs, seed, damages } = self;
+        let Self { brokers, has_bucket, stop, reboot, victim, start, has_scrubber, seed, damages } = self;
         let choices = format!("stop={stop:?} reboot={reboot:?} victim={victim} start={start:?}").to_lowercase();
         write!(formatter, "brokers={brokers} bucket={has_bucket} {choices} scrubber={has_scrubber} seed={seed}")?;
-        write!(formatter, " deferred={defers_logs}")?;
         damages.iter().try_for_each(|(target, damage)| write!(formatter, " {target}:{damage:?}"))
     }
 }
@@ -88,7 +85,6 @@ impl FromStr for Case {
             victim: 0,
             start: Start::Together,
             has_scrubber: true,
-            defers_logs: false,
             seed: 0,
             damages: Vec::new(),
         };
@@ -101,7 +97,6 @@ impl FromStr for Case {
                 (Some(("victim", value)), _) => case.victim = value.parse()?,
                 (Some(("start", value)), _) => case.start = named(&Start::ALL, value)?,
                 (Some(("scrubber", value)), _) => case.has_scrubber = value.parse()?,
-                (Some(("deferred", value)), _) => case.defers_logs = value.parse()?,
                 (Some(("seed", value)), _) => case.seed = value.parse()?,
                 (_, Some((target, damage))) => case.damages.push((target.to_owned(), named(&Damage::ALL, damage)?)),
                 _ => bail!("{word:?} is neither a known NAME=VALUE nor TARGET:DAMAGE"),

@@ -7,8 +7,6 @@ use std::path::{Path, PathBuf};
 
 /// The name of the data directory itself among the targets.
 pub(super) const WHOLE_DIRECTORY: &str = "./";
-/// The file in which a clean stop lists the logs that the next start may defer.
-pub(super) const CLOSED_LOGS: &str = "closed-logs";
 /// The directory of the object store, which is beside the data directories.
 pub(super) const BUCKET: &str = "bucket";
 

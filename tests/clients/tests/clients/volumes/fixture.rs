@@ -35,9 +35,6 @@ impl Fixture {
         let ids = cluster.brokers.ids();
         if has_bucket {
             cluster.add_bucket()?;
-        } else if brokers == 1 {
-            // Only these logs can be deferred, since they are neither replicated nor tiered.
-            cluster.brokers.change_config(0, |config| config["logsOpenedAtStart"] = 0.into())?;
         }
         cluster.start_all()?;
         cluster.wait_for_voters()?;

@@ -3,7 +3,7 @@
 
 use super::case::{Case, Reboot, Start, Stop};
 use super::damage::Damage;
-use super::files::{CLOSED_LOGS, WHOLE_DIRECTORY, is_object, kind_of, targets, topic_of};
+use super::files::{WHOLE_DIRECTORY, is_object, kind_of, targets, topic_of};
 use super::fixture::Fixture;
 use anyhow::Result;
 use odradek_harness::Random;
@@ -67,11 +67,6 @@ pub(super) fn cases(brokers: usize, fixtures: &[(Stop, &Fixture)], seed: u64, fi
             cases.push(sample(brokers, *stop, *victim, (target.clone(), damage), &mut random));
         }
     }
-    if brokers == 1 && !has_bucket {
-        let repeated = cases.iter().filter(|case| case.stop == Stop::Clean && !case.defers_logs);
-        let deferred: Vec<_> = repeated.map(|case| Case { defers_logs: true, ..case.clone() }).collect();
-        cases.extend(deferred);
-    }
     Ok(cases.into_iter().map(|case| Case { has_bucket, ..case }).collect())
 }
 
@@ -114,7 +109,6 @@ fn sample(brokers: usize, stop: Stop, victim: i32, damage: (String, Damage), ran
         start: if brokers == 1 || is_object(&damage.0) { Start::Together } else { pick(&Start::ALL, random) },
         // Without the scrubber, the start or the first read has to notice the damage.
         has_scrubber: damage.1.needs_scrubber() || pick(&[false, true], random),
-        defers_logs: damage.0 == CLOSED_LOGS,
         seed: random.between(0, 1_000_000),
         damages: vec![damage],
     }

@@ -7,7 +7,7 @@ use super::case::{Case, Reboot, Start, Stop};
 use super::cluster::{Cluster, DAMAGED_REPLICAS, SCRUBBER_ROUNDS};
 use super::damage::{Damage, Volume};
 use super::damaged_object::DamagedObject;
-use super::files::{CLOSED_LOGS, WHOLE_DIRECTORY, is_object, list_tree, targets, topic_of};
+use super::files::{WHOLE_DIRECTORY, is_object, list_tree, targets, topic_of};
 use super::fixture::{Fixture, settle};
 use super::ledger::{Ledger, OFFSETS_TOPIC, SHARE_STATE_TOPIC, Usage};
 use super::reading::{Fault, Symptom};
@@ -86,10 +86,6 @@ impl<'a> Trial<'a> {
             self.stop_victim_alone().context("before the damage")?;
         }
         self.damage()?;
-        let closed_logs = self.volume.data.join(CLOSED_LOGS);
-        if !self.case.defers_logs && closed_logs.try_exists()? {
-            std::fs::remove_file(closed_logs)?;
-        }
         if self.wounds.iter().any(|wound| is_object(&wound.target)) {
             return self.check_objects().map(|()| BTreeSet::new());
         }
@@ -259,21 +255,9 @@ impl<'a> Trial<'a> {
                 self.check_writes()?;
             }
             self.cluster.terminate(0)?;
-            self.check_deferral()?;
         }
         self.check_kept(&intact)?;
         Ok(losses)
-    }
-
-    /// Fails if the case has not tested the kind of start that it names. Only damage outside of partitions may prevent that.
-    fn check_deferral(&self) -> Result<()> {
-        let has_deferred = self.cluster.brokers.log(0).contains("deferring logs");
-        if self.wounds.iter().any(|wound| wound.target == CLOSED_LOGS) {
-            ensure!(!has_deferred, "the broker has trusted a damaged {CLOSED_LOGS}");
-        } else if self.case.defers_logs && self.wounds.iter().all(|wound| topic_of(&wound.target).is_some()) {
-            ensure!(has_deferred, "the broker has deferred no log");
-        }
-        Ok(())
     }
 
     fn wait_for_repairs_from_bucket(&self) -> Result<()> {

@@ -9,10 +9,9 @@ use std::sync::Arc;
 
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk};
 use odradek_log::{
-    CLOSED_LOGS, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, read_offset_checkpoint,
+    HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, read_offset_checkpoint,
     read_stored_log_start, read_topic_id,
 };
-use odradek_metadata::{PartitionImage, TopicImage};
 use odradek_model::{BrokerId, Offset, TopicIdPartition, TopicPartition};
 use odradek_records::{Batches, HEADER_BYTES};
 
@@ -84,7 +83,7 @@ impl World {
             return;
         }
         self.kill_for_a_while(id, Outage::ProcessDeath);
-        let Some((key, harm)) = self.harm_a_log(id, is_survived, |_, _| true) else { return };
+        let Some((key, harm)) = self.harm_a_log(id, is_survived) else { return };
         if self.sim.random.per_mille(500) {
             // The start that finds the damage crashes too.
             let call = self.sim.random.between(0, CALLS_OF_A_START);
@@ -103,35 +102,6 @@ impl World {
         }
     }
 
-    /// After a clean stop, sometimes damages a log that the next start would defer, or the list of those logs.
-    pub(in crate::cluster) fn damage_closed_log(&mut self, id: usize) {
-        if !self.profile.damages_closed_logs || self.sim.is_healed() {
-            return;
-        }
-        let list = Path::new(DATA).join(CLOSED_LOGS);
-        let Some(size) = self.machines[id].disk.file_len(&list).expect("the disk works") else { return };
-        if self.sim.random.per_mille(200) {
-            let (byte, bit) = (self.sim.random.between(0, size - 1), self.sim.random.between(0, 7));
-            self.machines[id].disk.corrupt(&list, byte, 1 << bit);
-        }
-        let is_deferred =
-            |topic: &TopicImage, partition: &PartitionImage| partition.replicas.len() == 1 && !topic.name.is_internal();
-        if self.sim.random.per_mille(500)
-            && let Some((key, harm)) = self.harm_a_log(id, false, is_deferred)
-        {
-            self.sim.trace(|| format!("{harm:?} in the closed log of {key:?} at {id}"));
-            self.sim.tally.note(Happening::LogDamagedBeyondBudget);
-            self.add_damage(id, key, true);
-            self.may_stay_leaderless.insert(key);
-        }
-    }
-
-    /// Restarts a broker soon, as its error message asks. Only a start reports a damaged sole replica to the controller.
-    pub(in crate::cluster) fn restart_for_damage(&mut self, id: usize) {
-        let incarnation = self.sim.process(id).incarnation;
-        self.schedule_fault((0, 2_000), Fault::RestartForDamage(id, incarnation));
-    }
-
     /// Sometimes kills a process that has just found damage. Recovery has made the log valid again, so only the damage
     /// marker tells the next start that the controller does not know yet. A crash at a random disk call rarely hits
     /// this moment.
@@ -143,19 +113,13 @@ impl World {
     }
 
     /// Damages one log of a machine without a process, if one of them can be damaged so that recovery finds it.
-    fn harm_a_log(
-        &mut self,
-        id: usize,
-        is_survived: bool,
-        may_be_hit: fn(&TopicImage, &PartitionImage) -> bool,
-    ) -> Option<(TopicIdPartition, Harm)> {
+    fn harm_a_log(&mut self, id: usize, is_survived: bool) -> Option<(TopicIdPartition, Harm)> {
         let (disk, image) = (self.machines[id].disk.clone(), Arc::clone(&self.newest_image));
         disk.crash_at(None);
         let has_all_writes = folder::has_all_writes(&disk, &self.machines[id].boot_id);
         let is_closed = folder::has_clean_shutdown(&disk);
         let replicas: Vec<_> = image
             .partitions_on(BrokerId(id as i32))
-            .filter(|(_, topic, partition)| may_be_hit(topic, partition))
             .map(|(key, topic, _)| (key, TopicPartition { topic: topic.name.clone(), partition: key.partition }))
             .filter(|(key, named)| {
                 let topic_id = read_topic_id(&disk, &log_folder(&named.topic, named.partition));

@@ -50,25 +50,17 @@ impl Process {
         let leadership = |key| {
             self.inspect(key, |partition| partition.leadership().map(|led| (led.leader_epoch, led.in_sync.clone())))?
         };
-        let has_range = |key| self.inspect(key, |partition| partition.reader().is_damaged()) == Some(true);
         match event {
             ReplicaEvent::Opened(key) => self.replica_numbers.insert(key, self.host.unique_number()).and(None),
             ReplicaEvent::Recovered(found) => {
                 let opened: Vec<_> = self.broker.replicas.all().iter().map(|replica| replica.key()).collect();
-                let deferred = self.broker.replicas.folder.deferred().all().into_keys().collect();
+                let has_range = |key| self.inspect(key, |partition| partition.reader().is_damaged()) == Some(true);
                 let ranges: Vec<_> =
                     opened.iter().copied().filter(|key| has_range(*key) && !found.contains(key)).collect();
-                self.report(Observed::Recovered { opened, deferred, damaged: [&found[..], &ranges].concat() });
+                self.report(Observed::Recovered { opened, damaged: [&found[..], &ranges].concat() });
                 // These logs end where they should, so the registration does not name them. The repair takes over.
                 (!ranges.is_empty()).then_some(Observed::DamageReported(ranges))
             }
-            ReplicaEvent::DeferralEnded(mut opened) => {
-                opened.retain(|key| self.broker.replicas.replica(*key).is_some());
-                let ranges: Vec<_> = opened.iter().copied().filter(|key| has_range(*key)).collect();
-                self.report(Observed::OpenedLate { opened, damaged: ranges.clone() });
-                (!ranges.is_empty()).then_some(Observed::DamageReported(ranges))
-            }
-            ReplicaEvent::DamageFoundLate(key) => Some(Observed::DamageFoundLate(key)),
             ReplicaEvent::DamageReported(keys) => Some(Observed::DamageReported(keys)),
             ReplicaEvent::FetchAccepted { key, fetch, high_watermark_before, effects } => {
                 let (leader_epoch, in_sync) = leadership(key)?;

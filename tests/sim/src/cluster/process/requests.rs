@@ -15,7 +15,7 @@ use odradek_model::{
     BrokerId, BrokerIncarnation, DirectoryId, OFFSETS_TOPIC, Offset, ProducerId, TopicIdPartition, TransactionVersion,
 };
 use odradek_net::peer_auth::AuthenticatedPeer;
-use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, Service as _, StartedRequest};
+use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, Service as _};
 use odradek_partition::{Acks, AppendError, Isolation, Partition, TransactionRefusal};
 use odradek_peers::{PRIVATE_LISTENER, PeerRequest};
 use odradek_server::broker::Broker;
@@ -101,7 +101,6 @@ impl Process {
         }
         let connection = Connection {
             context: self.context_of(from, &request),
-            produce_turn: Arc::clone(self.produce_turns.entry(from).or_default()),
             host: Arc::clone(&self.host),
             broker: Arc::clone(&self.broker),
         };
@@ -150,7 +149,6 @@ struct Connection {
     host: Arc<Host>,
     broker: Arc<Broker>,
     context: Arc<ConnectionContext>,
-    produce_turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Connection {
@@ -223,20 +221,9 @@ impl Connection {
     }
 
     async fn dispatch(&self, frame: Bytes) -> Option<Bytes> {
-        let is_produce = frame.starts_with(&ApiKey::Produce.code().to_be_bytes());
-        // A free turn is taken without an await, which might yield.
-        let turn = match is_produce.then(|| self.produce_turn.try_lock()) {
-            Some(Ok(turn)) => Some(turn),
-            Some(Err(_)) => Some(self.produce_turn.lock().await),
-            None => None,
-        };
-        let may_defer = is_produce && self.host.per_mille(300);
+        let may_defer = frame.starts_with(&ApiKey::Produce.code().to_be_bytes()) && self.host.per_mille(300);
         let start = || Dispatcher::new(Arc::clone(&self.broker)).start(frame, &self.context);
-        let (mut started, has_deferred) = self.context.writes.start_request(may_defer, start);
-        while let StartedRequest::Starting(starting) = started {
-            started = starting.await;
-        }
-        drop(turn);
+        let (started, has_deferred) = self.context.writes.start_request(may_defer, start);
         if has_deferred {
             tokio::time::sleep(DEFERRED_WRITE_TIME).await;
         }

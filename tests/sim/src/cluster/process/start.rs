@@ -43,8 +43,6 @@ use crate::cluster::profile::{BackupProfile, Emphasis, Profile, TieredProfile};
 pub(in crate::cluster) const RECOVERY_TIMEOUT_MS: u64 = 12_000;
 /// Each memory budget. No history comes near it.
 const MEMORY_BYTES: usize = 64 << 20;
-/// The error of a process whose stop has written no clean-shutdown marker.
-pub(in crate::cluster) const UNCLEAN_STOP: &str = "the stop was not clean";
 
 /// Most intervals are far shorter than their defaults, so that each job runs many times in a history.
 fn broker_settings(host: &Host) -> BrokerSettings {
@@ -149,11 +147,10 @@ impl Process {
 
     fn compose(identity: &Identity, host: Arc<Host>) -> Result<Self, Box<dyn Error>> {
         let Identity { id, voter, .. } = *identity;
-        let (log, image, _) = MetadataLog::open(Arc::new(host.disk.clone()), Path::new(METADATA))?;
+        let (log, _, _) = MetadataLog::open(Arc::new(host.disk.clone()), Path::new(METADATA))?;
         let mut folder = ReplicaFolder::open(Arc::new(host.disk.clone()), DATA.into())?;
         // Fewer files than partitions, so that histories close and open them.
         folder.limit_open_segments(2, usize::MAX);
-        folder.logs_opened_at_start = 0;
         folder.set_boot_id(&identity.boot_id)?;
         let rack_of = |broker: BrokerId| host.profile.racks.then(|| rack_name((broker.0 % 3) as u8));
         let node_identity = NodeIdentity {
@@ -164,9 +161,6 @@ impl Process {
         };
         let settings = node_settings(&host.profile, identity.restore.is_some());
         let metadata_at_start = folder.store_metadata_at_start(log.position())?;
-        if !log.is_rebuilding() {
-            folder.set_epochs_of_last_run(&image);
-        }
         let log = QuorumLog::new(log)?;
         let node = MetadataNode::new(node_identity, settings, log, host.number())?;
         let registration = RegisterBroker {
@@ -220,7 +214,6 @@ impl Process {
             stopping: CancellationToken::new(),
             client_requests: TaskTracker::new(),
             connections: BTreeMap::new(),
-            produce_turns: BTreeMap::new(),
             replica_numbers: BTreeMap::new(),
             was_controller: false,
         };
@@ -255,7 +248,7 @@ impl Process {
             stop_request.cancelled().await;
             serving::end(&broker, &lifecycle, &requests, &stopping, true).await;
             let is_clean = odradek_disk::Disk::exists(&host.disk, Path::new(CLEAN_SHUTDOWN)).unwrap_or(false);
-            host.push(Output::Exit(if is_clean { Ok(()) } else { Err(UNCLEAN_STOP.to_owned()) }));
+            host.push(Output::Exit(if is_clean { Ok(()) } else { Err("the stop was not clean".to_owned()) }));
         }));
     }
 }

@@ -118,12 +118,7 @@ impl World {
         }
     }
 
-    /// A process has started with these logs. The logs of deleted replicas are gone.
-    pub(super) fn retain_damage(&mut self, id: usize, logs: &[TopicIdPartition]) {
-        self.damage.unreported.retain(|(broker, key), _| *broker != id || logs.contains(key));
-    }
-
-    /// A process has opened replicas, during its start or later, and has found some of them damaged.
+    /// A process has opened its replicas, and has found some of them damaged.
     pub(super) fn check_recovery(&mut self, id: usize, opened: &[TopicIdPartition], found: &[TopicIdPartition]) {
         self.sim.tally.add(Happening::DamageFound, found.len() as u64);
         if let Some(key) = found.iter().find(|key| !self.damage.all.contains(&(id, **key))) {
@@ -132,10 +127,10 @@ impl World {
                 format!("broker {id} found damage to its log of {key:?}, which is not damaged"),
             );
         }
+        // The logs of deleted replicas are gone.
+        self.damage.unreported.retain(|(broker, key), _| *broker != id || opened.contains(key));
         let boot_id = &self.machines[id].boot_id;
-        for ((_, key), damaged) in
-            self.damage.unreported.iter_mut().filter(|((broker, key), _)| *broker == id && opened.contains(key))
-        {
+        for ((_, key), damaged) in self.damage.unreported.iter_mut().filter(|((broker, _), _)| *broker == id) {
             let is_found = found.contains(key);
             if !is_found && !damaged.may_be_deleted && (damaged.was_found || damaged.boot_id == *boot_id) {
                 self.sim.violate(

@@ -1,5 +1,0 @@
-// SPDX-License-Identifier: Apache-2.0
-//! The libFuzzer program of [`odradek_fuzz::log_lists`].
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|input: &[u8]| odradek_fuzz::run(odradek_fuzz::log_lists::check, input));
