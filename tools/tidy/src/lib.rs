@@ -32,7 +32,7 @@ pub use features::{second_feature_sets, selection, stray_builds, test_features};
 pub use functions::functions_too_long;
 pub use layers::{unknown_folders, upward_dependencies};
 pub use module_cycles::module_cycles;
-pub use pages::{broken_links, documentation_too_large, pages_outside_the_index};
+pub use pages::{broken_links, documentation_too_large, help_too_large, pages_outside_the_index, pages_too_long};
 pub use planted::bugs_planted_by_the_environment;
 pub use server_parts::{parts_that_use_the_broker, too_many_broker_fields};
 pub use simulation::{bugs_in_the_simulated_broker, simulated_broker_too_long};
@@ -41,6 +41,6 @@ pub use sources::{
     missing_purpose_lines,
 };
 pub use test_programs::extra_test_programs;
-pub use tree::{SourceFile, cargo_tree, file_sizes, tracked_files};
+pub use tree::{SourceFile, cargo_tree, file_sizes, make_help, tracked_files};
 pub use versions::other_versions;
 pub use vocabulary::{home_made_words, misnamed_constants, missing_headings, numbered_rules};

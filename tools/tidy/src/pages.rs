@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks of the documentation: links, the index, and the sizes of README and pictures. Must not read the disk.
+//! Checks of the documentation: links, the index, and the sizes of the first pages, of pictures and of `make help`.
+//! Must not read the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,6 +9,11 @@ use crate::SourceFile;
 
 /// A visitor reads the README to its end.
 const MAX_README_LINES: usize = 100;
+/// Pages that a newcomer reads in one go, each with the number of words that it stays under.
+const WORD_LIMITS: [(&str, usize); 2] = [("ARCHITECTURE.md", 2_500), ("CHANGELOG.md", 1_000)];
+/// `make help` fits on one screen.
+const MAX_HELP_LINES: usize = 25;
+const MAX_HELP_COLUMNS: usize = 100;
 /// Of all pictures together. Each renewal adds as much to the history.
 const MAX_PICTURE_BYTES: u64 = 1_000_000;
 
@@ -45,6 +51,23 @@ pub fn documentation_too_large(files: &[SourceFile], sizes: &BTreeMap<String, u6
     let readme = (lines > MAX_README_LINES).then(|| format!("README.md: {lines} lines, at most {MAX_README_LINES}"));
     let pictures = (bytes > MAX_PICTURE_BYTES).then(|| format!("pictures: {bytes} bytes, at most {MAX_PICTURE_BYTES}"));
     readme.into_iter().chain(pictures).collect()
+}
+
+/// Pages that have reached their limit of words, as `wc -w` counts them.
+pub fn pages_too_long(files: &[SourceFile]) -> Vec<String> {
+    let complaint = |(path, limit): (&str, usize)| {
+        let words = files.iter().find(|file| file.path == path)?.text.split_whitespace().count();
+        (words >= limit).then(|| format!("{path}: {words} words, must stay under {limit}: move details to docs/"))
+    };
+    WORD_LIMITS.into_iter().filter_map(complaint).collect()
+}
+
+/// Complains if `help`, the output of `make help`, does not fit on one screen.
+pub fn help_too_large(help: &str) -> Vec<String> {
+    let lines = help.lines().count();
+    let long = (lines > MAX_HELP_LINES).then(|| format!("make help: {lines} lines, at most {MAX_HELP_LINES}"));
+    let wide = help.lines().filter(|line| line.chars().count() > MAX_HELP_COLUMNS);
+    wide.map(|line| format!("make help: more than {MAX_HELP_COLUMNS} columns: {line}")).chain(long).collect()
 }
 
 fn pages(files: &[SourceFile]) -> impl Iterator<Item = &SourceFile> {
@@ -118,6 +141,14 @@ mod tests {
     fn a_page_outside_the_index_is_found() {
         let files = ["docs/README.md", "docs/a.md", "docs/b.md"].map(|path| SourceFile::new(path, "- [A](a.md)"));
         assert_eq!(pages_outside_the_index(&files).len(), 1);
+    }
+
+    #[test]
+    fn a_long_page_and_a_large_help_are_found() {
+        let changelog = |words: usize| pages_too_long(&[SourceFile::new("CHANGELOG.md", &"a ".repeat(words))]).len();
+        assert_eq!((changelog(999), changelog(1_000)), (0, 1));
+        let help = |lines: usize, columns: usize| help_too_large(&("a".repeat(columns) + "\n").repeat(lines)).len();
+        assert_eq!((help(25, 100), help(26, 100), help(1, 101)), (0, 1, 1));
     }
 
     #[test]

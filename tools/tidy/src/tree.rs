@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the files that git tracks, and the dependencies that Cargo resolves.
+//! Reads the files that git tracks, the dependencies that Cargo resolves, and the output of `make help`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -93,5 +93,16 @@ pub fn cargo_tree(arguments: &str) -> String {
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "cargo tree failed: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// The output of `make help`. Runs the target's script directly, since `make` is not on the `PATH` of tests.
+///
+/// # Panics
+/// If the script fails: then nothing was checked.
+pub fn make_help() -> String {
+    let arguments = ["-f", "tools/docs/help.awk", "Makefile"];
+    let output = Command::new("awk").args(arguments).current_dir(root()).output().expect("awk runs");
+    assert!(output.status.success(), "help.awk failed: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }

@@ -4,11 +4,11 @@
 use odradek_tidy::{
     AllowedDependencies, SourceFile, banned_calls, broken_links, bugs_in_the_simulated_broker, cargo_tree,
     catch_all_names, documentation_too_large, extra_test_programs, file_apis_outside_the_adapter, file_sizes,
-    files_too_long, forbidden_words, functions_too_long, home_made_words, misnamed_constants, missing_headings,
-    missing_licence_lines, missing_purpose_lines, missing_tests_of_failed_seeds, module_cycles, numbered_rules,
-    other_versions, pages_outside_the_index, parts_that_use_the_broker, second_feature_sets, selection,
-    simulated_broker_too_long, stray_builds, test_features, too_many_broker_fields, tracked_files,
-    undeclared_dependencies, unknown_folders, upward_dependencies,
+    files_too_long, forbidden_words, functions_too_long, help_too_large, home_made_words, make_help,
+    misnamed_constants, missing_headings, missing_licence_lines, missing_purpose_lines, missing_tests_of_failed_seeds,
+    module_cycles, numbered_rules, other_versions, pages_outside_the_index, pages_too_long, parts_that_use_the_broker,
+    second_feature_sets, selection, simulated_broker_too_long, stray_builds, test_features, too_many_broker_fields,
+    tracked_files, undeclared_dependencies, unknown_folders, upward_dependencies,
 };
 
 fn assert_clean(check: impl Fn(&[SourceFile]) -> Vec<String>) {
@@ -174,4 +174,14 @@ fn the_index_has_all_pages() {
 #[test]
 fn readme_and_pictures_stay_small() {
     assert_clean(|files| documentation_too_large(files, &file_sizes()));
+}
+
+#[test]
+fn architecture_and_changelog_stay_short() {
+    assert_clean(pages_too_long);
+}
+
+#[test]
+fn make_help_fits_on_one_screen() {
+    assert_none(&help_too_large(&make_help()));
 }
