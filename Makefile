@@ -246,7 +246,7 @@ check-monitoring: setup-test-all ## A real Prometheus scrapes brokers and operat
 	tools/checks/run monitoring $(ARGS)
 
 .PHONY: check-gitops
-check-gitops: setup-test-all ## Argo CD's health script and Flux's kstatus judge eleven life cycles; the samples, Kustomize, kubectl diff; ARGS=name.
+check-gitops: setup-test-all ## Argo CD's health script and Flux's kstatus judge the life cycles of resources; the samples, Kustomize, kubectl diff; ARGS=name.
 	tools/checks/run gitops $(ARGS)
 
 .PHONY: check-console
