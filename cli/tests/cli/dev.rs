@@ -19,12 +19,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use odradek_harness::{TIMEOUT, wait_until};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
-use odradek_wire::Records;
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::messages::{
-    CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic, PartitionProduceData,
-    ProduceRequest, TopicProduceData,
+    CreatableTopic, CreateTopicsRequest, FetchRequest, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
+use odradek_wire::{Records, requests};
 
 use crate::process::{BINARY, Dev, error_line, run};
 
@@ -160,20 +159,7 @@ async fn acknowledged_records_survive_kill_9() {
     let mut client = Connection::connect(dev.bootstrap(), ClientOptions::default()).await.unwrap();
     let mut offset = 0;
     loop {
-        let fetch = FetchRequest {
-            min_bytes: 1,
-            max_bytes: 10 << 20,
-            topics: vec![FetchTopic {
-                topic: "t".into(),
-                partitions: vec![FetchPartition {
-                    fetch_offset: offset,
-                    partition_max_bytes: 10 << 20,
-                    ..FetchPartition::default()
-                }],
-                ..FetchTopic::default()
-            }],
-            ..FetchRequest::default()
-        };
+        let fetch = FetchRequest { min_bytes: 1, ..requests::fetch("t", 0, offset, 10 << 20) };
         let response = client.call_version(&fetch, 12).await.unwrap();
         let records = response.responses[0].partitions[0].records.clone().and_then(Records::into_bytes).unwrap();
         if records.is_empty() {

@@ -9,9 +9,8 @@ use std::time::Duration;
 use odradek_model::{Offset, TopicPartition};
 use odradek_records::BatchOptions;
 use odradek_wire::messages::{
-    EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchTopic, InitProducerIdRequest, LATEST_TIMESTAMP,
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, MetadataResponseTopic, PartitionProduceData,
-    ProduceRequest, TopicProduceData,
+    EARLIEST_TIMESTAMP, InitProducerIdRequest, LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest,
+    ListOffsetsTopic, MetadataResponseTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use odradek_wire::{ErrorCode, Records, Request, requests};
 
@@ -115,15 +114,7 @@ impl PartitionClient {
     /// Fails if the leader is unknown, does not respond in time or rejects the request, for example because `offset` is
     /// out of range.
     pub async fn read(&mut self, client: &mut Client, offset: Offset) -> Result<Fetched, Error> {
-        let partitions = vec![FetchPartition {
-            partition: self.partition.partition,
-            fetch_offset: offset,
-            partition_max_bytes: READ_BYTES,
-            ..FetchPartition::default()
-        }];
-        let topics =
-            vec![FetchTopic { topic: self.partition.topic.as_str().into(), partitions, ..FetchTopic::default() }];
-        let request = FetchRequest { max_bytes: READ_BYTES, topics, ..FetchRequest::default() };
+        let request = requests::fetch(self.partition.topic.as_str(), self.partition.partition, offset, READ_BYTES);
         let response = self.call_leader(client, request).await?;
         let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
         let found = found.ok_or_else(|| self.no_leader())?;

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Builds the requests about topics, settings, ACLs and SCRAM credentials that administrators' clients send.
+//! Builds simple requests that several clients send: about topics, settings, ACLs and SCRAM credentials, and for the
+//! records of one partition.
 
 use crate::messages::{
     ACL_FILTER_ANY, AclCreation, AlterConfigOp, AlterConfigsResource, AlterUserScramCredentialsRequest,
     AlterableConfig, ConfigResourceType, CreatableTopic, CreatableTopicConfig, CreatePartitionsRequest,
     CreatePartitionsTopic, CreateTopicsRequest, DeleteAclsFilter, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeUserScramCredentialsRequest,
-    IncrementalAlterConfigsRequest, MetadataRequest, MetadataRequestTopic, ScramCredentialDeletion,
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeUserScramCredentialsRequest, FetchPartition, FetchRequest,
+    FetchTopic, IncrementalAlterConfigsRequest, MetadataRequest, MetadataRequestTopic, ScramCredentialDeletion,
     ScramCredentialUpsertion, UserName,
 };
 use crate::text::Text;
@@ -46,6 +47,15 @@ pub fn create_partitions(topic: &str, count: i32, timeout_ms: i32) -> CreatePart
         timeout_ms,
         ..CreatePartitionsRequest::default()
     }
+}
+
+/// Fetches about `max_bytes` from one partition, with `read_uncommitted` and without waiting for records. The request
+/// contains the topic's name but not its id, so it needs version 12 or lower.
+pub fn fetch(topic: &str, partition: i32, fetch_offset: i64, max_bytes: i32) -> FetchRequest {
+    let wanted =
+        FetchPartition { partition, fetch_offset, partition_max_bytes: max_bytes, ..FetchPartition::default() };
+    let topics = vec![FetchTopic { topic: topic.into(), partitions: vec![wanted], ..FetchTopic::default() }];
+    FetchRequest { max_bytes, topics, ..FetchRequest::default() }
 }
 
 /// Requests all settings of a topic.

@@ -15,11 +15,11 @@ use odradek_assembly::{HostResources, RunningBroker, StartError};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::messages::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse, FetchPartition, FetchRequest,
-    FetchTopic, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionProduceData,
-    PartitionProduceResponse, ProduceRequest, TopicProduceData,
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse, FetchRequest,
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionProduceData, PartitionProduceResponse,
+    ProduceRequest, TopicProduceData,
 };
-use odradek_wire::{Request, RequestHeader, frame};
+use odradek_wire::{Request, RequestHeader, frame, requests};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
@@ -123,21 +123,7 @@ pub(crate) async fn produce(connection: &mut Connection, topic: &str, records: B
 }
 
 pub(crate) fn fetch_request(topic: &str, offset: i64, wait_ms: i32, max_bytes: i32) -> FetchRequest {
-    FetchRequest {
-        max_wait_ms: wait_ms,
-        min_bytes: 1,
-        max_bytes,
-        topics: vec![FetchTopic {
-            topic: topic.into(),
-            partitions: vec![FetchPartition {
-                fetch_offset: offset,
-                partition_max_bytes: max_bytes,
-                ..FetchPartition::default()
-            }],
-            ..FetchTopic::default()
-        }],
-        ..FetchRequest::default()
-    }
+    FetchRequest { max_wait_ms: wait_ms, min_bytes: 1, ..requests::fetch(topic, 0, offset, max_bytes) }
 }
 
 /// Version 12 is the last one with topic names.

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use odradek_harness::{DevBuilder, TIMEOUT};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
-use odradek_wire::Records;
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::messages::{
-    ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic,
-    PartitionProduceData, ProduceRequest, TopicProduceData,
+    ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, FetchRequest, PartitionProduceData, ProduceRequest,
+    TopicProduceData,
 };
+use odradek_wire::{Records, requests};
 use tokio::time::timeout;
 
 use crate::process::{Dev, error_line, run};
@@ -54,16 +54,7 @@ async fn produce(client: &mut Connection, topic: &str, value: &[u8]) -> i64 {
 }
 
 async fn count(client: &mut Connection, topic: &str) -> i64 {
-    let fetch = FetchRequest {
-        min_bytes: 1,
-        max_bytes: 10 << 20,
-        topics: vec![FetchTopic {
-            topic: topic.into(),
-            partitions: vec![FetchPartition { partition_max_bytes: 10 << 20, ..FetchPartition::default() }],
-            ..FetchTopic::default()
-        }],
-        ..FetchRequest::default()
-    };
+    let fetch = FetchRequest { min_bytes: 1, ..requests::fetch(topic, 0, 0, 10 << 20) };
     let response = client.call_version(&fetch, 12).await.unwrap();
     let records = response.responses[0].partitions[0].records.clone().and_then(Records::into_bytes).unwrap();
     Batches::new(&records).map(|batch| batch.unwrap().header.next_offset()).last().unwrap_or(0)
