@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek tiered-storage`: shows the state of the object store, and lets a stalled cluster adopt its bucket.
+//! `odradek tiered-storage`: shows the state of the object store, and ends a bucket conflict.
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use odradek_admin::overview::Stall;
+use odradek_admin::overview::BucketConflict;
 use odradek_admin::tiered_storage::{self, Status, StoreState};
 use odradek_client::Client;
 use serde_json::json;
@@ -29,7 +29,7 @@ const ADOPT_EXAMPLES: &str = "\
 Example:
   odradek tiered-storage adopt
 
-A cluster stalls if its bucket may be newer than its metadata, as after a restore of its volumes.
+In a bucket conflict, the bucket may be newer than the metadata, as after a restore of the volumes.
 Stop the producers, and any other cluster with the same id, before you adopt the bucket. Its records
 replace those that this cluster has written at the same offsets, and the replaced records are lost.";
 
@@ -37,13 +37,13 @@ const RESUME_EXAMPLES: &str = "\
 Example:
   odradek tiered-storage resume
 
-A copy of a cluster that uses the same bucket, as in a drill, also stalls the original.
+A copy of a cluster that uses the same bucket, as in a drill, causes a conflict in the original.
 Stop the copy, and then run this command for the original.";
 
 const RESUME_QUESTION: &str = "First stop any other cluster with the same id. This cluster keeps its own records, and \
     ignores newer ones in the bucket. If it was restored from older volumes, those records are lost. Resume?";
 
-/// Show the state of tiered storage, and end a stall.
+/// Show the state of tiered storage, and end a bucket conflict.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -61,14 +61,14 @@ enum Command {
     /// Show whether the brokers can use the object store, what each tiered topic has uploaded, and the recovery point.
     #[command(after_help = STATUS_EXAMPLES)]
     Status,
-    /// Let a stalled cluster continue with the content of its bucket. This can discard records.
+    /// End a bucket conflict by adopting the content of the bucket. This can discard records.
     #[command(after_help = ADOPT_EXAMPLES)]
     Adopt {
         /// Do not ask for a confirmation.
         #[arg(short, long)]
         yes: bool,
     },
-    /// Let a cluster that was stalled by a copy of it continue with its own records.
+    /// End a bucket conflict that a copy has caused, and keep this cluster's own records.
     #[command(after_help = RESUME_EXAMPLES)]
     Resume {
         /// Do not ask for a confirmation.
@@ -86,7 +86,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             Ok(if status.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
         Command::Adopt { yes } | Command::Resume { yes } => {
-            end_stall(&mut client, &arguments.command, arguments.output, yes).await.map(|()| ExitCode::SUCCESS)
+            end_conflict(&mut client, &arguments.command, arguments.output, yes).await.map(|()| ExitCode::SUCCESS)
         }
     }
 }
@@ -116,20 +116,20 @@ fn text(status: &Status) -> String {
     format!("{brokers}\n{topics}{backup}{}{}", problems_text(&status.problems), output::notes(&status.missing))
 }
 
-async fn end_stall(client: &mut Client, command: &Command, output: Output, yes: bool) -> anyhow::Result<()> {
-    let stall = tiered_storage::find_stall(client).await?;
-    let mut outcome = "tiered storage is not stalled; nothing was changed\n";
-    if let Some(stall) = &stall {
-        let cause = format!("Tiered storage is stalled: {}", escaped(&stall.reason));
+async fn end_conflict(client: &mut Client, command: &Command, output: Output, yes: bool) -> anyhow::Result<()> {
+    let conflict = tiered_storage::find_conflict(client).await?;
+    let mut outcome = "there is no bucket conflict; nothing was changed\n";
+    if let Some(conflict) = &conflict {
+        let cause = format!("The cluster has a bucket conflict: {}", escaped(&conflict.reason));
         if matches!(command, Command::Resume { .. }) {
             output::confirm_plan(&cause, RESUME_QUESTION, yes)?;
-            tiered_storage::resume(client, stall).await?;
+            tiered_storage::resume(client, conflict).await?;
             outcome = "approved; uploads and deletions will resume\n";
         } else {
-            output::confirm_plan(&cause, &format!("{} Adopt the bucket?", Stall::ADOPTION_WARNING), yes)?;
-            tiered_storage::adopt(client, stall).await?;
-            outcome = "approved the adoption; start producers once `odradek tiered-storage status` shows no stall\n";
+            output::confirm_plan(&cause, &format!("{} Adopt the bucket?", BucketConflict::ADOPTION_WARNING), yes)?;
+            tiered_storage::adopt(client, conflict).await?;
+            outcome = "approved the adoption; start producers once `odradek tiered-storage status` shows no conflict\n";
         }
     }
-    output::print_result(output, &json!({"approved": stall.is_some(), "stall": stall}), |_| outcome.to_owned())
+    output::print_result(output, &json!({"approved": conflict.is_some(), "conflict": conflict}), |_| outcome.to_owned())
 }

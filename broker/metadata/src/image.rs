@@ -29,7 +29,7 @@ use std::sync::Arc;
 pub(crate) use account_totals::AccountTotals;
 use account_totals::TotalsByAccount;
 pub use apply::{ApplyError, apply};
-pub use bucket::{BucketImage, MAX_SNAPSHOT_NAMES, StallReason, TieringStall};
+pub use bucket::{BucketConflict, BucketImage, ConflictReason, MAX_SNAPSHOT_NAMES};
 use bytes::Bytes;
 pub(crate) use client_quotas::client_quota_record;
 use deleted_topics::DeletedTopics;

@@ -52,10 +52,10 @@ pub use controller::{
 pub use dead_letter_topic::{ACCEPTS_DEAD_LETTERS, creates_dead_letter_topic, dead_letter_topic, is_compacted};
 pub use feature::{Feature, SUPPORTED_FEATURE_LEVEL};
 pub use image::{
-    ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, BucketImage, ClusterRestore, ControllerImage,
-    DeletedTieredTopic, Doubt, Endpoint, Image, KeptTopic, LastKnownReplica, MAX_RESTORE_MESSAGE_CHARS,
-    MAX_RESTORE_MESSAGES, MAX_SNAPSHOT_NAMES, PartitionImage, RestoreOrigin, RestoreStage, ScramUsers, StallReason,
-    TieringStall, TopicImage, TopicRestore, apply, begin_restore,
+    ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, BucketConflict, BucketImage, ClusterRestore,
+    ConflictReason, ControllerImage, DeletedTieredTopic, Doubt, Endpoint, Image, KeptTopic, LastKnownReplica,
+    MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, MAX_SNAPSHOT_NAMES, PartitionImage, RestoreOrigin, RestoreStage,
+    ScramUsers, TopicImage, TopicRestore, apply, begin_restore,
 };
 pub use log::{
     ExpectedMetadata, MAX_BATCH_BYTES, MAX_VOTERS_BYTES, MetadataBatch, MetadataLog, MetadataLogError,

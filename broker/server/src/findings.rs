@@ -42,13 +42,13 @@ impl Broker {
     /// The state of tiered storage, for DescribeLogDirs.
     pub(crate) fn tiered_storage_report(&self) -> TieredStorageReport {
         let Some(tiering) = &self.tiering else { return self.report_without_store() };
-        let (status, stall) = (tiering.status(), self.image().tiering_stall());
+        let (status, conflict) = (tiering.status(), self.image().bucket_conflict());
         TieredStorageReport {
             is_configured: true,
             is_probed: status.is_probed,
             store_error: status.store_error.unwrap_or_default().into(),
-            stall_id: stall.map_or(0, |stall| stall.id),
-            stall_reason: stall.map(|stall| stall.reason.to_string()).unwrap_or_default().into(),
+            conflict_id: conflict.map_or(0, |conflict| conflict.id),
+            conflict_reason: conflict.map(|conflict| conflict.reason.to_string()).unwrap_or_default().into(),
             problem_count: i32::try_from(status.problem_count).unwrap_or(i32::MAX),
             problems: status.problems.into_iter().map(Into::into).collect(),
         }
@@ -73,15 +73,15 @@ impl Broker {
 
     /// The state of tiered storage, for `/cluster`. `None` if the broker has no store.
     pub(crate) fn tiered_storage_view(&self) -> Option<TieredStorageView> {
-        let (status, stall) = (self.tiering.as_ref()?.status(), self.image().tiering_stall());
+        let (status, conflict) = (self.tiering.as_ref()?.status(), self.image().bucket_conflict());
         let controller = self.cluster.controller.status().borrow().controller;
         let interval_of =
             |broker| self.settings.current_number(&self.image(), broker, "remote.log.snapshot.interval.ms");
         Some(TieredStorageView {
             probed: status.is_probed,
             store_error: status.store_error,
-            stall_id: stall.map(|stall| stall.id),
-            stall_reason: stall.map(|stall| stall.reason.to_string()),
+            conflict_id: conflict.map(|conflict| conflict.id),
+            conflict_reason: conflict.map(|conflict| conflict.reason.to_string()),
             problems: status.problems,
             snapshot_interval_ms: controller.map(interval_of),
         })

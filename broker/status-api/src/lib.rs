@@ -85,10 +85,10 @@ pub struct TieredStorageView {
     pub probed: bool,
     /// The error of the last probe, if it failed.
     pub store_error: Option<String>,
-    /// While uploads and deletions are stalled, the value of `remote.log.adopt.stall.id` that ends the stall.
-    pub stall_id: Option<i64>,
-    /// Why uploads and deletions are stalled.
-    pub stall_reason: Option<String>,
+    /// During a bucket conflict, the value of `remote.log.adopt.stall.id` that ends the conflict.
+    pub conflict_id: Option<i64>,
+    /// The cause of the bucket conflict.
+    pub conflict_reason: Option<String>,
     /// Sentences about blocked partitions and about objects that need attention; at most 10.
     pub problems: Vec<String>,
     /// The active controller's `remote.log.snapshot.interval.ms`, assuming that all configuration files agree on it.
@@ -279,8 +279,8 @@ mod tests {
         assert_eq!(check.blocking[0].in_sync_needed, Some(2));
 
         let tiered: TieredStorageView =
-            round_trip(r#"{"probed":true,"storeError":null,"stallId":7,"stallReason":"r","problems":["p"]}"#);
-        assert_eq!((view.tiered_storage, tiered.stall_id), (None, Some(7)));
+            round_trip(r#"{"probed":true,"storeError":null,"conflictId":7,"conflictReason":"r","problems":["p"]}"#);
+        assert_eq!((view.tiered_storage, tiered.conflict_id), (None, Some(7)));
 
         let restore: RestoreView = round_trip(concat!(
             r#"{"stage":"Loading","hasProgress":true,"done":1,"total":2,"problem":null,"sourceClusterId":"old","#,

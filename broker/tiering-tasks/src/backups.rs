@@ -108,8 +108,9 @@ pub struct SnapshotInfo {
     pub created_ms: Timestamp,
     /// The protected topics contain all records that were acknowledged before this time.
     pub recovery_point_ms: Option<Timestamp>,
-    /// Whether the cluster was stalled. Its metadata may then be older than the metadata in earlier snapshots.
-    pub is_stalled: bool,
+    /// Whether the cluster had a bucket conflict. Its metadata may then be older than the metadata in
+    /// earlier snapshots.
+    pub has_conflict: bool,
     /// Why the snapshot cannot be restored, as far as its key and its header show.
     pub problem: Option<String>,
 }

@@ -2,12 +2,13 @@
 //! The task beside the active controller that uploads snapshots of the metadata, deletes objects and runs restores.
 //!
 //! [`odradek_tiering::bucket_manager`] explains what may be deleted. The task works in *terms*. A term ends when the
-//! controller steps down, when a stall or the restore of the cluster begins or ends, and when backups begin. All work and
-//! all evidence are dropped then, so the next term waits for the whole `remote.log.delete.delay.ms` again.
+//! controller steps down, when a bucket conflict or the restore of the cluster begins or ends, and when backups begin.
+//! All work and all evidence are dropped then, so the next term waits for the whole `remote.log.delete.delay.ms` again.
 //!
 //! Two loops run during a term, so that neither delays the other. One uploads the `snapshots`. The other runs rounds of
-//! `deletions` or, during a stall, waits until a person approves the `adoption` of the bucket. With backups, a `flush` precedes
-//! each snapshot. The `restores` of topics run beside the deletions, but nothing runs beside the restore of the cluster.
+//! `deletions` or, during a conflict, waits until a person approves the `adoption` of the bucket. With backups, a `flush`
+//! precedes each snapshot. The `restores` of topics run beside the deletions, but nothing runs beside the restore of
+//! the cluster.
 mod adoption;
 mod deletions;
 mod flush;
@@ -19,7 +20,7 @@ mod snapshots;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_metadata::{BrokerSettings, Feature, Image, TieringStall};
+use odradek_metadata::{BrokerSettings, BucketConflict, Feature, Image};
 use odradek_model::{
     ADOPT_STALL_ID, BACKUP_ENABLE, BrokerId, ControllerEpoch, MonotonicTime, Planted, RESUME_STALL_ID, Timestamp,
 };
@@ -55,7 +56,7 @@ pub struct ManagerParts {
     pub controller: ControllerHandle,
     /// The source of time.
     pub clock: Arc<dyn Clock>,
-    /// The source of the ids of snapshots and stalls.
+    /// The source of the ids of snapshots and bucket conflicts.
     pub random: Arc<dyn Random>,
     pub(crate) steps: Arc<dyn Steps>,
     /// The backup from which a new cluster is restored.
@@ -108,7 +109,7 @@ pub struct BucketManager {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Term {
     epoch: ControllerEpoch,
-    stall: Option<TieringStall>,
+    conflict: Option<BucketConflict>,
     is_backup_enabled: bool,
     is_restoring: bool,
     /// False while a cluster with backups has no protected topic. The first such topic begins a term, and thus a flush.
@@ -215,7 +216,7 @@ impl BucketManager {
             status.is_controller && image.epoch() == status.epoch && (image.uses_tiering() || is_backup_enabled);
         is_active.then(|| Term {
             epoch: status.epoch,
-            stall: image.tiering_stall(),
+            conflict: image.bucket_conflict(),
             is_backup_enabled,
             is_restoring,
             uses_tiering: image.uses_tiering(),
@@ -247,11 +248,11 @@ impl BucketManager {
         *self.progress.lock() = Progress { snapshot_at, rounds, age_from_ms, ..Progress::default() };
         let (uploaded, newest) = watch::channel(None);
         let objects = async {
-            if let Some(TieringStall { id, reason }) = term.stall {
+            if let Some(BucketConflict { id, reason }) = term.conflict {
                 warn!(
-                    stall_id = id, %reason,
-                    "tiered storage is stalled, so uploads and deletions stop; once no other cluster uses the bucket, set \
-                     {ADOPT_STALL_ID} to this id to adopt its records, which gives up any other records that this \
+                    conflict_id = id, %reason,
+                    "uploads and deletions stop because of a bucket conflict; once no other cluster uses the bucket, \
+                     set {ADOPT_STALL_ID} to this id to adopt its records, which gives up any other records that this \
                      cluster has written at their offsets; if this cluster is the original and has lost nothing, set \
                      {RESUME_STALL_ID} instead; an adoption also gives up the newer backup of topics that are not \
                      tiered, whereas a new cluster with restoreFrom keeps it"
@@ -280,7 +281,7 @@ impl BucketManager {
         if self.term() == Some(term) {
             return Ok(());
         }
-        Err(ManagerError::Other("the controller has stepped down, or a stall has begun or ended".to_owned()))
+        Err(ManagerError::Other("the controller has stepped down, or a bucket conflict has begun or ended".to_owned()))
     }
 
     /// Shows the outcome of an attempt in the status, and logs the first of consecutive failures.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use odradek_metadata::TieringStall;
+use odradek_metadata::BucketConflict;
 use odradek_model::{ADOPT_STALL_ID, BrokerId, ObjectName, Offset, TieredState, TopicIdPartition};
 use odradek_replication_tasks::replication::ReplicaClient;
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
@@ -26,15 +26,16 @@ pub(crate) async fn run(context: &Context, key: TopicIdPartition, state: &Tiered
         answer.offsets = ask(&*context.peers, answer.broker, key, offset).await;
     }
     let verdict = inquiry.judge(&answers);
-    // The bucket comes last. The uncommitted objects of a leader that is merely restarting must not stall the cluster.
+    // The bucket comes last. The uncommitted objects of a leader that is merely restarting must not cause a
+    // bucket conflict.
     let (Verdict::GiveUp, MissingReason::BelowLocalStart(end)) = (verdict, inquiry.missing.reason) else {
         return verdict;
     };
     match search_bucket(&context.bucket, key, state, offset..end).await {
         Ok(Some(found)) => {
             let image = context.replicas.image();
-            // The id survives a change of the leader, but not a stall, so an approval causes only one adoption.
-            let id = TieringStall::proposed_id(found.object_id, &image);
+            // The id survives a change of the leader, but not a conflict, so an approval causes only one adoption.
+            let id = BucketConflict::proposed_id(found.object_id, &image);
             let approved_id = context.settings.current_number(&image, context.replicas.id, ADOPT_STALL_ID);
             inquiry.judge_uncommitted_objects(found.covers_all, id, approved_id)
         }

@@ -280,7 +280,7 @@ impl Scheduler {
     fn read_settings(&mut self, image: &Image) {
         self.rules.interval_ms = self.current_number(image, "remote.log.upload.interval.ms");
         self.rules.gap_delay_ms = self.current_number(image, "remote.log.gap.delay.ms");
-        self.rules.is_stalled = image.tiering_stall().is_some();
+        self.rules.has_conflict = image.bucket_conflict().is_some();
         let rate = self.current_number(image, "remote.log.manager.copy.max.bytes.per.second").max(1) as u64;
         if rate != self.throttle.bytes_per_second() {
             self.throttle = Throttle::new(rate, self.now());

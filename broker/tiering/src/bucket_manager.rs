@@ -10,7 +10,8 @@
 //!   backup needs no such proof, since the logs contain all records.
 //!
 //! Everything else is kept. [`Rounds`] decides what to list, [`FullScan`] finds possible orphans and missing objects in a
-//! listing, and [`ChainFinder`] finds the chains that a stalled cluster can adopt. None of them stores a whole listing.
+//! listing, and [`ChainFinder`] finds the chains that a cluster with a bucket conflict can adopt. None of them stores a
+//! whole listing.
 
 mod chain_finder;
 mod cuts;

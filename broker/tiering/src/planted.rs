@@ -22,8 +22,8 @@ pub enum PlantedBug {
     DeletesByUnreadableList,
     /// The bucket manager deletes an object outside the chain without comparing its batches with the chain's.
     DeletesUnprovenOrphan,
-    /// An approved adoption ends the stall without moving any partition to the newer objects.
-    AdoptionOnlyEndsStall,
+    /// An approved adoption ends the bucket conflict without moving any partition to the newer objects.
+    AdoptionOnlyEndsConflict,
     /// The leader continues a backup although compaction has removed tombstones above its end.
     BackupContinuedBelowRemovalOffset,
     /// The leader commits a backup that ends within the compacted range, and so may lack keys.

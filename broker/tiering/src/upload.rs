@@ -49,7 +49,7 @@ pub struct UploadRules {
     /// How long a leader waits for a replica that may have records which the leader lacks.
     pub gap_delay_ms: i64,
     /// Whether the cluster has stopped all uploads.
-    pub is_stalled: bool,
+    pub has_conflict: bool,
     /// Whether the volume is above the percentage for early deletion.
     pub is_volume_filling: bool,
 }
@@ -242,7 +242,7 @@ impl TieredLeader {
         }
         let state = facts.state;
         self.position = None;
-        if !matches!(state.phase, TieredPhase::Active | TieredPhase::Backup) || facts.rules.is_stalled {
+        if !matches!(state.phase, TieredPhase::Active | TieredPhase::Backup) || facts.rules.has_conflict {
             // The controller accepts no new head now.
             self.drop_uploads();
             self.blocked = None;
@@ -340,7 +340,7 @@ impl TieredLeader {
         }
         match self.blocked?.verdict {
             Verdict::HandOver(broker) => Some(TieredChange::HandOver(broker)),
-            Verdict::Stall { id } => Some(TieredChange::Stall { id }),
+            Verdict::Conflict { id } => Some(TieredChange::Conflict { id }),
             Verdict::Wait | Verdict::AwaitApproval { .. } | Verdict::GiveUp => None,
         }
     }
@@ -368,7 +368,7 @@ impl TieredLeader {
         if let Due::Later(due_ms) = due {
             steps.visit_by(due_ms);
         }
-        if facts.rules.is_stalled || facts.needs_head {
+        if facts.rules.has_conflict || facts.needs_head {
             self.blocked = None;
             return;
         }

@@ -289,13 +289,13 @@ groups:
     annotations:
       summary: "Cluster {{ $labels.odradek_cluster }} has records that have waited more than 30 minutes for their upload."
       runbook_url: docs/guides/alerts.md#odradekuploadslate
-  - alert: OdradekTieredStorageStalled
-    expr: max by (namespace, odradek_cluster) (odradek_tiered_stalled) > 0
+  - alert: OdradekBucketConflict
+    expr: max by (namespace, odradek_cluster) (odradek_tiered_bucket_conflict) > 0
     labels:
       severity: critical
     annotations:
       summary: "Cluster {{ $labels.odradek_cluster }} has stopped its uploads, because the bucket may be newer than its metadata."
-      runbook_url: docs/guides/alerts.md#odradektieredstoragestalled
+      runbook_url: docs/guides/alerts.md#odradekbucketconflict
   - alert: OdradekTieredPartitionsBlocked
     expr: sum by (namespace, odradek_cluster) (odradek_tiered_blocked_partitions) > 0
     for: 10m

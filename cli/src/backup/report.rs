@@ -17,7 +17,7 @@ pub(super) struct Snapshot {
     number: u64,
     created_ms: Option<Timestamp>,
     recovery_point_ms: Option<Timestamp>,
-    stalled: bool,
+    bucket_conflict: bool,
     problem: Option<String>,
 }
 
@@ -28,7 +28,7 @@ impl Snapshot {
             number: snapshot.number,
             created_ms: (snapshot.created_ms > 0).then_some(snapshot.created_ms),
             recovery_point_ms: snapshot.recovery_point_ms,
-            stalled: snapshot.is_stalled,
+            bucket_conflict: snapshot.has_conflict,
             problem: snapshot.problem,
         }
     }
@@ -40,7 +40,7 @@ impl Snapshot {
                 row.number.to_string(),
                 or_dash(row.created_ms.map(time)),
                 row.recovery_point_ms.map_or_else(|| "unknown".to_owned(), time),
-                or_dash(row.problem.as_deref().or(row.stalled.then_some("the cluster was stalled"))),
+                or_dash(row.problem.as_deref().or(row.bucket_conflict.then_some("taken during a bucket conflict"))),
             ]
         });
         output::table(["CLUSTER", "SNAPSHOT", "CREATED", "RECOVERY-POINT", "PROBLEM"], rows)
@@ -189,7 +189,7 @@ mod tests {
 
     fn verification(recovery_point_ms: Option<i64>, oldest_allowed_ms: Option<i64>, loss_count: u64) -> Verification {
         let snapshot =
-            SnapshotInfo { number: 7, created_ms: 9000, recovery_point_ms, is_stalled: false, problem: None };
+            SnapshotInfo { number: 7, created_ms: 9000, recovery_point_ms, has_conflict: false, problem: None };
         let loss = Loss { topic: "orders".to_owned(), partition: 3, offsets: 10..20, reason: "missing".to_owned() };
         let losses = vec![loss; usize::from(loss_count > 0)];
         let topic = |name: &str, kind| TopicBackup { name: name.to_owned(), kind, bytes: 0, offsets: Vec::new() };

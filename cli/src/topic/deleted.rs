@@ -31,7 +31,7 @@ remote.log.deleted.topic.retention.ms says otherwise. The records return at thei
 
 const PURGE_OUTCOME: &str = "\
 The cluster deletes the objects after one to two times remote.log.delete.delay.ms, which is an hour by default.
-A stall or a change of the controller delays that.";
+A bucket conflict or a change of the controller delays that.";
 
 #[derive(Debug, Args)]
 #[command(after_help = RESTORE_EXAMPLES)]

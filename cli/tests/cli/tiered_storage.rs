@@ -70,7 +70,7 @@ fn the_default_store_moves_with_the_data_directory_and_its_sizes_are_shown() {
     assert_has(&dev.ok(&["topic", "sizes", "orders"]), "NOT-UPLOADED");
     assert_has(&Console::of(&dev).get("/topics", NOTHING).body, " B remote");
     assert_has(&Console::of(&dev).get("/topics/orders/partitions", NOTHING).body, "Not uploaded");
-    assert_eq!(dev.json(&["tiered-storage", "adopt"]), json!({"approved": false, "stall": null}));
+    assert_eq!(dev.json(&["tiered-storage", "adopt"]), json!({"approved": false, "conflict": null}));
     for switch_off in ["--set=remote.storage.enable=false", "--unset=remote.storage.enable"] {
         let question =
             dev.refusal(&["topic", "alter", "orders", switch_off, "--set=remote.log.delete.on.disable=true"]);
@@ -134,7 +134,7 @@ fn a_failing_store_is_shown_with_the_records_that_wait_for_it() {
 }
 
 #[test]
-fn an_older_copy_of_the_data_stalls_until_it_adopts_the_bucket() {
+fn an_older_copy_of_the_data_has_a_conflict_until_it_adopts_the_bucket() {
     let (folder, bucket) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let [original, copy] = ["original", "copy"].map(|name| folder.path().join(name).display().to_string());
     let store = format!("--tiered-storage=file://{}", bucket.path().display());
@@ -159,18 +159,18 @@ fn an_older_copy_of_the_data_stalls_until_it_adopts_the_bucket() {
     assert_eq!(dev.stop(), Some(0));
 
     let dev = start(&["--data-dir", &copy, &store]);
-    wait_until("the copy stalls", || status(&dev)["stall"].is_object());
+    wait_until("the copy has a conflict", || status(&dev)["conflict"].is_object());
     assert_has(&Console::of(&dev).get("/", NOTHING).body, "odradek tiered-storage adopt");
     assert_has(&dev.refusal(&["tiered-storage", "adopt"]), "records are lost");
     assert_eq!(dev.json(&["tiered-storage", "adopt", "--yes"])["approved"], true);
-    wait_until("the stall ends", || status(&dev).get("stall") == Some(&Value::Null));
+    wait_until("the conflict ends", || status(&dev).get("conflict") == Some(&Value::Null));
     assert_eq!(dev.ok(&["consume", "orders", "--exit-at-end"]), "a\nb\n");
     dev.ok_with(&["produce", "orders"], b"drill\n");
     wait_until_only_remote(&dev);
     assert_eq!(dev.stop(), Some(0));
 
     let dev = start(&["--data-dir", &original, &store]);
-    wait_until("the original stalls", || status(&dev)["stall"].is_object());
+    wait_until("the original has a conflict", || status(&dev)["conflict"].is_object());
     dev.ok_with(&["produce", "orders"], b"c\n");
     assert_eq!(dev.json(&["tiered-storage", "resume", "--yes"])["approved"], true);
     wait_until_only_remote(&dev);

@@ -49,7 +49,7 @@ pub(crate) use self::members::MemberReader;
 pub use self::members::{ConsumerMember, GroupMember, Rebalance, StreamsMember, format_partitions};
 pub use self::moves::{MovingPartition, NewReplica};
 pub use self::tasks::{Task, format_tasks};
-pub use self::tiering::{Stall, StoreReport, TieredSizes};
+pub use self::tiering::{BucketConflict, StoreReport, TieredSizes};
 pub use self::topics::{PartitionReplicas, Replica, ReplicaState, TopicList, TopicPartitions, TopicSummary};
 pub use self::traffic::{BrokerTraffic, ClusterTraffic, PartitionTraffic, Throughput, TopicTraffic, TrafficOrder};
 pub use self::transactions::BlockingTransaction;

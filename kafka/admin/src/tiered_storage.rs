@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the state of tiered storage, and lets a stalled cluster adopt its bucket.
+//! Reads the state of tiered storage, and ends a bucket conflict.
 
 use odradek_client::Client;
 use odradek_model::{ADOPT_STALL_ID, RESUME_STALL_ID};
 use serde::Serialize;
 
 use crate::error::Error;
-use crate::overview::{Backup, Broker, Health, Problem, Rows, Stall, Survey, TopicSummary};
+use crate::overview::{Backup, Broker, BucketConflict, Health, Problem, Rows, Survey, TopicSummary};
 
 /// The state of tiered storage in a cluster.
 #[derive(Clone, Debug, Serialize)]
@@ -14,7 +14,7 @@ pub struct Status {
     /// The brokers, ordered by id.
     pub brokers: Vec<BrokerStore>,
     /// Set while uploads and deletions are stopped.
-    pub stall: Option<Stall>,
+    pub conflict: Option<BucketConflict>,
     /// The problems of tiered storage, the worst first.
     pub problems: Vec<Problem>,
     /// The tiered topics that the account may describe.
@@ -70,11 +70,11 @@ impl StoreState {
 pub async fn status(client: &mut Client) -> Result<Status, Error> {
     let mut survey = Survey::new(client);
     let health = survey.health().await?;
-    let stall = reported_stall(&health)?;
+    let conflict = reported_conflict(&health)?;
     let list = survey.topics("", Rows::ALL).await?;
     Ok(Status {
         brokers: health.brokers.iter().map(|one| BrokerStore { id: one.id, store: StoreState::of(one) }).collect(),
-        stall,
+        conflict,
         problems: health.problems.into_iter().filter(|problem| problem.kind.is_of_tiered_storage()).collect(),
         topics: list.topics.into_iter().filter(|topic| topic.tiered.is_some()).collect(),
         missing: list.missing,
@@ -82,37 +82,37 @@ pub async fn status(client: &mut Client) -> Result<Status, Error> {
     })
 }
 
-/// Returns the current stall, or `None` if tiered storage is not stalled. Needs Describe on the cluster.
+/// Returns the current bucket conflict, or `None` if there is none. Needs Describe on the cluster.
 ///
 /// # Errors
 /// Fails if no broker reports its state.
-pub async fn find_stall(client: &mut Client) -> Result<Option<Stall>, Error> {
-    reported_stall(&Survey::new(client).health().await?)
+pub async fn find_conflict(client: &mut Client) -> Result<Option<BucketConflict>, Error> {
+    reported_conflict(&Survey::new(client).health().await?)
 }
 
-fn reported_stall(health: &Health) -> Result<Option<Stall>, Error> {
+fn reported_conflict(health: &Health) -> Result<Option<BucketConflict>, Error> {
     if health.brokers.iter().all(|broker| StoreState::of(broker) == StoreState::Unknown) {
         let causes = health.missing.join(" ");
         return Err(Error::Conflict(format!("no broker has reported the state of tiered storage. {causes}")));
     }
-    Ok(health.brokers.iter().find_map(|broker| broker.tiered_storage.as_ref()?.stall.clone()))
+    Ok(health.brokers.iter().find_map(|broker| broker.tiered_storage.as_ref()?.conflict.clone()))
 }
 
 /// Approves that the cluster adopts the content of its bucket, which the controller then does in the background. The
-/// approval applies only to this stall. Needs AlterConfigs on the cluster.
+/// approval applies only to this conflict. Needs AlterConfigs on the cluster.
 ///
 /// # Errors
 /// Fails if the brokers cannot be reached, or if the account may not change the cluster's settings.
-pub async fn adopt(client: &mut Client, stall: &Stall) -> Result<(), Error> {
-    Ok(client.set_cluster_setting(ADOPT_STALL_ID, &stall.id.to_string()).await?)
+pub async fn adopt(client: &mut Client, conflict: &BucketConflict) -> Result<(), Error> {
+    Ok(client.set_cluster_setting(ADOPT_STALL_ID, &conflict.id.to_string()).await?)
 }
 
-/// Approves that the cluster ends this stall with its own metadata. Needs AlterConfigs on the cluster.
+/// Approves that the cluster ends this conflict with its own metadata. Needs AlterConfigs on the cluster.
 ///
 /// # Errors
 /// Fails if the brokers cannot be reached, or if the account may not change the cluster's settings.
-pub async fn resume(client: &mut Client, stall: &Stall) -> Result<(), Error> {
-    Ok(client.set_cluster_setting(RESUME_STALL_ID, &stall.id.to_string()).await?)
+pub async fn resume(client: &mut Client, conflict: &BucketConflict) -> Result<(), Error> {
+    Ok(client.set_cluster_setting(RESUME_STALL_ID, &conflict.id.to_string()).await?)
 }
 
 #[cfg(test)]
@@ -121,14 +121,14 @@ mod tests {
     use crate::overview::{StoreReport, Volume};
 
     #[test]
-    fn missing_reports_are_not_taken_for_the_absence_of_a_stall() {
+    fn missing_reports_are_not_taken_for_the_absence_of_a_conflict() {
         let missing = vec!["Broker 0 does not respond.".to_owned()];
         let mut health = Health { brokers: vec![Broker::default(); 2], missing, ..Health::default() };
-        assert!(reported_stall(&health).unwrap_err().to_string().ends_with("Broker 0 does not respond."));
+        assert!(reported_conflict(&health).unwrap_err().to_string().ends_with("Broker 0 does not respond."));
         health.brokers[1].volumes.push(Volume::default());
-        assert_eq!(reported_stall(&health).unwrap(), None);
-        let stall = Some(Stall { id: 7, reason: String::new() });
-        health.brokers[1].tiered_storage = Some(StoreReport { stall: stall.clone(), ..StoreReport::default() });
-        assert_eq!(reported_stall(&health).unwrap(), stall);
+        assert_eq!(reported_conflict(&health).unwrap(), None);
+        let conflict = Some(BucketConflict { id: 7, reason: String::new() });
+        health.brokers[1].tiered_storage = Some(StoreReport { conflict: conflict.clone(), ..StoreReport::default() });
+        assert_eq!(reported_conflict(&health).unwrap(), conflict);
     }
 }

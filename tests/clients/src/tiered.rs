@@ -90,10 +90,10 @@ pub fn check_only_in_bucket(brokers: &BrokerProcesses, topic: &str, partition: i
     Ok(())
 }
 
-/// Fails if a broker reports an unreadable object, a gap in its uploads, or a stall.
+/// Fails if a broker reports an unreadable object, a gap in its uploads, or a bucket conflict.
 pub fn check_no_alerts(brokers: &BrokerProcesses) -> Result<()> {
     for id in brokers.running() {
-        for name in [UNREADABLE_OBJECTS, "odradek_tiered_gaps_total", "odradek_tiered_stalled"] {
+        for name in [UNREADABLE_OBJECTS, "odradek_tiered_gaps_total", "odradek_tiered_bucket_conflict"] {
             let value = brokers.metric(id, name)?;
             ensure!(value == Some(0), "{name} of broker {id} is {value:?}");
         }

@@ -170,8 +170,8 @@ fn uploaded_snapshot(files: &Files) -> Bytes {
         deleted_ms: Some(1),
         ..Default::default()
     };
-    let stall = TieredClusterRecord { stall_id: 1, stall_reason: 1, ..Default::default() };
-    for record in [Record::from(TieredPartitionRecord::new(key, &state)), deleted.into(), stall.into()] {
+    let conflict = TieredClusterRecord { conflict_id: 1, conflict_reason: 1, ..Default::default() };
+    for record in [Record::from(TieredPartitionRecord::new(key, &state)), deleted.into(), conflict.into()] {
         image.apply_mut(2, &record).expect("a valid record");
     }
     encode_snapshot(&image, SNAPSHOT_NAME, 0, None)

@@ -846,22 +846,22 @@ tests:
         summary: The backup of cluster bad is more than three intervals behind.
         runbook_url: docs/guides/alerts.md#odradekbackupbehind
 
-- name: tiered storage is stalled until an adoption
+- name: a bucket conflict lasts until an adoption
   interval: 1m
   input_series:
-  - {series: 'odradek_tiered_stalled{odradek_cluster="bad",instance="bad-0-0"}', values: 0 1x3 0x5}
-  - {series: 'odradek_tiered_stalled{odradek_cluster="bad",instance="bad-1-0"}', values: 0 1x3 0x5}
-  - {series: 'odradek_tiered_stalled{odradek_cluster="good",instance="good-0-0"}', values: 0x10}
+  - {series: 'odradek_tiered_bucket_conflict{odradek_cluster="bad",instance="bad-0-0"}', values: 0 1x3 0x5}
+  - {series: 'odradek_tiered_bucket_conflict{odradek_cluster="bad",instance="bad-1-0"}', values: 0 1x3 0x5}
+  - {series: 'odradek_tiered_bucket_conflict{odradek_cluster="good",instance="good-0-0"}', values: 0x10}
   alert_rule_test:
-  - {alertname: OdradekTieredStorageStalled, eval_time: 0m, exp_alerts: []}
-  - {alertname: OdradekTieredStorageStalled, eval_time: 6m, exp_alerts: []}
-  - alertname: OdradekTieredStorageStalled
+  - {alertname: OdradekBucketConflict, eval_time: 0m, exp_alerts: []}
+  - {alertname: OdradekBucketConflict, eval_time: 6m, exp_alerts: []}
+  - alertname: OdradekBucketConflict
     eval_time: 1m
     exp_alerts:
     - exp_labels: {severity: critical, odradek_cluster: bad}
       exp_annotations:
         summary: Cluster bad has stopped its uploads, because the bucket may be newer than its metadata.
-        runbook_url: docs/guides/alerts.md#odradektieredstoragestalled
+        runbook_url: docs/guides/alerts.md#odradekbucketconflict
 
 - name: a partition stays blocked under two leaders, or only until a handover
   interval: 1m

@@ -242,11 +242,11 @@ pub enum ViolationKind {
     UnprovenOrphanDeleted,
     /// There is no snapshot, or the newest one needs an object that is deleted.
     SnapshotIncomplete,
-    /// Tiered storage stalled, although the metadata never went back.
-    TieringStalled,
-    /// Tiered storage is not stalled, although all volumes were restored and no adoption was approved.
-    StallMissed,
-    /// An approved adoption does not end the stall, or does not move a partition to the chain in the bucket.
+    /// A bucket conflict began, although the metadata never went back.
+    FalseBucketConflict,
+    /// There is no bucket conflict, although all volumes were restored and no adoption was approved.
+    BucketConflictMissed,
+    /// An approved adoption does not end the conflict, or does not move a partition to the chain in the bucket.
     AdoptionIncomplete,
     /// A restored cluster does not serve a record that the original cluster has uploaded.
     UploadedRecordUnreadable,

@@ -315,8 +315,8 @@ rows:
     queries:
     - legend: brokers whose store fails
       expr: sum(1 - odradek_tiered_store_up{$scope})
-    - legend: stalled
-      expr: max(odradek_tiered_stalled{$scope})
+    - legend: bucket conflict
+      expr: max(odradek_tiered_bucket_conflict{$scope})
     - legend: blocked partitions
       expr: sum(odradek_tiered_blocked_partitions{$scope})
     - legend: gaps in the last hour

@@ -28,7 +28,7 @@ const MAX_BATCH_RECORDS: usize = 10_000;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AlterBackup {
     /// If enabled, begins the missing backups, and drops the backup of each topic with `remote.log.copy.disable`.
-    /// Otherwise drops all backups. Does nothing during a stall or the restore of the cluster.
+    /// Otherwise drops all backups. Does nothing during a bucket conflict or the restore of the cluster.
     Switch {
         /// Whether the partitions that are not tiered should have backups.
         is_enabled: bool,
@@ -105,7 +105,7 @@ pub(super) fn decide(
 ) -> Decision<Result<CommandProgress, String>> {
     let complete = |records: Vec<Record>| Decision { records, reply: CommandProgress::Complete };
     let outcome = match command {
-        AlterBackup::Switch { .. } if image.tiering_stall().is_some() || image.is_restoring() => {
+        AlterBackup::Switch { .. } if image.bucket_conflict().is_some() || image.is_restoring() => {
             Ok(complete(Vec::new()))
         }
         AlterBackup::Switch { is_enabled: true } => Ok(switch_on(image, settings)),

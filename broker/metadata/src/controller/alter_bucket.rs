@@ -13,7 +13,7 @@ use odradek_model::{
 use super::partition_change::skip_lost_epochs;
 use super::{ControllerSettings, Decision};
 use crate::records::{DeletedTieredTopicRecord, TieredPartitionRecord};
-use crate::{Image, Record, StallReason, TieringStall};
+use crate::{BucketConflict, ConflictReason, Image, Record};
 
 /// Maximum number of topics that one command forgets; further ones are ignored. Their records take 200 KB.
 pub const MAX_FORGOTTEN_TOPICS: usize = 10_000;
@@ -21,12 +21,12 @@ pub const MAX_FORGOTTEN_TOPICS: usize = 10_000;
 /// A command of the bucket manager.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AlterBucket {
-    /// Stalls tiered storage if one of the listed snapshots is unknown. The controller makes this comparison because
+    /// Begins a bucket conflict if one of the listed snapshots is unknown. The controller makes this comparison because
     /// its metadata is newer than the listing: a deposed controller lacks its successor's names, but cannot commit.
     CheckSnapshots {
         /// The newest snapshots in the bucket.
         listed: Vec<SnapshotName>,
-        /// A random number for the id of a new stall.
+        /// A random number for the id of a new conflict.
         random: u64,
     },
     /// Commits the name of the next snapshot, before its upload.
@@ -40,15 +40,15 @@ pub enum AlterBucket {
     },
     /// Moves one partition forward to what the bucket contains.
     Adopt {
-        /// The stall whose adoption a person has approved.
-        stall_id: i64,
+        /// The conflict whose adoption a person has approved.
+        conflict_id: i64,
         /// What the bucket manager has found.
         partition: Box<AdoptedPartition>,
     },
-    /// Ends the stall after all partitions were adopted.
-    EndStall {
-        /// The stall whose adoption a person has approved.
-        stall_id: i64,
+    /// Ends the conflict after all partitions were adopted.
+    EndConflict {
+        /// The conflict whose adoption a person has approved.
+        conflict_id: i64,
         /// The highest number of a snapshot in the bucket when the adoption began.
         adopted_through: u64,
     },
@@ -87,7 +87,7 @@ fn alter(image: &Image, settings: &ControllerSettings, command: &AlterBucket) ->
     if !image.uses_tiering() && !settings.is_enabled(BACKUP_ENABLE) {
         return Err("the cluster has neither tiered topics nor backups");
     }
-    let current_stall = image.tiering_stall().map(|stall| stall.id);
+    let current_conflict = image.bucket_conflict().map(|conflict| conflict.id);
     let mut bucket = image.bucket().clone();
     match command {
         AlterBucket::CheckSnapshots { listed, random } => {
@@ -96,10 +96,11 @@ fn alter(image: &Image, settings: &ControllerSettings, command: &AlterBucket) ->
                 return Ok(Vec::new());
             }
             bucket.newest_unknown = unknown;
-            let stall = TieringStall { id: TieringStall::id_from(*random), reason: StallReason::UnknownSnapshot };
-            bucket.stall = bucket.stall.or(Some(stall));
-            // Clients are served during the stall, so they need unused ids from its beginning.
-            let skip = current_stall.is_none().then(|| image.skip_lost_producer_ids());
+            let conflict =
+                BucketConflict { id: BucketConflict::id_from(*random), reason: ConflictReason::UnknownSnapshot };
+            bucket.conflict = bucket.conflict.or(Some(conflict));
+            // Clients are served during the conflict, so they need unused ids from its beginning.
+            let skip = current_conflict.is_none().then(|| image.skip_lost_producer_ids());
             Ok(skip.into_iter().chain([bucket.record()]).collect())
         }
         AlterBucket::SkipProducerIds { used } if *used > ProducerId::MAX / 2 => {
@@ -115,21 +116,21 @@ fn alter(image: &Image, settings: &ControllerSettings, command: &AlterBucket) ->
             Ok(vec![bucket.record()])
         }
         // The other cluster may have uploaded further objects of these topics.
-        AlterBucket::ForgetTopics(_) if current_stall.is_some() => Err("tiered storage is stalled"),
+        AlterBucket::ForgetTopics(_) if current_conflict.is_some() => Err("the cluster has a bucket conflict"),
         AlterBucket::ForgetTopics(topics) => {
             let is_released = |id| image.deleted_tiered_topic(id).is_some_and(|topic| topic.kept.is_none());
             let recorded = topics.iter().take(MAX_FORGOTTEN_TOPICS).filter(|id| is_released(**id));
             let ids = recorded.map(|id| Bytes::copy_from_slice(id.0.as_bytes()));
             Ok(ids.map(|topic_id| Record::from(DeletedTieredTopicRecord { topic_id, ..Default::default() })).collect())
         }
-        AlterBucket::Adopt { stall_id, .. } | AlterBucket::EndStall { stall_id, .. }
-            if current_stall != Some(*stall_id) =>
+        AlterBucket::Adopt { conflict_id, .. } | AlterBucket::EndConflict { conflict_id, .. }
+            if current_conflict != Some(*conflict_id) =>
         {
-            Err("the approved stall is no longer the current one")
+            Err("the approved conflict is no longer the current one")
         }
         AlterBucket::Adopt { partition, .. } => adopt(image, partition),
-        AlterBucket::EndStall { adopted_through, .. } => {
-            bucket.end_stall(*adopted_through);
+        AlterBucket::EndConflict { adopted_through, .. } => {
+            bucket.end_conflict(*adopted_through);
             Ok(vec![image.skip_lost_producer_ids(), bucket.record()])
         }
     }

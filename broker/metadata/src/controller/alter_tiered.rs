@@ -14,7 +14,7 @@ use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::is_active;
 use super::{ControllerSettings, Decision, PlantedBug};
 use crate::records::{RecordBody, TieredPartitionRecord};
-use crate::{Image, Record, StallReason, TieringStall};
+use crate::{BucketConflict, ConflictReason, Image, Record};
 
 /// Maximum number of proposals in one command; further ones are ignored. Each results in at most one record of a few
 /// hundred bytes, so the batch stays well below a mebibyte.
@@ -47,14 +47,15 @@ pub struct TieredProposal {
 /// What a leader can ask for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TieredChange {
-    /// Commits this state, which has the next version. If it has a new head or generation during a stall, only its log
-    /// start counts.
+    /// Commits this state, which has the next version. If it has a new head or generation during a bucket conflict,
+    /// only its log start counts.
     Commit(TieredState),
     /// Moves the leadership to this in-sync replica, which stores records that the leader lacks.
     HandOver(BrokerId),
-    /// Stalls tiered storage with [`StallReason::BucketAhead`], unless it is stalled already.
-    Stall {
-        /// The id from [`TieringStall::proposed_id`]. An id from before the last stall is ignored, since its approval is used up.
+    /// Begins a bucket conflict with [`ConflictReason::BucketAhead`], unless there is one already.
+    Conflict {
+        /// The id from [`BucketConflict::proposed_id`]. An id from before the last conflict is ignored, since its approval is
+        /// used up.
         id: i64,
     },
 }
@@ -62,7 +63,7 @@ pub enum TieredChange {
 pub(super) fn decide(image: &Image, settings: &ControllerSettings, command: &AlterTiered) -> Decision<()> {
     let mut records = Vec::new();
     let mut changed = BTreeSet::new();
-    let mut is_stalled = image.tiering_stall().is_some();
+    let mut has_conflict = image.bucket_conflict().is_some();
     for proposal in command.proposals.iter().take(MAX_TIERED_PROPOSALS) {
         let key = proposal.key;
         let Some(old) = state_if_current(image, settings, command, proposal).filter(|_| !changed.contains(&key)) else {
@@ -70,7 +71,7 @@ pub(super) fn decide(image: &Image, settings: &ControllerSettings, command: &Alt
         };
         let record = match &proposal.change {
             TieredChange::Commit(new) => match check_commit(settings, proposal, old, new) {
-                Ok(()) => commit(key, old, new, is_stalled),
+                Ok(()) => commit(key, old, new, has_conflict),
                 Err(reason) => {
                     let (topic_id, partition, leader) = (key.topic, key.partition, command.broker_id);
                     warn!(%topic_id, partition, %leader, reason, "leader proposed an invalid tiered state; ignoring it");
@@ -78,16 +79,16 @@ pub(super) fn decide(image: &Image, settings: &ControllerSettings, command: &Alt
                 }
             },
             // The log is final for a backup, so a leader never lacks records that it has to upload.
-            TieredChange::HandOver(_) | TieredChange::Stall { .. } if old.phase.is_backup() => None,
+            TieredChange::HandOver(_) | TieredChange::Conflict { .. } if old.phase.is_backup() => None,
             TieredChange::HandOver(to) => hand_over(image, settings, key, *to),
-            TieredChange::Stall { id } if *id == TieringStall::proposed_id(*id as u64, image) && !is_stalled => {
-                is_stalled = true;
+            TieredChange::Conflict { id } if *id == BucketConflict::proposed_id(*id as u64, image) && !has_conflict => {
+                has_conflict = true;
                 records.push(image.skip_lost_producer_ids());
                 let mut bucket = image.bucket().clone();
-                bucket.stall = Some(TieringStall { id: *id, reason: StallReason::BucketAhead });
+                bucket.conflict = Some(BucketConflict { id: *id, reason: ConflictReason::BucketAhead });
                 Some(bucket.record())
             }
-            TieredChange::Stall { .. } => None,
+            TieredChange::Conflict { .. } => None,
         };
         if let Some(record) = record {
             changed.insert(key);
@@ -164,9 +165,9 @@ fn has_new_head(old: &TieredState, new: &TieredState) -> bool {
     new.objects.is_some_and(|new| old.objects.is_none_or(|old| old.head != new.head))
 }
 
-fn commit(key: TopicIdPartition, old: &TieredState, new: &TieredState, is_stalled: bool) -> Option<Record> {
+fn commit(key: TopicIdPartition, old: &TieredState, new: &TieredState, has_conflict: bool) -> Option<Record> {
     let changes_chain = has_new_head(old, new) || new.generation != old.generation;
-    let next = if is_stalled && changes_chain { old.starting_at(new.log_start) } else { *new };
+    let next = if has_conflict && changes_chain { old.starting_at(new.log_start) } else { *new };
     (next != *old).then(|| TieredPartitionRecord::new(key, &TieredState { version: old.version + 1, ..next }).into())
 }
 

@@ -86,8 +86,8 @@ pub(super) fn new_topic_records(
 
 fn check_allowed(image: &Image, restore: &TopicRestore) -> Result<(), String> {
     let TopicRestore { id, name, .. } = restore;
-    if image.tiering_stall().is_some() {
-        return Err("tiered storage is stalled; `odradek tiered-storage status` shows how to continue".to_owned());
+    if image.bucket_conflict().is_some() {
+        return Err("there is a bucket conflict; `odradek tiered-storage status` shows how to continue".to_owned());
     }
     if image.is_restoring() {
         return Err("the cluster is being restored; wait until that restore has ended".to_owned());

@@ -116,7 +116,7 @@ impl Image {
         self.keep_unknown("ControllerChange", "", unknown);
         if !record.excluded_voters.is_empty() {
             self.reset_after_voter_exclusion();
-            self.stall_after_voter_exclusion(record);
+            self.begin_conflict_after_voter_exclusion(record);
         }
     }
 

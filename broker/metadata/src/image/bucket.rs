@@ -3,7 +3,7 @@
 //!
 //! Such a cluster would delete objects that are still needed, perhaps by the original cluster beside it. So the name of
 //! each snapshot is committed before its upload. A snapshot with an unknown name then shows that the metadata went back,
-//! and *stalls* tiered storage: uploads of records and deletions stop until a person lets the cluster adopt the bucket.
+//! which is a *bucket conflict*: uploads of records and deletions stop until a person lets the cluster adopt the bucket.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,21 +21,21 @@ pub const MAX_SNAPSHOT_NAMES: usize = 32;
 
 /// Stops the uploads of records and the deletion of objects in the whole cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TieringStall {
-    /// A positive number. A person approves the adoption with it, so that the approval does not cover a later stall.
+pub struct BucketConflict {
+    /// A positive number. A person approves the adoption with it, so that the approval does not cover a later conflict.
     pub id: i64,
-    /// What has caused the stall.
-    pub reason: StallReason,
+    /// What has caused the conflict.
+    pub reason: ConflictReason,
 }
 
-impl TieringStall {
+impl BucketConflict {
     /// Turns a random number into an id below 2^53, which tools for JSON and YAML do not round.
     pub fn id_from(random: u64) -> i64 {
         ((random % (1 << 53)) as i64).max(1)
     }
 
-    /// The id with which a leader proposes a stall, also below 2^53. Its upper bits change whenever a stall begins or ends, so
-    /// the controller recognises an outdated proposal.
+    /// The id with which a leader proposes a conflict, also below 2^53. Its upper bits change whenever a conflict begins or
+    /// ends, so the controller recognises an outdated proposal.
     pub fn proposed_id(random: u64, image: &Image) -> i64 {
         ((image.producer_id_jumps() % (1 << 13)) << 40) | Self::id_from(random % (1 << 40))
     }
@@ -43,7 +43,7 @@ impl TieringStall {
 
 /// Why the metadata may be older than the bucket. It is displayed as a sentence for people.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StallReason {
+pub enum ConflictReason {
     /// The bucket contains a snapshot whose name is not in the metadata.
     UnknownSnapshot,
     /// Committed metadata may have been lost with excluded voters.
@@ -52,7 +52,7 @@ pub enum StallReason {
     BucketAhead,
 }
 
-impl fmt::Display for StallReason {
+impl fmt::Display for ConflictReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::UnknownSnapshot => {
@@ -72,9 +72,9 @@ pub struct BucketImage {
     snapshots: Vec<SnapshotName>,
     /// All snapshots up to this number count as known: they were adopted, or are too old for the list of names.
     known_through: u64,
-    pub(crate) stall: Option<TieringStall>,
-    /// The newest unknown snapshot that was found during the stall. It is stored because a long stall makes it too old
-    /// to be told from this cluster's own snapshots.
+    pub(crate) conflict: Option<BucketConflict>,
+    /// The newest unknown snapshot that was found during the conflict. It is stored because a long conflict makes it
+    /// too old to be told from this cluster's own snapshots.
     pub newest_unknown: Option<SnapshotName>,
 }
 
@@ -95,9 +95,9 @@ impl BucketImage {
         }
     }
 
-    pub(crate) fn end_stall(&mut self, adopted_through: u64) {
+    pub(crate) fn end_conflict(&mut self, adopted_through: u64) {
         self.known_through = self.known_through.max(adopted_through);
-        self.stall = None;
+        self.conflict = None;
         self.newest_unknown = None;
     }
 
@@ -106,11 +106,11 @@ impl BucketImage {
         Record::from(TieredClusterRecord {
             snapshots: self.snapshots.iter().copied().map(name).collect(),
             known_through: self.known_through,
-            stall_id: self.stall.map_or(0, |stall| stall.id),
-            stall_reason: self.stall.map_or(0, |stall| match stall.reason {
-                StallReason::UnknownSnapshot => 1,
-                StallReason::VotersExcluded => 2,
-                StallReason::BucketAhead => 3,
+            conflict_id: self.conflict.map_or(0, |conflict| conflict.id),
+            conflict_reason: self.conflict.map_or(0, |conflict| match conflict.reason {
+                ConflictReason::UnknownSnapshot => 1,
+                ConflictReason::VotersExcluded => 2,
+                ConflictReason::BucketAhead => 3,
             }),
             newest_unknown: self.newest_unknown.map(name),
         })
@@ -123,37 +123,38 @@ impl Image {
         &self.bucket
     }
 
-    /// The stall of tiered storage, if there is one.
-    pub fn tiering_stall(&self) -> Option<TieringStall> {
-        self.bucket.stall
+    /// The bucket conflict, if there is one.
+    pub fn bucket_conflict(&self) -> Option<BucketConflict> {
+        self.bucket.conflict
     }
 
     pub(super) fn change_bucket(&mut self, record: &TieredClusterRecord, unknown: &Bytes) -> Result<(), ApplyError> {
-        let reason = match (record.stall_id, record.stall_reason) {
+        let reason = match (record.conflict_id, record.conflict_reason) {
             (0, 0) => None,
-            (1.., 1) => Some(StallReason::UnknownSnapshot),
-            (1.., 2) => Some(StallReason::VotersExcluded),
-            (1.., 3) => Some(StallReason::BucketAhead),
-            (id, reason) => return Err(inconsistent(format!("stall {id} with reason {reason}"))),
+            (1.., 1) => Some(ConflictReason::UnknownSnapshot),
+            (1.., 2) => Some(ConflictReason::VotersExcluded),
+            (1.., 3) => Some(ConflictReason::BucketAhead),
+            (id, reason) => return Err(inconsistent(format!("bucket conflict {id} with reason {reason}"))),
         };
         let name = |name: &SnapshotNameRecord| SnapshotName { number: name.number, id: name.id };
         self.bucket = Arc::new(BucketImage {
             snapshots: record.snapshots.iter().map(name).collect(),
             known_through: record.known_through,
-            stall: reason.map(|reason| TieringStall { id: record.stall_id, reason }),
+            conflict: reason.map(|reason| BucketConflict { id: record.conflict_id, reason }),
             newest_unknown: record.newest_unknown.as_ref().map(name),
         });
         self.keep_unknown("TieredCluster", "", unknown);
         Ok(())
     }
 
-    /// Replaces an earlier stall too, since an approval of that stall did not cover this loss.
-    pub(super) fn stall_after_voter_exclusion(&mut self, record: &ControllerChangeRecord) {
+    /// Replaces an earlier conflict too, since an approval of that conflict did not cover this loss.
+    pub(super) fn begin_conflict_after_voter_exclusion(&mut self, record: &ControllerChangeRecord) {
         if self.uses_tiering() {
             // All brokers must compute the same id. The incarnation is random, so the id differs even if an epoch repeats.
             let random = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, record.incarnation.as_bytes());
-            let id = TieringStall::id_from(((record.controller_epoch as u64) << 32) | random);
-            Arc::make_mut(&mut self.bucket).stall = Some(TieringStall { id, reason: StallReason::VotersExcluded });
+            let id = BucketConflict::id_from(((record.controller_epoch as u64) << 32) | random);
+            Arc::make_mut(&mut self.bucket).conflict =
+                Some(BucketConflict { id, reason: ConflictReason::VotersExcluded });
         }
     }
 

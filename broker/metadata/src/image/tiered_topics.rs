@@ -101,12 +101,12 @@ impl Image {
     }
 
     /// Whether some partition has a tiered state, a deleted topic may still have objects, or the cluster is being
-    /// restored or is stalled. Takes constant time.
+    /// restored or has a bucket conflict. Takes constant time.
     pub fn uses_tiering(&self) -> bool {
         self.tiered_count > 0
             || !self.deleted_tiered_topics.is_empty()
             || self.is_restoring()
-            || self.tiering_stall().is_some()
+            || self.bucket_conflict().is_some()
     }
 
     /// The topics that are not [protected](TopicImage::is_protected), in the order of their names. `__transaction_state`

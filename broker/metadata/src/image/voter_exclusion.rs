@@ -29,7 +29,7 @@ impl Image {
         id / PRODUCER_ID_JUMP < self.producer_id_jumps()
     }
 
-    /// A number that rises whenever producer ids are skipped, for example when a stall of tiered storage begins or ends.
+    /// A number that rises whenever producer ids are skipped, for example when a bucket conflict begins or ends.
     pub fn producer_id_jumps(&self) -> i64 {
         self.next_producer_id / PRODUCER_ID_JUMP
     }

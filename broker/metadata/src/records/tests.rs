@@ -127,8 +127,8 @@ fn one_of_each() -> Vec<Record> {
         TieredClusterRecord {
             snapshots: vec![SnapshotNameRecord { number: 2, id: 3 }],
             known_through: 1,
-            stall_id: 4,
-            stall_reason: 1,
+            conflict_id: 4,
+            conflict_reason: 1,
             newest_unknown: Some(SnapshotNameRecord { number: 5, id: 6 }),
         }
         .into(),

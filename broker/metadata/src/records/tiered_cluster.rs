@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the cluster knows about its bucket as a whole: the names of its snapshots, and whether tiered storage is stalled.
+//! What the cluster knows about its bucket as a whole: the names of its snapshots, and a conflict with it, if any.
 
 /// Kind 27, level 9. Replaces the previous [`BucketImage`](crate::BucketImage).
 #[derive(Clone, PartialEq, prost::Message)]
@@ -10,13 +10,13 @@ pub struct TieredClusterRecord {
     /// All snapshots up to this number count as known.
     #[prost(uint64, tag = "2")]
     pub known_through: u64,
-    /// 0 if there is no stall.
+    /// 0 if there is no conflict.
     #[prost(int64, tag = "3")]
-    pub stall_id: i64,
-    /// 0 no stall, 1 unknown snapshot, 2 voters excluded, 3 bucket ahead.
+    pub conflict_id: i64,
+    /// 0 no conflict, 1 unknown snapshot, 2 voters excluded, 3 bucket ahead.
     #[prost(int32, tag = "4")]
-    pub stall_reason: i32,
-    /// The newest unknown snapshot that was found during the stall.
+    pub conflict_reason: i32,
+    /// The newest unknown snapshot that was found during the conflict.
     #[prost(message, optional, tag = "5")]
     pub newest_unknown: Option<SnapshotNameRecord>,
 }

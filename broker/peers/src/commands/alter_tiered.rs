@@ -10,7 +10,7 @@ use super::MalformedMessage;
 
 const COMMIT: i8 = 1;
 const HAND_OVER: i8 = 2;
-const STALL: i8 = 3;
+const CONFLICT: i8 = 3;
 
 /// Maximum size of an encoded state. It takes about 300 bytes with the largest numbers, and the rest is for later fields.
 const MAX_STATE_BYTES: usize = 1024;
@@ -31,7 +31,7 @@ pub(crate) fn alter_tiered_request(command: &AlterTiered) -> AlterTieredRequest 
                 ProposedTieredChange { kind: COMMIT, state: Bytes::from(encoded), ..common }
             }
             TieredChange::HandOver(to) => ProposedTieredChange { kind: HAND_OVER, new_leader: to.0, ..common },
-            TieredChange::Stall { id } => ProposedTieredChange { kind: STALL, stall_id: *id, ..common },
+            TieredChange::Conflict { id } => ProposedTieredChange { kind: CONFLICT, conflict_id: *id, ..common },
         }
     });
     AlterTieredRequest {
@@ -57,7 +57,7 @@ fn decode_proposal(proposed: &ProposedTieredChange) -> Result<TieredProposal, Ma
     let change = match proposed.kind {
         COMMIT => TieredChange::Commit(decode_state(&proposed.state).ok_or(MalformedMessage("tiered state"))?),
         HAND_OVER => TieredChange::HandOver(BrokerId(proposed.new_leader)),
-        STALL => TieredChange::Stall { id: proposed.stall_id },
+        CONFLICT => TieredChange::Conflict { id: proposed.conflict_id },
         _ => return Err(MalformedMessage("kind of change")),
     };
     let key = TopicIdPartition { topic: TopicId(proposed.topic_id), partition: proposed.partition };
@@ -85,7 +85,8 @@ mod tests {
         let state =
             TieredState { phase: TieredPhase::Active, generation: 1, version: 3, log_start: LogStart(4), objects };
         let key = TopicIdPartition { topic: TopicId(uuid::Uuid::from_u128(5)), partition: 6 };
-        let changes = [TieredChange::Commit(state), TieredChange::HandOver(BrokerId(7)), TieredChange::Stall { id: 8 }];
+        let changes =
+            [TieredChange::Commit(state), TieredChange::HandOver(BrokerId(7)), TieredChange::Conflict { id: 8 }];
         let proposals = changes.map(|change| TieredProposal { key, leader_epoch: 9, version: 2, change }).into();
         AlterTiered { broker_id: BrokerId(10), broker_epoch: 11, proposals }
     }

@@ -90,8 +90,8 @@ fn write_health(text: &mut Exposition, image: &Image, status: &TieringStatus) {
     if status.is_probed {
         store_up.value(u8::from(status.store_error.is_none()));
     }
-    text.gauge("odradek_tiered_stalled", "1 while uploads and deletions wait for a person to adopt the bucket")
-        .value(u8::from(image.tiering_stall().is_some()));
+    text.gauge("odradek_tiered_bucket_conflict", "1 while uploads and deletions wait for a person to adopt the bucket")
+        .value(u8::from(image.bucket_conflict().is_some()));
     text.gauge("odradek_tiered_blocked_partitions", "Partitions that lack records or wait for their newest object")
         .value(status.blocked_partitions);
     text.counter("odradek_tiered_gaps_total", "Ranges of offsets that no replica could upload")

@@ -17,7 +17,8 @@ use super::parallel::in_parallel;
 use super::{BackupError, SnapshotInfo};
 use crate::bucket::{Bucket, RemoteError};
 
-/// The search for a usable snapshot goes back this far, which covers a stall of three days with the default interval.
+/// The search for a usable snapshot goes back this far, which covers a bucket conflict of three days with the
+/// default interval.
 const MAX_LISTED_SNAPSHOTS: usize = 1000;
 
 /// A snapshot in a listing.
@@ -115,15 +116,15 @@ impl SnapshotReader {
         outcome
     }
 
-    async fn read_usable(&self, listed: ListedSnapshot, accepts_stall: bool) -> Result<Snapshot, BackupError> {
+    async fn read_usable(&self, listed: ListedSnapshot, accepts_conflict: bool) -> Result<Snapshot, BackupError> {
         let number = listed.name.number;
         if listed.is_ambiguous {
             return Err(BackupError::Choice(describe_ambiguity(number)));
         }
         let snapshot = self.read(listed.name, listed.size).await?;
-        if snapshot.info.is_stalled && !accepts_stall {
+        if snapshot.info.has_conflict && !accepts_conflict {
             return Err(BackupError::Choice(format!(
-                "snapshot {number} comes from a stalled cluster, whose metadata may be outdated, so it is only used if \
+                "snapshot {number} was taken during a bucket conflict and may be outdated, so it is only used if \
                  its number is specified"
             )));
         }
@@ -133,7 +134,7 @@ impl SnapshotReader {
     async fn first_usable(&self, candidates: VecDeque<ListedSnapshot>) -> Result<Option<u64>, BackupError> {
         for listed in candidates {
             // The header rules most candidates out, and is much cheaper to read.
-            if self.describe(listed).await?.is_some_and(|info| !info.is_stalled && info.problem.is_none()) {
+            if self.describe(listed).await?.is_some_and(|info| !info.has_conflict && info.problem.is_none()) {
                 match self.read_usable(listed, false).await {
                     Ok(_) => return Ok(Some(listed.name.number)),
                     Err(error @ BackupError::Store(_)) => return Err(error),
@@ -160,7 +161,7 @@ impl SnapshotReader {
                 number: name.number,
                 created_ms: 0,
                 recovery_point_ms: None,
-                is_stalled: false,
+                has_conflict: false,
                 problem: Some(reason),
             },
         }))
@@ -176,11 +177,11 @@ fn describe_ambiguity(number: u64) -> String {
 }
 
 fn decode_header(expected: SnapshotName, bytes: &[u8]) -> Result<SnapshotInfo, String> {
-    let SnapshotHeader { name, created_ms, recovery_point_ms, is_stalled, .. } = decode_snapshot_header(bytes)?;
+    let SnapshotHeader { name, created_ms, recovery_point_ms, has_conflict, .. } = decode_snapshot_header(bytes)?;
     if name != expected {
         return Err(format!("its header belongs to {}", snapshot_key(name)));
     }
-    Ok(SnapshotInfo { number: name.number, created_ms, recovery_point_ms, is_stalled, problem: None })
+    Ok(SnapshotInfo { number: name.number, created_ms, recovery_point_ms, has_conflict, problem: None })
 }
 
 /// Decodes a whole snapshot. Blocks.
@@ -190,7 +191,7 @@ fn decode(name: SnapshotName, bytes: &[u8]) -> Result<Snapshot, String> {
     if u32::try_from(image.epoch()).is_err() || image.end_offset().max(image.next_producer_id()) > i64::MAX / 2 {
         return Err("its controller epoch, end offset or next producer id is out of range".to_owned());
     }
-    // In format 1, only the records show a stall.
-    let info = SnapshotInfo { is_stalled: image.tiering_stall().is_some(), ..decode_header(name, bytes)? };
+    // In format 1, only the records show a conflict.
+    let info = SnapshotInfo { has_conflict: image.bucket_conflict().is_some(), ..decode_header(name, bytes)? };
     Ok(Snapshot { info, image: Arc::new(image) })
 }

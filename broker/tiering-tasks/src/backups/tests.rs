@@ -208,15 +208,15 @@ async fn an_unusable_newest_snapshot_is_never_replaced_silently() {
     source.upload_snapshot("old", 4);
     source.upload_snapshot("old", 4);
     expect_error(&source, "two copies").await;
-    source.apply(TieredClusterRecord { stall_id: 1, stall_reason: 1, ..TieredClusterRecord::default() });
+    source.apply(TieredClusterRecord { conflict_id: 1, conflict_reason: 1, ..TieredClusterRecord::default() });
     source.upload_snapshot("old", 5);
-    expect_error(&source, "stalled").await;
+    expect_error(&source, "bucket conflict").await;
 
     for number in 1..=6 {
         assert_eq!(source.choose(Some(number)).await.ok(), [1, 5].contains(&number).then_some(number));
     }
     let listed = source.backups().snapshots(&ClusterId::new("old").unwrap()).await.unwrap();
-    let listed: Vec<_> = listed.iter().map(|info| (info.number, info.is_stalled || info.problem.is_some())).collect();
+    let listed: Vec<_> = listed.iter().map(|info| (info.number, info.has_conflict || info.problem.is_some())).collect();
     assert_eq!(listed, [(5, true), (4, true), (4, true), (3, true), (2, false), (1, false)]);
 }
 

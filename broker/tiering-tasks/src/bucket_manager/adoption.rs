@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Ends a stall, once a person has approved it, by moving each partition forward to the newest records in the bucket.
+//! Ends a bucket conflict, once a person has approved it, by moving each partition forward to the newest records in
+//! the bucket.
 //!
 //! Each step can be repeated, so the next controller simply starts over. An object that cannot be read is never skipped:
 //! the adoption waits, and the status names the object, until it is readable or a person has removed it.
 //!
-//! A copy of a cluster also stalls the original, and only a person knows which of the two counts. The original *resumes*
-//! instead: it ends the stall without changing any partition.
+//! A copy of a cluster also causes a conflict in the original, and only a person knows which of the two counts. The
+//! original *resumes* instead: it ends the conflict without changing any partition.
 use std::collections::BTreeMap;
 
 use odradek_metadata::{AdoptedPartition, AlterBackup, AlterBucket, Image};
@@ -35,20 +36,21 @@ struct Adoption {
     remaining: Vec<TopicIdPartition>,
 }
 
-/// Waits for the approval of the stall, and returns when the stall has ended.
-pub(super) async fn run(manager: &BucketManager, stall_id: i64) {
+/// Waits for the approval of the conflict, and returns when the conflict has ended.
+pub(super) async fn run(manager: &BucketManager, conflict_id: i64) {
     let parts = &manager.parts;
     let mut applied = parts.metadata.applied();
     let mut back_off = BackOff::new(&parts.settings);
     let mut adoption = None;
     let mut needs_snapshot = true;
     let is_approved =
-        |name: &'static str| parts.settings.current_number(&parts.metadata.image(), parts.id, name) == stall_id;
+        |name: &'static str| parts.settings.current_number(&parts.metadata.image(), parts.id, name) == conflict_id;
     loop {
         while !is_approved(ADOPT_STALL_ID) && !is_approved(RESUME_STALL_ID) {
             adoption = None;
             if needs_snapshot {
-                // Clients need unused ids during the stall. The adoption reads the snapshot again, and reports its errors.
+                // Clients need unused ids during the conflict. The adoption reads the snapshot again, and reports
+                // its errors.
                 needs_snapshot = matches!(
                     Box::pin(read_snapshot_and_skip_ids(parts)).await,
                     Err(ManagerError::Remote(RemoteError::Unavailable(_)))
@@ -61,10 +63,10 @@ pub(super) async fn run(manager: &BucketManager, stall_id: i64) {
             // The cache owns the sender, so this wait cannot fail.
             let _ = applied.changed().await;
         }
-        let outcome = if is_approved(RESUME_STALL_ID) || manager.planted.has(PlantedBug::AdoptionOnlyEndsStall) {
-            resume(parts, stall_id).await.map(|()| true)
+        let outcome = if is_approved(RESUME_STALL_ID) || manager.planted.has(PlantedBug::AdoptionOnlyEndsConflict) {
+            resume(parts, conflict_id).await.map(|()| true)
         } else {
-            take_step(manager, stall_id, &mut adoption).await
+            take_step(manager, conflict_id, &mut adoption).await
         };
         let outcome = outcome.map_err(|error| match error {
             ManagerError::Remote(damage @ RemoteError::Damaged { .. }) => {
@@ -72,7 +74,7 @@ pub(super) async fn run(manager: &BucketManager, stall_id: i64) {
             }
             other => other,
         });
-        match manager.record_outcome("end the stall", outcome) {
+        match manager.record_outcome("end the bucket conflict", outcome) {
             Some(true) => return,
             Some(false) => back_off = BackOff::new(&parts.settings),
             None => back_off.wait().await,
@@ -80,26 +82,26 @@ pub(super) async fn run(manager: &BucketManager, stall_id: i64) {
     }
 }
 
-async fn resume(parts: &ManagerParts, stall_id: i64) -> Result<(), ManagerError> {
+async fn resume(parts: &ManagerParts, conflict_id: i64) -> Result<(), ManagerError> {
     let adopted_through = list_and_check(parts, None).await?.highest_number;
-    info!(stall_id, "resuming tiered storage with the cluster's own metadata");
-    execute(parts, AlterBucket::EndStall { stall_id, adopted_through }).await
+    info!(conflict_id, "resuming tiered storage with the cluster's own metadata");
+    execute(parts, AlterBucket::EndConflict { conflict_id, adopted_through }).await
 }
 
-/// Begins the adoption, adopts one partition, or ends the stall. Returns whether the stall has ended.
+/// Begins the adoption, adopts one partition, or ends the conflict. Returns whether the conflict has ended.
 async fn take_step(
     manager: &BucketManager,
-    stall_id: i64,
+    conflict_id: i64,
     progress: &mut Option<Adoption>,
 ) -> Result<bool, ManagerError> {
     let parts = &manager.parts;
     let Some(adoption) = progress.as_mut() else {
         *progress = Some(begin(parts).await?);
-        info!(stall_id, "adoption of the bucket was approved; searching for newer records");
+        info!(conflict_id, "adoption of the bucket was approved; searching for newer records");
         return Ok(false);
     };
     let Some(&key) = adoption.remaining.last() else {
-        execute(parts, AlterBucket::EndStall { stall_id, adopted_through: adoption.adopted_through }).await?;
+        execute(parts, AlterBucket::EndConflict { conflict_id, adopted_through: adoption.adopted_through }).await?;
         return Ok(true);
     };
     let state = parts.metadata.image().tiered(key).map(|state| **state);
@@ -109,7 +111,7 @@ async fn take_step(
         let found = search(manager, key, &state, adoption.lost.as_ref()).await?;
         if found.objects.is_some() || found.is_chain_deleted || found.log_start > state.log_start {
             let (log_start, tiered_end) = (found.log_start.0, found.objects.map(|objects| objects.head.name.end));
-            let outcome = execute(parts, AlterBucket::Adopt { stall_id, partition: Box::new(found) }).await;
+            let outcome = execute(parts, AlterBucket::Adopt { conflict_id, partition: Box::new(found) }).await;
             outcome.map_err(|error| ManagerError::Other(format!("{}: {error}", partition_prefix(key))))?;
             info!(topic_id = %key.topic, partition = key.partition, log_start, tiered_end, "partition adopted");
         }
@@ -136,7 +138,7 @@ async fn reset_backup(parts: &ManagerParts, key: TopicIdPartition, generation: u
 async fn begin(parts: &ManagerParts) -> Result<Adoption, ManagerError> {
     let adopted_through = list_and_check(parts, None).await?.highest_number;
     let lost = read_snapshot_and_skip_ids(parts).await?;
-    Box::pin(check_newest_objects(parts, lost.as_ref().filter(|lost| !lost.is_stalled))).await?;
+    Box::pin(check_newest_objects(parts, lost.as_ref().filter(|lost| !lost.has_conflict))).await?;
     Ok(Adoption { lost, adopted_through, remaining: tiered_partitions(&parts.metadata.image()) })
 }
 
@@ -194,7 +196,7 @@ fn check_backups(own: &Image, lost: &Image, has_backups: bool) -> Result<(), Str
     Ok(())
 }
 
-/// The generation of a partition that has a backup, or gets one after the stall.
+/// The generation of a partition that has a backup, or gets one after the conflict.
 fn backup_generation(image: &Image, key: TopicIdPartition, has_backups: bool) -> Option<u32> {
     use TieredPhase::{Active, Backup, Disabled, Restoring, Starting, Stopping};
     let (phase, generation) = image.tiered(key).map_or((Disabled, 0), |state| (state.phase, state.generation));
@@ -279,8 +281,8 @@ async fn search(
     lost: Option<&Evidence>,
 ) -> Result<AdoptedPartition, ManagerError> {
     let parts = &manager.parts;
-    // A stalled cluster may have been restored itself, so its commits prove nothing against other chains.
-    let trusted = lost.filter(|lost| !lost.is_stalled);
+    // A cluster with a conflict may have been restored itself, so its commits prove nothing against other chains.
+    let trusted = lost.filter(|lost| !lost.has_conflict);
     let is_superseded = |name: &ObjectName| trusted.is_some_and(|lost| lost.is_superseded(key, name));
     let state = lost.and_then(|lost| lost.state(key)).map_or(*state, |lost| state.starting_at(lost.log_start));
     let mut highest_epoch = lost.and_then(|lost| lost.leader_epoch(key)).unwrap_or(0);

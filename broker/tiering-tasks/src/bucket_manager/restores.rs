@@ -161,12 +161,12 @@ async fn commit(parts: &ManagerParts, command: AlterBackup) -> Result<CommandPro
     alter_backup(parts, command).await?.map_err(ManagerError::Other)
 }
 
-/// Fails during a stall. No person can end it, since no client gets in before the end of the restore.
-fn check_no_stall(parts: &ManagerParts) -> Result<(), ManagerError> {
-    let Some(stall) = parts.metadata.image().tiering_stall() else { return Ok(()) };
+/// Fails during a bucket conflict. No person can end it, since no client gets in before the end of the restore.
+fn check_no_conflict(parts: &ManagerParts) -> Result<(), ManagerError> {
+    let Some(conflict) = parts.metadata.image().bucket_conflict() else { return Ok(()) };
     Err(ManagerError::Other(format!(
-        "tiered storage is stalled; repeat the restore with empty volumes and a cluster id that was never used. {}",
-        stall.reason
+        "there is a bucket conflict; repeat the restore with empty volumes and a cluster id that was never used. {}",
+        conflict.reason
     )))
 }
 

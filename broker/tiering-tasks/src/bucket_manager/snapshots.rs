@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Uploads snapshots of the metadata, and looks for snapshots that this cluster has not uploaded.
 //!
-//! Snapshots go on during a stall, and even if nothing has changed, so that two copies of a cluster notice each other.
+//! Snapshots go on during a bucket conflict, and even if nothing has changed, so that two copies of a cluster notice
+//! each other.
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,7 +114,7 @@ async fn prepare(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result
     let (parts, is_enabled) = (&manager.parts, term.is_backup_enabled);
     let now_ms = parts.clock.now_ms();
     if is_enabled {
-        // A copy of the cluster has to stall before it uploads records.
+        // A copy of the cluster has to notice the conflict before it uploads records.
         let listed = list_and_check(parts, None).await?;
         let had_snapshots = parts.metadata.image().bucket().highest_number() > 0;
         let is_emptied = had_snapshots && listed.highest_number == 0 && is_oldest_backup_missing(parts).await?;
@@ -172,7 +173,7 @@ fn has_backup(image: &Image) -> bool {
 
 async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<Uploaded, ManagerError> {
     let parts = &manager.parts;
-    if term.stall.is_none() {
+    if term.conflict.is_none() {
         Box::pin(prepare(manager, term, cuts)).await?;
     }
     // The number also exceeds another cluster's numbers. That cluster would otherwise ignore this snapshot as too old.
@@ -220,7 +221,7 @@ async fn check_one_head(parts: &ManagerParts) {
     }
 }
 
-/// Lists the snapshots, and lets the controller stall tiered storage if one of them is unknown.
+/// Lists the snapshots, and lets the controller begin a bucket conflict if one of them is unknown.
 pub(super) async fn list_and_check(
     parts: &ManagerParts,
     wanted: Option<SnapshotName>,

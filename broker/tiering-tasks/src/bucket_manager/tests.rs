@@ -185,9 +185,9 @@ impl Test {
         self.apply(&[TieredPartitionRecord::new(self.key, &state).into()]);
     }
 
-    fn approve(&mut self, stall_id: i64) {
+    fn approve(&mut self, conflict_id: i64) {
         let record =
-            BrokerSettingRecord { broker_id: -1, name: ADOPT_STALL_ID.into(), value: Some(stall_id.to_string()) };
+            BrokerSettingRecord { broker_id: -1, name: ADOPT_STALL_ID.into(), value: Some(conflict_id.to_string()) };
         self.apply(&[record.into()]);
     }
 
@@ -223,14 +223,15 @@ impl Test {
         }
     }
 
-    /// Lets the cluster reach the offsets 25 to 40, and then restores its first metadata. Returns the id of the stall.
+    /// Lets the cluster reach the offsets 25 to 40, and then restores its first metadata. Returns the id of
+    /// the conflict.
     async fn lose_metadata(&mut self) -> i64 {
         let old = self.image.clone();
         self.commit(25, 40);
         self.restore_later(old).await
     }
 
-    /// Lets the bucket manager work, and then restores older metadata. Returns the id of the stall.
+    /// Lets the bucket manager work, and then restores older metadata. Returns the id of the conflict.
     async fn restore_later(&mut self, old: Image) -> i64 {
         self.run_for(2 * DELAY).await;
         self.set_controller(false);
@@ -239,7 +240,7 @@ impl Test {
         self.apply(&[]);
         self.set_controller(true);
         self.run_for(5).await;
-        self.image.tiering_stall().expect("stalled").id
+        self.image.bucket_conflict().expect("a conflict").id
     }
 }
 
@@ -336,20 +337,23 @@ async fn the_prefix_of_a_deleted_topic_is_emptied_despite_an_outage_and_a_late_u
 #[tokio::test(start_paused = true)]
 async fn a_restored_cluster_deletes_nothing_until_it_may_adopt_the_bucket() {
     let mut test = Test::new();
-    let stall_id = test.lose_metadata().await;
+    let conflict_id = test.lose_metadata().await;
     test.store.take_deleted();
-    test.approve(stall_id + 1);
+    test.approve(conflict_id + 1);
     // In this time the unknown snapshots become older than all names in the metadata.
     test.run_for(5 * DELAY).await;
-    assert!(test.store.take_deleted().is_empty() && test.image.tiering_stall().is_some());
+    assert!(test.store.take_deleted().is_empty() && test.image.bucket_conflict().is_some());
     assert!(test.manager.status().snapshot_age_ms < 20_000);
 
-    test.approve(stall_id);
+    test.approve(conflict_id);
     test.run_for(2 * DELAY).await;
     let state = test.image.tiered(test.key).unwrap();
     let (head, oldest) = (test.chain[3].entry, test.chain[2].entry);
     assert_eq!(state.objects, Some(TieredObjects { head, oldest, end_epoch: 0, max_timestamp: 39, is_adopted: true }));
-    assert_eq!((state.log_start, test.image.tiering_stall(), test.stored_bases()), (LogStart(25), None, vec![20, 30]));
+    assert_eq!(
+        (state.log_start, test.image.bucket_conflict(), test.stored_bases()),
+        (LogStart(25), None, vec![20, 30])
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -364,33 +368,33 @@ async fn an_adoption_takes_a_newer_generation_with_the_same_end_only_if_it_was_c
             test.chain = vec![replacement; 3];
             test.commit(0, 30);
         }
-        let stall_id = test.restore_later(old).await;
-        test.approve(stall_id);
+        let conflict_id = test.restore_later(old).await;
+        test.approve(conflict_id);
         test.run_for(2 * DELAY).await;
         assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[2].entry);
-        assert!(test.image.tiering_stall().is_none() && test.is_stored(&test.chain[2]));
+        assert!(test.image.bucket_conflict().is_none() && test.is_stored(&test.chain[2]));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_adoption_waits_for_a_head_that_cannot_be_read() {
     let mut test = Test::new();
-    let stall_id = test.lose_metadata().await;
+    let conflict_id = test.lose_metadata().await;
     let path = test.path(&test.chain[3]);
     let intact = test.store.object(&path).unwrap();
     test.store.insert(&path, intact.slice(..intact.len() - 1));
-    test.approve(stall_id);
+    test.approve(conflict_id);
     test.run_for(DELAY).await;
-    assert!(test.image.tiering_stall().is_some() && test.manager.status().problems[0].contains(&path));
+    assert!(test.image.bucket_conflict().is_some() && test.manager.status().problems[0].contains(&path));
     test.store.insert(&path, intact);
     test.run_for(DELAY).await;
-    assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
+    assert_eq!((test.image.bucket_conflict(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_adoption_passes_a_lost_object_but_not_an_unfinished_upload() {
     let mut test = Test::new();
-    let stall_id = test.lose_metadata().await;
+    let conflict_id = test.lose_metadata().await;
     test.store.remove(&test.path(&test.chain[2]));
     // One upload competes with the committed head, and the other continues it.
     for (previous, end) in [(2, 40), (3, 50)] {
@@ -398,7 +402,7 @@ async fn an_adoption_passes_a_lost_object_but_not_an_unfinished_upload() {
         test.upload(Some(&unfinished), 60, None);
         test.store.remove(&test.path(&unfinished));
     }
-    test.approve(stall_id);
+    test.approve(conflict_id);
     test.run_for(2 * DELAY).await;
     assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
     assert!(test.manager.status().problems[0].contains(&test.path(&test.chain[2])));
@@ -413,10 +417,10 @@ async fn the_original_resumes_without_the_uploads_and_deletions_of_its_copy() {
     test.image = original.clone();
     test.apply(&[]);
     test.run_for(DELAY).await;
-    let value = Some(test.image.tiering_stall().expect("stalled").id.to_string());
+    let value = Some(test.image.bucket_conflict().expect("a conflict").id.to_string());
     test.apply(&[BrokerSettingRecord { broker_id: -1, name: RESUME_STALL_ID.into(), value }.into()]);
     test.run_for(3 * DELAY).await;
-    assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key)), (None, original.tiered(test.key)));
+    assert_eq!((test.image.bucket_conflict(), test.image.tiered(test.key)), (None, original.tiered(test.key)));
     assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
 }
 
@@ -434,14 +438,14 @@ async fn an_emptied_store_is_reported_before_the_first_round() {
 #[tokio::test(start_paused = true)]
 async fn an_adoption_waits_while_the_retention_is_shorter_than_in_the_lost_metadata() {
     let mut test = Test::new();
-    let stall_id = test.lose_metadata().await;
+    let conflict_id = test.lose_metadata().await;
     let topic_id = Bytes::copy_from_slice(test.key.topic.0.as_bytes());
     let set = |name: &str, value: &str| -> Record {
         TopicSettingRecord { topic_id: topic_id.clone(), name: name.into(), value: Some(value.into()) }.into()
     };
     let default = BrokerSettingRecord { broker_id: -1, name: "log.retention.ms".into(), value: Some("5".into()) };
     test.apply(&[default.into(), set("retention.bytes", "5")]);
-    test.approve(stall_id);
+    test.approve(conflict_id);
     for (name, value) in [("retention.ms", "604800000"), ("retention.bytes", "-1")] {
         test.run_for(DELAY).await;
         let problem = test.manager.status().problems.remove(0);
@@ -450,7 +454,7 @@ async fn an_adoption_waits_while_the_retention_is_shorter_than_in_the_lost_metad
         test.apply(&[set(name, value)]);
     }
     test.run_for(DELAY).await;
-    assert_eq!((test.image.tiering_stall(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
+    assert_eq!((test.image.bucket_conflict(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
 }
 
 #[tokio::test(start_paused = true)]
@@ -458,11 +462,11 @@ async fn an_adoption_prefers_the_committed_head_to_longer_orphans() {
     let mut test = Test::new();
     let orphan = test.upload(Some(&test.chain[2]), 45, Some(35));
     test.upload(Some(&orphan), 50, None);
-    let stall_id = test.lose_metadata().await;
-    test.approve(stall_id);
+    let conflict_id = test.lose_metadata().await;
+    test.approve(conflict_id);
     test.run_for(DELAY).await;
     assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
-    assert!(test.image.tiering_stall().is_none() && test.is_stored(&orphan));
+    assert!(test.image.bucket_conflict().is_none() && test.is_stored(&orphan));
 }
 
 #[tokio::test(start_paused = true)]
@@ -474,10 +478,10 @@ async fn after_a_second_restore_a_person_chooses_between_chains_that_differ() {
         test.leader_epoch = 1;
         test.chain[3] = test.upload(Some(&test.chain[2]), 35, differs_at);
         test.commit(25, 35);
-        let stall_id = test.restore_later(old).await;
-        test.approve(stall_id);
+        let conflict_id = test.restore_later(old).await;
+        test.approve(conflict_id);
         test.run_for(DELAY).await;
-        assert_eq!(test.image.tiering_stall().is_some(), differs_at.is_some());
+        assert_eq!(test.image.bucket_conflict().is_some(), differs_at.is_some());
         if differs_at.is_some() {
             let path = test.path(&test.chain[3]);
             assert!(test.manager.status().problems.iter().any(|problem| problem.contains(&path)));
@@ -500,13 +504,13 @@ async fn a_partition_whose_chain_the_original_has_deleted_starts_over_despite_a_
             let state = TieredState { phase, generation: 3, version, log_start: LogStart(5), objects: None };
             test.apply(&[TieredPartitionRecord::new(test.key, &state).into()]);
         }
-        let stall_id = test.restore_later(old).await;
+        let conflict_id = test.restore_later(old).await;
         assert!(test.stored_bases().is_empty());
         test.upload(Some(&test.chain[2]), 40, None);
-        test.approve(stall_id);
+        test.approve(conflict_id);
         test.run_for(DELAY).await;
         let state = test.image.tiered(test.key).unwrap();
-        assert_eq!((test.image.tiering_stall(), state.phase, state.objects), (None, TieredPhase::Starting, None));
+        assert_eq!((test.image.bucket_conflict(), state.phase, state.objects), (None, TieredPhase::Starting, None));
         assert_eq!(state.log_start, LogStart(if deletes_topic { 0 } else { 5 }));
     }
 }
@@ -522,21 +526,21 @@ async fn the_producer_ids_of_the_unknown_snapshot_are_skipped_before_an_approval
     let used = test.image.next_producer_id();
     test.restore_later(old).await;
     test.run_for(DELAY).await;
-    assert!(test.image.tiering_stall().is_some() && test.image.has_skipped_producer_id(used));
+    assert!(test.image.bucket_conflict().is_some() && test.image.has_skipped_producer_id(used));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unproven_replacement_waits_for_a_person_if_a_later_leader_has_uploaded_other_records() {
     for differs_at in [None, Some(42)] {
         let mut test = Test::new();
-        let stall_id = test.lose_metadata().await;
+        let conflict_id = test.lose_metadata().await;
         test.generation = 2;
         let replacement = test.upload(None, 50, None);
         (test.generation, test.leader_epoch) = (1, 1);
         let later = test.upload(Some(&test.chain[3]), 45, differs_at);
-        test.approve(stall_id);
+        test.approve(conflict_id);
         test.run_for(DELAY).await;
-        assert_eq!(test.image.tiering_stall().is_some(), differs_at.is_some());
+        assert_eq!(test.image.bucket_conflict().is_some(), differs_at.is_some());
         if differs_at.is_some() {
             test.store.remove(&test.path(&replacement));
             test.run_for(DELAY).await;

@@ -2,8 +2,8 @@
 //! Finds the chains in the listing of one partition, for a cluster whose metadata is older than its bucket.
 //!
 //! The best chain is the one that ends highest. A higher leader epoch or generation proves nothing: the restored cluster
-//! may have uploaded a short object in a new epoch before it stalled, and a new generation may never have been finished.
-//! Adopting either would give up the records of the longer chain.
+//! may have uploaded a short object in a new epoch before the conflict began, and a new generation may never have been
+//! finished. Adopting either would give up the records of the longer chain.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

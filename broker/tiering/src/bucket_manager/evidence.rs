@@ -18,8 +18,8 @@ use crate::keys::ParsedKey;
 pub struct Evidence {
     /// The name of the snapshot.
     pub snapshot: SnapshotName,
-    /// Whether the snapshot's cluster was stalled. Its metadata may then lack commits itself.
-    pub is_stalled: bool,
+    /// Whether the snapshot's cluster had a bucket conflict. Its metadata may then lack commits itself.
+    pub has_conflict: bool,
     pub(super) partitions: BTreeMap<TopicIdPartition, (Arc<TieredState>, LeaderEpoch)>,
     /// The time of each deletion, except for topics that are kept for a restore.
     pub(super) deleted_topics: BTreeMap<TopicId, Timestamp>,
@@ -42,7 +42,7 @@ impl Evidence {
         let deletes_kept = Planted::<PlantedBug>::default().has(PlantedBug::DeletesKeptTopic);
         let released = image.deleted_tiered_topics().filter(|(_, topic)| topic.kept.is_none() || deletes_kept);
         let deleted_topics = released.map(|(id, topic)| (id, topic.deleted_ms)).collect();
-        Self { snapshot, is_stalled: image.tiering_stall().is_some(), partitions, deleted_topics }
+        Self { snapshot, has_conflict: image.bucket_conflict().is_some(), partitions, deleted_topics }
     }
 
     /// The state of a partition in the snapshot.

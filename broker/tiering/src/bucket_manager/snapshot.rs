@@ -7,7 +7,7 @@
 //!  8 format version u32, feature level u32
 //! 16 number u64, id u64, time i64
 //! 40 end offset i64, controller epoch i64, highest broker epoch i64
-//! 64 recovery point i64 (0 if unknown), flags u64 (1 if the cluster is stalled)
+//! 64 recovery point i64 (0 if unknown), flags u64 (1 during a bucket conflict)
 //! 80 records of the metadata log, up to the end
 //! ```
 //!
@@ -24,7 +24,7 @@ const CHECKED_FROM: usize = 8;
 /// The position of the end offset, which the two epochs follow.
 const END_OFFSET_AT: usize = 40;
 const FORMAT_1_HEADER_BYTES: usize = 64;
-const STALLED_FLAG: u64 = 1;
+const CONFLICT_FLAG: u64 = 1;
 const NO_HEADER: &str = "it does not begin with the header of a metadata snapshot";
 
 /// The size of the largest header.
@@ -41,8 +41,8 @@ pub struct SnapshotHeader {
     pub created_ms: Timestamp,
     /// A restore brings back all records of protected topics that were acknowledged before this time.
     pub recovery_point_ms: Option<Timestamp>,
-    /// Whether tiered storage was stalled. In format 1 this is always false, and only the records show a stall.
-    pub is_stalled: bool,
+    /// Whether the cluster had a bucket conflict. In format 1 this is always false, and only the records show a conflict.
+    pub has_conflict: bool,
 }
 
 /// The size of the largest snapshot that a broker reads. A snapshot is about as large as the metadata that the broker can
@@ -71,7 +71,7 @@ pub fn encode_snapshot(
     }
     if version == 2 {
         bytes.put_i64(recovery_point_ms.unwrap_or(0));
-        bytes.put_u64(if image.tiering_stall().is_some() { STALLED_FLAG } else { 0 });
+        bytes.put_u64(if image.bucket_conflict().is_some() { CONFLICT_FLAG } else { 0 });
     }
     for record in image.to_records() {
         record.encode(&mut bytes);
@@ -131,8 +131,8 @@ fn split_header(bytes: &[u8]) -> Result<(SnapshotHeader, &[u8]), String> {
     let created_ms = rest.get_i64();
     rest = &bytes[FORMAT_1_HEADER_BYTES..];
     let (point_ms, flags) = if version == 2 { (rest.get_i64(), rest.get_u64()) } else { (0, 0) };
-    let (recovery_point_ms, is_stalled) = ((point_ms > 0).then_some(point_ms), flags & STALLED_FLAG != 0);
-    Ok((SnapshotHeader { name, feature_level: level, created_ms, recovery_point_ms, is_stalled }, rest))
+    let (recovery_point_ms, has_conflict) = ((point_ms > 0).then_some(point_ms), flags & CONFLICT_FLAG != 0);
+    Ok((SnapshotHeader { name, feature_level: level, created_ms, recovery_point_ms, has_conflict }, rest))
 }
 
 fn next_record(rest: &mut &[u8]) -> Result<Option<Record>, String> {

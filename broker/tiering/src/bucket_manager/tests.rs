@@ -94,19 +94,21 @@ fn a_snapshot_keeps_the_image_and_shows_any_damage() {
 }
 
 #[test]
-fn the_header_contains_the_recovery_point_and_the_stall_from_the_level_of_backups_on() {
+fn the_header_contains_the_recovery_point_and_the_conflict_from_the_level_of_backups_on() {
     let old = encode_snapshot(&image(15), SNAPSHOT, 7, Some(6));
     assert_eq!((old[11], decode_snapshot_header(&old[..64]).unwrap().recovery_point_ms), (1, None));
 
     let mut records = bootstrap(&Image::empty(), &ClusterId::new("c").unwrap());
-    for (recovery_point_ms, is_stalled) in [(Some(6), false), (None, true)] {
-        if is_stalled {
-            records.push(TieredClusterRecord { stall_id: 1, stall_reason: 1, ..TieredClusterRecord::default() }.into());
+    for (recovery_point_ms, has_conflict) in [(Some(6), false), (None, true)] {
+        if has_conflict {
+            records.push(
+                TieredClusterRecord { conflict_id: 1, conflict_reason: 1, ..TieredClusterRecord::default() }.into(),
+            );
         }
         let image = Image::from_records(records.clone(), 70, 8, 9).unwrap();
         let bytes = encode_snapshot(&image, SNAPSHOT, 7, recovery_point_ms);
         let feature_level = image.feature_level();
-        let header = SnapshotHeader { name: SNAPSHOT, feature_level, created_ms: 7, recovery_point_ms, is_stalled };
+        let header = SnapshotHeader { name: SNAPSHOT, feature_level, created_ms: 7, recovery_point_ms, has_conflict };
         assert_eq!(decode_snapshot_header(&bytes[..SNAPSHOT_HEADER_BYTES]), Ok(header));
         assert_eq!(decode_snapshot(&bytes).unwrap().to_records(), image.to_records());
         assert!((0..SNAPSHOT_HEADER_BYTES).all(|end| decode_snapshot_header(&bytes[..end]).is_err()));

@@ -64,7 +64,7 @@ impl TieredLeader {
     ) -> Option<TieredState> {
         let committed = facts.state;
         let first_log_end = *self.backup.first_log_end.get_or_insert(facts.log_end);
-        if facts.rules.is_stalled || facts.settings.tiering.is_copy_disabled {
+        if facts.rules.has_conflict || facts.settings.tiering.is_copy_disabled {
             self.drop_uploads();
             return None;
         }

@@ -107,8 +107,8 @@ pub enum Verdict {
     /// This replica has some or all of the records, and should lead.
     HandOver(BrokerId),
     /// The bucket has the records, so the metadata has lost their commit.
-    Stall {
-        /// The id for the stall.
+    Conflict {
+        /// The id for the conflict.
         id: i64,
     },
     /// The bucket has some or all of the records, and a person has to adopt them or give them up.
@@ -158,7 +158,7 @@ impl Inquiry {
     /// decides. So do objects that cover only a part of the records. `approved_id` is `remote.log.adopt.stall.id`.
     pub fn judge_uncommitted_objects(&self, covers_all: bool, id: i64, approved_id: i64) -> Verdict {
         if (self.missing.generation == 1 && covers_all) || id == approved_id {
-            Verdict::Stall { id }
+            Verdict::Conflict { id }
         } else {
             Verdict::AwaitApproval { id }
         }
@@ -178,16 +178,16 @@ mod tests {
     }
 
     #[test]
-    fn uncommitted_objects_are_never_given_up_and_stall_only_with_proof_or_approval() {
+    fn uncommitted_objects_are_never_given_up_and_cause_a_conflict_only_with_proof_or_approval() {
         let verdicts = |generation, covers_all, approved_id| {
             let missing = MissingRecords { generation, offset: 10, reason: MissingReason::BelowLocalStart(50) };
             [false, true]
                 .map(|has_waited| Inquiry { missing, has_waited }.judge_uncommitted_objects(covers_all, 7, approved_id))
         };
-        assert_eq!(verdicts(1, true, 0), [Verdict::Stall { id: 7 }; 2]);
+        assert_eq!(verdicts(1, true, 0), [Verdict::Conflict { id: 7 }; 2]);
         for (generation, covers_all) in [(1, false), (2, false), (2, true)] {
             assert_eq!(verdicts(generation, covers_all, 6), [Verdict::AwaitApproval { id: 7 }; 2]);
-            assert_eq!(verdicts(generation, covers_all, 7), [Verdict::Stall { id: 7 }; 2]);
+            assert_eq!(verdicts(generation, covers_all, 7), [Verdict::Conflict { id: 7 }; 2]);
         }
     }
 

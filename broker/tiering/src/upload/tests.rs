@@ -142,12 +142,12 @@ impl Fixture {
 }
 
 #[test]
-fn a_switch_settles_at_the_local_start_even_during_a_stall() {
+fn a_switch_settles_at_the_local_start_even_during_a_conflict() {
     for (phase, settled) in
         [(TieredPhase::Starting, TieredPhase::Active), (TieredPhase::Stopping, TieredPhase::Disabled)]
     {
         let mut fixture = Fixture::new(&[40, 500]);
-        (fixture.state.phase, fixture.rules.is_stalled) = (phase, true);
+        (fixture.state.phase, fixture.rules.has_conflict) = (phase, true);
         fixture.commit();
         assert_eq!((fixture.state.phase, fixture.state.log_start), (settled, LogStart(40)));
         assert_eq!(fixture.proposed(), None);
@@ -269,12 +269,12 @@ fn the_oldest_entry_is_refreshed_after_a_deletion() {
 }
 
 #[test]
-fn objects_from_before_a_switch_or_a_stall_are_never_committed() {
-    for (generation, is_stalled) in [(3, false), (1, true)] {
+fn objects_from_before_a_switch_or_a_conflict_are_never_committed() {
+    for (generation, has_conflict) in [(3, false), (1, true)] {
         let mut fixture = Fixture::new(&[0, 300]);
         fixture.upload();
         let late = fixture.visit().upload.unwrap();
-        (fixture.state.generation, fixture.rules.is_stalled) = (generation, is_stalled);
+        (fixture.state.generation, fixture.rules.has_conflict) = (generation, has_conflict);
         assert_eq!((fixture.proposed(), fixture.complete(&late)), (None, None));
     }
 }

@@ -16,7 +16,7 @@ use super::brokers::{Broker, BrokerState, Volume};
 use super::findings::{AffectedReplica, AffectedReplicas, Findings, SetAsideDirectory};
 use super::layout::name_of;
 use super::moves::{MovingPartition, find_move};
-use super::tiering::Stall;
+use super::tiering::BucketConflict;
 use super::{Survey, grouped_digits};
 use crate::{Error, format_bytes};
 
@@ -91,7 +91,7 @@ pub enum ProblemKind {
     /// Brokers cannot use their object store.
     ObjectStoreFailed,
     /// Uploads and deletions are stopped until a person lets the cluster adopt its bucket.
-    TieredStorageStalled,
+    BucketConflict,
     /// Brokers report other problems of tiered storage, such as unreadable objects.
     TieredStorageDegraded,
     /// At least 90% of a volume are used.
@@ -113,7 +113,7 @@ impl ProblemKind {
 
     /// Whether the problem concerns the object store or its content.
     pub fn is_of_tiered_storage(self) -> bool {
-        matches!(self, Self::ObjectStoreFailed | Self::TieredStorageStalled | Self::TieredStorageDegraded)
+        matches!(self, Self::ObjectStoreFailed | Self::BucketConflict | Self::TieredStorageDegraded)
     }
 }
 
@@ -444,7 +444,7 @@ fn finding_problems(id: i32, findings: &Findings) -> Vec<Problem> {
 
 /// The problems of tiered storage. All brokers share one store, so their reports are combined.
 fn tiering_problems(brokers: &[Broker]) -> Vec<Problem> {
-    let (mut failing, mut errors, mut stall) = (Vec::new(), Vec::new(), None);
+    let (mut failing, mut errors, mut conflict) = (Vec::new(), Vec::new(), None);
     let (mut count, mut sentences) = (0, Vec::new());
     for broker in brokers {
         let Some(report) = &broker.tiered_storage else { continue };
@@ -453,7 +453,7 @@ fn tiering_problems(brokers: &[Broker]) -> Vec<Problem> {
             failing.push(id);
             errors.push(format!("broker {id}: {error}"));
         }
-        stall = stall.or(report.stall.as_ref());
+        conflict = conflict.or(report.conflict.as_ref());
         count += report.problem_count;
         sentences.extend(report.problems.iter().map(|sentence| format!("broker {id}: {sentence}")));
     }
@@ -478,14 +478,14 @@ fn tiering_problems(brokers: &[Broker]) -> Vec<Problem> {
                     Check the store, its address and the credentials; the brokers retry by themselves.";
         add(ProblemKind::ObjectStoreFailed, summary, step.to_owned(), errors);
     }
-    if let Some(Stall { id, reason }) = stall {
+    if let Some(BucketConflict { id, reason }) = conflict {
         let step = format!(
             "Nothing is uploaded to the bucket or deleted from it, so new records accumulate on the volumes. To let this \
              cluster continue with the bucket's content, run `odradek tiered-storage adopt`. {}",
-            Stall::ADOPTION_WARNING
+            BucketConflict::ADOPTION_WARNING
         );
-        let details = vec![format!("stall {id}: {reason}")];
-        add(ProblemKind::TieredStorageStalled, "Tiered storage is stalled".to_owned(), step, details);
+        let details = vec![format!("conflict {id}: {reason}")];
+        add(ProblemKind::BucketConflict, "The cluster has a bucket conflict".to_owned(), step, details);
     }
     if let Some(count) = counted(count, "problem", "problems") {
         let step = "Before you change anything in the bucket, follow the steps in the guide to alerts. It covers \
@@ -624,7 +624,7 @@ mod tests {
             broker.tiered_storage = Some(StoreReport {
                 probed: true,
                 store_error: Some("access denied".to_owned()),
-                stall: Some(Stall { id: 7, reason: "unknown snapshot".to_owned() }),
+                conflict: Some(BucketConflict { id: 7, reason: "unknown snapshot".to_owned() }),
                 problem_count: 12,
                 problems: vec!["an object is missing".to_owned(); 10],
             });
@@ -634,9 +634,9 @@ mod tests {
             summary(&found, 2),
             "All 2 partitions are available, but the object store fails for brokers 1 and 2"
         );
-        assert_eq!(sentences(&found)[1..], ["Tiered storage is stalled", "Tiered storage reports 24 problems"]);
+        assert_eq!(sentences(&found)[1..], ["The cluster has a bucket conflict", "Tiered storage reports 24 problems"]);
         assert_eq!(found[0].details, ["broker 1: access denied", "broker 2: access denied"]);
-        assert_eq!(found[1].details, ["stall 7: unknown snapshot"]);
+        assert_eq!(found[1].details, ["conflict 7: unknown snapshot"]);
         assert_eq!(found[2].details.len(), MAX_DETAILS);
         assert!(found.iter().all(|problem| problem.kind.is_of_tiered_storage() && !problem.kind.is_warning()));
     }

@@ -15,7 +15,7 @@ pub struct StoreReport {
     /// The error of the last probe, if it failed.
     pub store_error: Option<String>,
     /// Set while uploads and deletions are stopped in the whole cluster.
-    pub stall: Option<Stall>,
+    pub conflict: Option<BucketConflict>,
     /// Number of other problems, such as unreadable objects and partitions that cannot upload.
     pub problem_count: usize,
     /// The broker's descriptions of the first ten problems.
@@ -24,14 +24,14 @@ pub struct StoreReport {
 
 /// The controller has stopped uploads and deletions, because the bucket may be newer than the cluster's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Stall {
-    /// Identifies this stall, so that an approval does not apply to a later one.
+pub struct BucketConflict {
+    /// Identifies this conflict, so that an approval does not apply to a later one.
     pub id: i64,
     /// What the controller has observed.
     pub reason: String,
 }
 
-impl Stall {
+impl BucketConflict {
     /// The risks that a person must know before approving an adoption.
     pub const ADOPTION_WARNING: &str = "First stop the producers, and any other cluster with the same id. Where the \
         bucket is ahead of this cluster, its records replace those that this cluster has written at the same offsets, \
@@ -48,8 +48,8 @@ impl StoreReport {
         reported.is_configured.then(|| Self {
             probed: reported.is_probed,
             store_error: (!reported.store_error.is_empty()).then(|| reported.store_error.to_string()),
-            stall: (reported.stall_id != 0)
-                .then(|| Stall { id: reported.stall_id, reason: reported.stall_reason.to_string() }),
+            conflict: (reported.conflict_id != 0)
+                .then(|| BucketConflict { id: reported.conflict_id, reason: reported.conflict_reason.to_string() }),
             problem_count: usize::try_from(reported.problem_count).unwrap_or(0).max(problems.len()),
             problems,
         })

@@ -7,10 +7,10 @@ use crate::SettingKind;
 /// The setting that says whether a broker has an object store.
 pub const TIERED_STORAGE_ENABLE: &str = "remote.log.storage.system.enable";
 
-/// The setting with which a person lets a stalled cluster adopt the content of its bucket.
+/// The setting with which a person ends a bucket conflict by adopting the content of the bucket.
 pub const ADOPT_STALL_ID: &str = "remote.log.adopt.stall.id";
 
-/// The setting with which a person lets a stalled cluster continue with its own metadata.
+/// The setting with which a person ends a bucket conflict by keeping the cluster's own metadata.
 pub const RESUME_STALL_ID: &str = "remote.log.resume.stall.id";
 
 /// The setting with which the partitions that are not tiered get a backup in the bucket.
@@ -51,7 +51,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         ADOPT_STALL_ID,
         SettingKind::Long { min: 0 },
         "0",
-        "Ends the stall of tiered storage with this id: the cluster adopts the newest records in the bucket, and \
+        "Ends the bucket conflict with this id: the cluster adopts the newest records in the bucket, and \
          gives up any other records that it has written at their offsets. Not in Kafka.",
     )),
     obeyed(
@@ -180,7 +180,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         RESUME_STALL_ID,
         SettingKind::Long { min: 0 },
         "0",
-        "Ends the stall of tiered storage with this id: the cluster keeps its own records, and ignores what a copy of \
+        "Ends the bucket conflict with this id: the cluster keeps its own records, and ignores what a copy of \
          it has uploaded or deleted. Only for a cluster that has lost no metadata. Not in Kafka.",
     )),
     obeyed(

@@ -148,10 +148,10 @@ pub struct TieredStorageReport {
     pub is_probed: bool,
     /// Why the last probe failed; empty if it succeeded.
     pub store_error: Text,
-    /// The id of the stall that stops uploads and deletions, or 0 if there is none.
-    pub stall_id: i64,
-    /// A sentence that explains the stall.
-    pub stall_reason: Text,
+    /// The id of the bucket conflict that stops uploads and deletions, or 0 if there is none.
+    pub conflict_id: i64,
+    /// A sentence that explains the conflict.
+    pub conflict_reason: Text,
     /// Number of other problems that a person should look at.
     pub problem_count: i32,
     /// Descriptions of at most ten of these problems.

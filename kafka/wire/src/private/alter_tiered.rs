@@ -29,14 +29,14 @@ pub struct ProposedTieredChange {
     pub leader_epoch: i32,
     /// The version of the tiered state on which the proposal is based.
     pub state_version: i64,
-    /// 1 commits `state`, 2 moves the leadership to `new_leader`, and 3 stalls tiered storage with `stall_id`.
+    /// 1 commits `state`, 2 moves the leadership to `new_leader`, and 3 begins a bucket conflict with `conflict_id`.
     pub kind: i8,
     /// The next state, encoded as the metadata record `TieredPartition`.
     pub state: Bytes,
     /// Broker id of an in-sync replica.
     pub new_leader: i32,
     /// A positive random number.
-    pub stall_id: i64,
+    pub conflict_id: i64,
 }
 
 /// Confirms that the controller has seen the proposals. The leader learns their outcomes from the metadata.

@@ -49,7 +49,7 @@ impl ObservedBucket {
             let same = previous.filter(|before| stable_words(&before.message).eq(stable_words(&message)));
             return new_condition(CONDITION, false, STORE_ERROR, same.map_or(message, |before| before.message.clone()));
         }
-        if let Some(message) = self.stall() {
+        if let Some(message) = self.conflict() {
             return new_condition(CONDITION, false, "Stalled", message);
         }
         if (1..MIN_FEATURE_LEVEL).contains(&self.feature_level) {
@@ -83,16 +83,16 @@ impl ObservedBucket {
         ))
     }
 
-    fn stall(&self) -> Option<String> {
-        let (_, report) = self.responses().find(|(_, report)| report.stall_id != 0)?;
+    fn conflict(&self) -> Option<String> {
+        let (_, report) = self.responses().find(|(_, report)| report.conflict_id != 0)?;
         // The id is in quotes, since Helm would write a large number with an exponent.
         Some(format!(
             "uploads and deletions have stopped: {}; make sure that no other copy of this cluster uses the bucket, and then \
              add `remote.log.adopt.stall.id: \"{}\"` to spec.config; the cluster then adopts the records in the bucket, and \
              gives up any other records that it has written at the same offsets; if this cluster is the original and has \
              lost nothing, set `remote.log.resume.stall.id` instead{}",
-            quote(&report.stall_reason),
-            report.stall_id,
+            quote(&report.conflict_reason),
+            report.conflict_id,
             self.problems()
         ))
     }
@@ -205,14 +205,15 @@ mod tests {
     }
 
     #[test]
-    fn problems_are_named_and_a_stall_gives_the_setting_that_ends_it() {
+    fn problems_are_named_and_a_conflict_gives_the_setting_that_ends_it() {
         let troubled =
             TieredStorageReport { problem_count: 3, problems: vec!["An object is missing.".into()], ..probed("") };
-        let stalled = TieredStorageReport { stall_id: 42, stall_reason: "x".repeat(5000).into(), ..troubled.clone() };
-        let [troubled, stalled] = [troubled, stalled].map(|report| next(None, Some(report)));
-        assert_eq!((&*troubled.reason, &*stalled.reason), ("Available", "Stalled"));
-        assert!(stalled.message.contains("`remote.log.adopt.stall.id: \"42\"`"), "{stalled:?}");
-        for Condition { message, .. } in [troubled, stalled] {
+        let conflict =
+            TieredStorageReport { conflict_id: 42, conflict_reason: "x".repeat(5000).into(), ..troubled.clone() };
+        let [troubled, conflict] = [troubled, conflict].map(|report| next(None, Some(report)));
+        assert_eq!((&*troubled.reason, &*conflict.reason), ("Available", "Stalled"));
+        assert!(conflict.message.contains("`remote.log.adopt.stall.id: \"42\"`"), "{conflict:?}");
+        for Condition { message, .. } in [troubled, conflict] {
             assert!(message.contains("broker 1 reports: An object is missing; there are 3 problems"), "{message}");
         }
     }

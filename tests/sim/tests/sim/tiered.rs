@@ -55,7 +55,7 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 #[test]
-fn a_cluster_on_restored_volumes_stalls_and_then_adopts_the_uploaded_records() {
+fn a_cluster_on_restored_volumes_has_a_bucket_conflict_and_then_adopts_the_uploaded_records() {
     let expected = [Happening::ChainAdopted, Happening::RecordReadAfterRestore];
     check_all(("ODRADEK_ADOPTION_SEEDS", 1), with_restored_volumes, run, &[&expected]);
 }
@@ -170,7 +170,7 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::DeletesByUnreadableList), with_deposed_leaders, &[LiveObjectDeleted]),
     (Tiering(TieringBug::DeletesUnprovenOrphan), with_lost_records, &[UnprovenOrphanDeleted]),
     (
-        Tiering(TieringBug::AdoptionOnlyEndsStall),
+        Tiering(TieringBug::AdoptionOnlyEndsConflict),
         with_restored_volumes,
         &[UploadedRecordUnreadable, AdoptionIncomplete],
     ),

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tiered topics: the switch, the fence for commits, deletion, stalls and adoption.
+//! Tiered topics: the switch, the fence for commits, deletion, bucket conflicts and adoption.
 
 mod backups;
 
@@ -10,7 +10,7 @@ use odradek_model::{
 
 use super::*;
 use crate::records::ControllerChangeRecord;
-use crate::{MAX_SNAPSHOT_NAMES, StallReason, TieringStall};
+use crate::{BucketConflict, ConflictReason, MAX_SNAPSHOT_NAMES};
 
 const ENABLE: &str = "remote.storage.enable";
 
@@ -229,7 +229,7 @@ fn a_deleted_topic_stays_in_its_accounts_share_until_it_is_forgotten() {
 }
 
 #[test]
-fn an_unknown_snapshot_stalls_new_heads_but_not_the_log_start() {
+fn an_unknown_snapshot_stops_new_heads_but_not_the_log_start() {
     let mut cluster = with_object();
     for number in 1..=MAX_SNAPSHOT_NAMES as u64 + 1 {
         assert!(cluster.takes_effect(AlterBucket::NameSnapshot(SnapshotName { number, id: 1 })));
@@ -238,23 +238,26 @@ fn an_unknown_snapshot_stalls_new_heads_but_not_the_log_start() {
     assert!(!cluster.finds_unknown(1, 2), "older than all names");
     assert!(!cluster.finds_unknown(2, 1));
     assert!(cluster.finds_unknown(2, 2) && cluster.finds_unknown(50, 2) && !cluster.finds_unknown(40, 2));
-    assert_eq!(cluster.image.tiering_stall(), Some(TieringStall { id: 2, reason: StallReason::UnknownSnapshot }));
+    assert_eq!(
+        cluster.image.bucket_conflict(),
+        Some(BucketConflict { id: 2, reason: ConflictReason::UnknownSnapshot })
+    );
     assert!(!cluster.commit(&cluster.uploaded_to(20)));
     assert!(cluster.commit(&cluster.uploaded_to(20).starting_at(LogStart(4))));
     assert_eq!((cluster.tiered().log_start, cluster.tiered().tiered_end()), (LogStart(4), 10));
 
-    assert!(!cluster.takes_effect(AlterBucket::EndStall { stall_id: 3, adopted_through: 50 }));
-    assert!(cluster.takes_effect(AlterBucket::EndStall { stall_id: 2, adopted_through: 50 }));
+    assert!(!cluster.takes_effect(AlterBucket::EndConflict { conflict_id: 3, adopted_through: 50 }));
+    assert!(cluster.takes_effect(AlterBucket::EndConflict { conflict_id: 2, adopted_through: 50 }));
     assert!(cluster.image.next_producer_id() >= 2 << 40);
     assert!(!cluster.finds_unknown(50, 2) && cluster.commit(&cluster.uploaded_to(20)));
     assert!(cluster.finds_unknown(51, 2), "the other cluster is still running");
 }
 
 #[test]
-fn producer_ids_jump_when_a_stall_begins_and_pass_those_of_the_unknown_snapshot() {
+fn producer_ids_jump_when_a_conflict_begins_and_pass_those_of_the_unknown_snapshot() {
     let mut cluster = with_object();
     assert!(!cluster.image.has_skipped_producer_id(0));
-    assert!(cluster.takes_effect(cluster.tiered_command(TieredChange::Stall { id: 7 })));
+    assert!(cluster.takes_effect(cluster.tiered_command(TieredChange::Conflict { id: 7 })));
     assert!(cluster.image.has_skipped_producer_id(0));
 
     let mut cluster = with_object();
@@ -270,8 +273,8 @@ fn producer_ids_jump_when_a_stall_begins_and_pass_those_of_the_unknown_snapshot(
 fn an_adoption_skips_the_lost_leader_epochs_once() {
     let mut cluster = with_object();
     let (key, objects) = (cluster.key("t", 0), cluster.uploaded_to(20).objects);
-    let adopt = |stall_id, generation, highest_epoch| AlterBucket::Adopt {
-        stall_id,
+    let adopt = |conflict_id, generation, highest_epoch| AlterBucket::Adopt {
+        conflict_id,
         partition: Box::new(AdoptedPartition {
             key,
             generation,
@@ -281,8 +284,8 @@ fn an_adoption_skips_the_lost_leader_epochs_once() {
             highest_epoch,
         }),
     };
-    assert!(!cluster.takes_effect(cluster.tiered_command(TieredChange::Stall { id: 0 })));
-    assert!(cluster.takes_effect(cluster.tiered_command(TieredChange::Stall { id: 7 })));
+    assert!(!cluster.takes_effect(cluster.tiered_command(TieredChange::Conflict { id: 0 })));
+    assert!(cluster.takes_effect(cluster.tiered_command(TieredChange::Conflict { id: 7 })));
     for rejected in [adopt(8, 1, 5), adopt(7, 2, 5), adopt(7, 1, i32::MAX)] {
         assert!(!cluster.takes_effect(rejected));
     }
@@ -294,30 +297,30 @@ fn an_adoption_skips_the_lost_leader_epochs_once() {
 }
 
 #[test]
-fn each_exclusion_of_voters_stalls_a_cluster_with_tiered_topics() {
+fn each_exclusion_of_voters_causes_a_conflict_in_a_cluster_with_tiered_topics() {
     let exclude = |cluster: &mut Cluster, incarnation: &str| {
         let (incarnation, excluded_voters) = (incarnation.to_owned(), vec!["2:x".to_owned()]);
         let record = ControllerChangeRecord { controller_epoch: 2, broker_id: 1, incarnation, excluded_voters };
         cluster.apply(&[record.into()]).expect("a valid record");
-        cluster.image.tiering_stall()
+        cluster.image.bucket_conflict()
     };
     assert_eq!(exclude(&mut with_store(), "a"), None);
     let mut cluster = with_object();
-    let first = exclude(&mut cluster, "a").expect("stalled");
-    assert_eq!(first.reason, StallReason::VotersExcluded);
-    assert_ne!(exclude(&mut cluster, "b").expect("stalled").id, first.id);
+    let first = exclude(&mut cluster, "a").expect("a conflict");
+    assert_eq!(first.reason, ConflictReason::VotersExcluded);
+    assert_ne!(exclude(&mut cluster, "b").expect("a conflict").id, first.id);
 }
 
 #[test]
-fn a_leader_cannot_repeat_a_stall_that_has_ended() {
+fn a_leader_cannot_repeat_a_conflict_that_has_ended() {
     let mut cluster = with_object();
     let propose = |cluster: &Cluster| {
-        cluster.tiered_command(TieredChange::Stall { id: TieringStall::proposed_id(7, &cluster.image) })
+        cluster.tiered_command(TieredChange::Conflict { id: BucketConflict::proposed_id(7, &cluster.image) })
     };
     let late = propose(&cluster);
     assert!(cluster.takes_effect(propose(&cluster)));
-    let stall_id = cluster.image.tiering_stall().unwrap().id;
-    assert!(cluster.takes_effect(AlterBucket::EndStall { stall_id, adopted_through: 0 }));
+    let conflict_id = cluster.image.bucket_conflict().unwrap().id;
+    assert!(cluster.takes_effect(AlterBucket::EndConflict { conflict_id, adopted_through: 0 }));
     assert!(!cluster.takes_effect(late));
     assert!(cluster.takes_effect(propose(&cluster)));
 }

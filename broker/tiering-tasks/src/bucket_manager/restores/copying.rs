@@ -14,7 +14,7 @@ use odradek_tiering::keys::{snapshot_key, topic_prefix};
 use tracing::{info, warn};
 
 use super::space::find_shortage;
-use super::{check_no_stall, commit, show_problem, show_progress};
+use super::{check_no_conflict, commit, show_problem, show_progress};
 use crate::backups::snapshots::Snapshot;
 use crate::backups::walk::{PartitionChain, Target, Transfer, Walk, WalkOutcome};
 use crate::backups::{Backup, Backups};
@@ -37,7 +37,7 @@ pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerE
         return Ok(());
     }
     list_and_check(parts, None).await?;
-    check_no_stall(parts)?;
+    check_no_conflict(parts)?;
     let backups =
         Backups::new(Arc::clone(&source.store), &parts.settings, Arc::clone(&parts.clock)).for_broker(&own, parts.id);
     let backup = Box::pin(backups.open(&source.choice)).await?;
@@ -90,7 +90,7 @@ async fn upload_plan(
     let mut changes: Vec<Record> =
         outcome.shortened.iter().map(|(key, state)| TieredPartitionRecord::new(*key, state).into()).collect();
     changes.extend(image.restore_file_defaults(&parts.settings.topic_defaults));
-    // The source's stall and the names of its snapshots say nothing about this cluster's prefix.
+    // The source's bucket conflict and the names of its snapshots say nothing about this cluster's prefix.
     changes.push(TieredClusterRecord::default().into());
     // The source may have handed out producer ids and schema ids after its snapshot.
     if !manager.planted.has(PlantedBug::RestoreKeepsProducerIds) {
@@ -98,7 +98,7 @@ async fn upload_plan(
     }
 
     let listed = list_and_check(parts, None).await?.highest_number;
-    check_no_stall(parts)?;
+    check_no_conflict(parts)?;
     let number = listed.max(parts.metadata.image().bucket().highest_number()).saturating_add(1);
     let (name, now_ms) = (SnapshotName { number, id: parts.random.number() }, parts.clock.now_ms());
     let encode = move || {

@@ -10,7 +10,7 @@ use odradek_tiering::PlantedBug;
 use odradek_wire::private::BackupStepRequest;
 use tokio::time::Instant;
 
-use super::{MAX_SILENT_ROUNDS, POLL_INTERVAL, check_no_stall, commit, show_problem, show_progress};
+use super::{MAX_SILENT_ROUNDS, POLL_INTERVAL, check_no_conflict, commit, show_problem, show_progress};
 use crate::backups::parallel::in_parallel;
 use crate::bucket_manager::flush::flush_partitions;
 use crate::bucket_manager::{BucketManager, ManagerError, ManagerParts};
@@ -49,7 +49,7 @@ pub(super) async fn finish_cluster(
     // Otherwise a restore of this cluster could combine the old offsets with new records, and groups would skip those.
     let keys = backed_up_offsets_partitions(&parts.metadata.image());
     if !flush_partitions(parts, &keys, FLUSH_TIMEOUT).await {
-        check_no_stall(parts)?;
+        check_no_conflict(parts)?;
         return Err(ManagerError::Other(format!(
             "the brokers have not uploaded {OFFSETS_TOPIC}; check their logs, and their access to the store"
         )));

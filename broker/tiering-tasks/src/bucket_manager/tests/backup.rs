@@ -201,14 +201,14 @@ async fn an_adoption_resets_a_backup_unless_the_other_cluster_has_tiered_the_top
         (test.phase, test.generation) = (phase, 5);
         test.chain = vec![test.upload(None, 30, None); 3];
         test.commit(0, 30);
-        let stall_id = test.restore_later(old).await;
+        let conflict_id = test.restore_later(old).await;
         test.leaders.asked.lock().clear();
         test.run_for(DELAY).await;
         assert!(test.leaders.asked.lock().is_empty() && test.recovery_point().is_none());
-        test.approve(stall_id);
+        test.approve(conflict_id);
         test.run_for(DELAY).await;
         if phase == TieredPhase::Backup {
-            assert_eq!((test.image.tiering_stall(), test.state().generation, test.state().objects), (None, 7, None));
+            assert_eq!((test.image.bucket_conflict(), test.state().generation, test.state().objects), (None, 7, None));
         } else {
             assert!(test.manager.status().problems[0].contains("remote.storage.enable=true"));
             assert_eq!(test.state().generation, 1);
@@ -224,8 +224,8 @@ async fn an_adoption_waits_if_the_first_backup_of_a_topic_would_replace_its_tier
         let old = test.image.clone();
         let state = TieredState { phase, generation: 2, version: 0, log_start: LogStart(0), objects: None };
         test.apply(&[TieredPartitionRecord::new(key, &state).into()]);
-        let stall_id = test.restore_later(old).await;
-        test.approve(stall_id);
+        let conflict_id = test.restore_later(old).await;
+        test.approve(conflict_id);
         test.run_for(DELAY).await;
         assert!(test.image.tiered(key).is_none());
         assert!(test.manager.status().problems[0].contains("young --set remote.storage.enable=true"));
@@ -239,10 +239,10 @@ async fn an_adoption_waits_if_a_topic_became_tiered_after_the_last_snapshot() {
         if !has_state {
             test.key = test.create_topic("young");
         }
-        let stall_id = test.restore_later(test.image.clone()).await;
+        let conflict_id = test.restore_later(test.image.clone()).await;
         (test.phase, test.generation) = (phase, 4);
         let object = test.upload(None, 50, None);
-        test.approve(stall_id);
+        test.approve(conflict_id);
         test.run_for(3 * DELAY).await;
         let waits = test.manager.status().problems.iter().any(|problem| problem.contains("has tiered objects"));
         assert_eq!([waits, test.is_stored(&object)], [phase == TieredPhase::Active; 2]);

@@ -216,11 +216,11 @@ fn damage_blocks_a_backup_without_an_inquiry() {
 }
 
 #[test]
-fn a_stall_or_disabled_copying_ends_the_uploads_and_the_hold() {
-    for is_stalled in [false, true] {
+fn a_conflict_or_disabled_copying_ends_the_uploads_and_the_hold() {
+    for has_conflict in [false, true] {
         let mut fixture = Fixture::backup(300);
         fixture.upload();
-        (fixture.rules.is_stalled, fixture.settings.tiering.is_copy_disabled) = (is_stalled, !is_stalled);
+        (fixture.rules.has_conflict, fixture.settings.tiering.is_copy_disabled) = (has_conflict, !has_conflict);
         let steps = fixture.visit();
         assert_eq!((steps.upload, steps.proposal, steps.holds_removals), (None, None, false));
         assert_eq!(fixture.leader.uncommitted().count(), 0);

@@ -19,7 +19,8 @@ pub(super) struct Bucket {
 impl Bucket {
     /// Redirects the stores in the configuration: the broker's own store, and the source of a restore.
     pub(super) fn redirect(config: &mut Config, sandbox: &Sandbox, is_ephemeral: bool) -> Result<Vec<Self>> {
-        // Each ephemeral volume gets its own objects, since a broker that has lost one would stall on its former snapshots.
+        // Each ephemeral volume gets its own objects, since a broker that has lost one would find its former snapshots,
+        // which is a bucket conflict.
         let volume = &config.data_folder;
         let server = if is_ephemeral { volume.with_extension("objects") } else { volume.with_file_name("objects") };
         let source = config.restore_from.as_mut().map(|restore| &mut restore.store);

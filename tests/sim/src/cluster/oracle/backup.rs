@@ -144,10 +144,10 @@ impl ClusterHistory {
 impl ClusterHistory {
     pub(in crate::cluster) fn observe_image(&mut self, image: &Arc<Image>, tally: &mut Tally) -> Result<(), Violation> {
         let before = std::mem::replace(&mut self.image, Arc::clone(image));
-        if let Some(stall) = image.tiering_stall() {
+        if let Some(conflict) = image.bucket_conflict() {
             return Err(Violation::new(
-                ViolationKind::TieringStalled,
-                format!("each cluster has its own id, but there is a {stall:?}"),
+                ViolationKind::FalseBucketConflict,
+                format!("each cluster has its own id, but there is a {conflict:?}"),
             ));
         }
         for topic in image.topics() {

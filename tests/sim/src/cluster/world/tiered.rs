@@ -148,8 +148,11 @@ impl World {
             return;
         }
         let image = Arc::clone(&self.newest_image);
-        if let Some(stall) = image.tiering_stall() {
-            self.sim.violate(ViolationKind::TieringStalled, format!("no metadata was lost, but there is a {stall:?}"));
+        if let Some(conflict) = image.bucket_conflict() {
+            self.sim.violate(
+                ViolationKind::FalseBucketConflict,
+                format!("no metadata was lost, but there is a {conflict:?}"),
+            );
         }
         for (key, partition) in &mut self.oracle.tiered.partitions {
             partition.has_backup = image.tiered(*key).is_some_and(|state| state.phase.is_backup());

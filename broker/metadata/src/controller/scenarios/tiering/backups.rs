@@ -146,7 +146,7 @@ fn a_topic_whose_states_do_not_fit_stays_unprotected() {
 fn only_the_next_generation_shortens_a_backup() {
     let mut cluster = with_backup();
     assert!(!cluster.commit(&TieredState { phase: Active, ..cluster.tiered() }));
-    for change in [TieredChange::HandOver(BrokerId(2)), TieredChange::Stall { id: 7 }] {
+    for change in [TieredChange::HandOver(BrokerId(2)), TieredChange::Conflict { id: 7 }] {
         assert!(!cluster.takes_effect(cluster.tiered_command(change)));
     }
     for generation in [2, 4, 3] {
@@ -155,7 +155,7 @@ fn only_the_next_generation_shortens_a_backup() {
 }
 
 #[test]
-fn only_a_reset_drops_a_backup_during_a_stall() {
+fn only_a_reset_drops_a_backup_during_a_conflict() {
     let mut cluster = with_backup();
     assert!(cluster.finds_unknown(1, 1) && !cluster.takes_effect(OFF));
     assert!(!cluster.commit(&TieredState { generation: 3, objects: None, ..cluster.tiered() }));
@@ -446,7 +446,7 @@ fn invalid_requests_for_a_restore_are_rejected() {
 
     assert!(cluster.finds_unknown(1, 1));
     let error = cluster.request_restore("t other", TopicId(Uuid::from_u128(999))).unwrap_err();
-    assert!(error.to_string().contains("stalled"), "{error}");
+    assert!(error.to_string().contains("bucket conflict"), "{error}");
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn a_copy_on_volume_snapshots_neither_deletes_nor_replaces_the_backup() -> Resul
         ledger.trim(&mut copy.client(), 6)?;
         ledger.delete_topic(&mut copy.client())?;
         for cluster in [&mut copy, &mut source.cluster] {
-            cluster.wait_for_metric(0, "odradek_tiered_stalled", |stalled| stalled == 1)?;
+            cluster.wait_for_metric(0, "odradek_tiered_bucket_conflict", |value| value == 1)?;
         }
         source.cluster.brokers.kill(0)?;
         // These snapshots take several times as long as the copy's delay of deletions.
@@ -130,7 +130,7 @@ fn a_copy_on_volume_snapshots_neither_deletes_nor_replaces_the_backup() -> Resul
         let advice = error.split_once("specify snapshot ").and_then(|(_, rest)| rest.split_once(','));
         let usable: u64 = advice.with_context(|| format!("the error names no usable snapshot: {error}"))?.0.parse()?;
         let mut target = Target::configure(&directory)?;
-        target.expect_blocked(source.store.restore_from(json!({})), "comes from a stalled cluster")?;
+        target.expect_blocked(source.store.restore_from(json!({})), "was taken during a bucket conflict")?;
         target.restore(source.store.restore_from(json!({"snapshot": usable})))?;
         target.check_complete(&source.ledger).map(drop)
     })

@@ -103,7 +103,7 @@ impl World {
         self.run_until(self.sim.now + DELETION_ROUND_MS);
         if self.sim.violation.is_none() {
             self.restore_all_volumes();
-            let outcome = self.check_stall().and_then(|()| self.adopt_bucket());
+            let outcome = self.check_conflict().and_then(|()| self.adopt_bucket());
             self.sim.check(outcome);
         }
     }
@@ -126,13 +126,16 @@ impl World {
         }
     }
 
-    /// Waits for the stall, and reads the records that both clusters have committed to the bucket.
-    fn check_stall(&mut self) -> Result<(), Violation> {
+    /// Waits for the bucket conflict, and reads the records that both clusters have committed to the bucket.
+    fn check_conflict(&mut self) -> Result<(), Violation> {
         self.run_until_passed(|world, _| {
             if !world.machines.iter().all(|machine| machine.process.as_ref().is_some_and(Process::is_serving)) {
                 Err(Violation::new(ViolationKind::ClusterUnavailable, "a restored broker does not serve".to_owned()))
-            } else if world.newest_image.tiering_stall().is_none() {
-                Err(Violation::new(ViolationKind::StallMissed, "the restored cluster does not stall".to_owned()))
+            } else if world.newest_image.bucket_conflict().is_none() {
+                Err(Violation::new(
+                    ViolationKind::BucketConflictMissed,
+                    "the restored cluster has no bucket conflict".to_owned(),
+                ))
             } else {
                 Ok(())
             }
@@ -148,18 +151,21 @@ impl World {
 
     fn adopt_bucket(&mut self) -> Result<(), Violation> {
         let (before, promised) = (Arc::clone(&self.newest_image), self.find_promised_chains());
-        let Some(stall) = before.tiering_stall() else {
-            return Err(Violation::new(ViolationKind::StallMissed, "the stall ends without an approval".to_owned()));
+        let Some(conflict) = before.bucket_conflict() else {
+            return Err(Violation::new(
+                ViolationKind::BucketConflictMissed,
+                "the conflict ends without an approval".to_owned(),
+            ));
         };
-        self.sim.trace(|| format!("tiered: the adoption is approved for {stall:?}"));
+        self.sim.trace(|| format!("tiered: the adoption is approved for {conflict:?}"));
         self.tiered.adoption.promised = Some(promised.clone());
         let deadline = self.sim.now + STEP_TIMEOUT_MS;
-        while let Some(current) = self.newest_image.tiering_stall() {
+        while let Some(current) = self.newest_image.bucket_conflict() {
             if self.sim.now > deadline {
-                let reason = format!("{stall:?} was approved, but there is still a {current:?}");
+                let reason = format!("{conflict:?} was approved, but there is still a {current:?}");
                 return Err(Violation::new(ViolationKind::AdoptionIncomplete, reason));
             }
-            let approval = vec![(ADOPT_STALL_ID.to_owned(), Some(stall.id.to_string()))];
+            let approval = vec![(ADOPT_STALL_ID.to_owned(), Some(conflict.id.to_string()))];
             self.alter_settings(SettingsResource::Broker(BrokerSettingsScope::AllBrokers), approval);
             self.run_until(self.sim.now + RETRY_MS);
         }
@@ -277,7 +283,8 @@ impl World {
         let has_retention =
             [RETENTION, TieredProfile::RETENTION_TIME].into_iter().any(|name| topic.overrides.contains_key(name));
         let highest_start = self.oracle.records.highest_log_start(key).max(original.log_start.0);
-        // An adoption may replace records that consumers have read during the stall. The leader epoch has to show that.
+        // An adoption may replace records that consumers have read during the conflict. The leader epoch has to
+        // show that.
         let has_new_chain =
             state.objects.is_some() && before.tiered(key).is_some_and(|old| old.tiered_end() < original.tiered_end());
         let epoch = |image: &Image| image.partition(key).map_or(0, |partition| partition.leader_epoch);
@@ -355,7 +362,8 @@ impl World {
 
     fn must_keep_object(&self, full_key: &str) -> bool {
         let image = &self.newest_image;
-        let Some(promised) = self.tiered.adoption.promised.as_ref().filter(|_| image.tiering_stall().is_none()) else {
+        let Some(promised) = self.tiered.adoption.promised.as_ref().filter(|_| image.bucket_conflict().is_none())
+        else {
             return true;
         };
         let ParsedKey::Object(key, name) = parse_full_key(full_key) else { return false };
