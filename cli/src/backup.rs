@@ -36,7 +36,8 @@ Example:
 
 Exit codes:
   0  The backup can be restored.
-  1  The backup could not be checked, for example because access is denied or none was found.
+  1  The backup could not be checked, for example because access is denied, none was found,
+     or another version has written it in another format.
   2  The arguments are wrong.
   3  Objects are missing or damaged, the snapshot is unreadable, or the backup is too old.";
 

@@ -278,8 +278,12 @@ fn run_brokers(options: &Options) -> anyhow::Result<ExitCode> {
     plan::check_folder(&folder, brokers)?;
     let source = options.restore.source(usize::from(brokers))?;
     let outcome = runtime.block_on(async {
+        let checks = async {
+            options.tiered_storage.check_format(&folder).await?;
+            restore::check_source(source, &folder).await
+        };
         tokio::select! {
-            checked = restore::check_source(source, &folder) => checked?,
+            checked = Box::pin(checks) => checked?,
             signal = stop.requested() => return Ok(stopped_early(options, signal)),
         }
         Box::pin(serve(options, files, &folder, temporary.is_some(), stop)).await

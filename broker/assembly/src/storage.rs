@@ -115,6 +115,14 @@ pub fn data_folder_identity(folder: &Path) -> Result<String, DataFolderError> {
     Ok(format!(r#"{{"clusterId":"{cluster_id}","brokerId":{broker_id},"directoryId":"{directory_id}"}}"#))
 }
 
+/// Checks the format version of a data folder, for callers that write files of their own before a broker starts.
+///
+/// # Errors
+/// Fails if an earlier or a newer version has written the folder.
+pub fn check_data_format(folder: &Path) -> Result<(), DataFolderError> {
+    DataFolder::check_format(&RealDisk, folder)
+}
+
 /// An open data folder.
 #[derive(Debug)]
 pub(crate) struct Storage {
@@ -147,7 +155,11 @@ impl Storage {
         random: &dyn Random,
     ) -> Result<(Self, QuorumLog, bool), StorageError> {
         let path = options.path;
-        let lock = |lease: &Path| BrokerLock::acquire(disk.as_ref(), lease, options.broker_id);
+        let lock = |lease: &Path| -> Result<BrokerLock, StorageError> {
+            // The lock is a file beside the Lease, which a refused start must not create.
+            DataFolder::check_format(disk.as_ref(), path)?;
+            Ok(BrokerLock::acquire(disk.as_ref(), lease, options.broker_id)?)
+        };
         let broker_lock = options.shared_lease_file.map(lock).transpose()?;
         if DataFolder::identity_at(disk.as_ref(), path)?.is_none() {
             check_space(disk.as_ref(), path, MIN_NEW_BYTES)?;
@@ -156,7 +168,7 @@ impl Storage {
         let folder = DataFolder::open(Arc::clone(disk), path, options.cluster_id, Some(options.broker_id))?;
         prepare_space_for_start(disk.as_ref(), path)?;
         check_space(disk.as_ref(), path, MIN_FREE_BYTES)?;
-        // Also for folders of earlier versions.
+        // A copy or a restore of the folder may have changed its mode.
         if let Err(error) = disk.restrict_access(path) {
             tracing::warn!(%error, "other users of this machine may read the data folder");
         }
@@ -314,7 +326,7 @@ mod tests {
     use crate::system::SystemRandom;
 
     #[test]
-    fn the_folder_of_an_earlier_version_is_closed_to_other_users() {
+    fn each_start_closes_the_folder_to_other_users() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("data");
         let open = || {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use odradek_disk::{Disk, DiskError, RealDisk};
 use odradek_metadata::MetadataLog;
 use odradek_model::TopicName;
-use odradek_quorum::DataFolder;
+use odradek_quorum::{DataFolder, DataFolderError};
 use odradek_replication_tasks::folder::FolderCheck;
 pub use odradek_replication_tasks::folder::{Consequence, Finding};
 
@@ -21,6 +21,9 @@ pub enum VolumeCheckError {
     /// It has neither a broker's files nor directories with such files.
     #[error("{} is not the data directory of a broker, and contains none", .0.display())]
     NoDataDirectory(PathBuf),
+    /// An earlier or a newer version has written a directory, whose files would therefore look damaged.
+    #[error(transparent)]
+    OtherFormat(DataFolderError),
     /// A directory or a checkpoint cannot be read.
     #[error("{0}")]
     Disk(DiskError),
@@ -50,7 +53,7 @@ impl VolumeCheck {
     /// `odradek dev` creates them.
     ///
     /// # Errors
-    /// Fails if there is no data directory, or one cannot be listed.
+    /// Fails if there is no data directory, or if one has another format or cannot be listed.
     pub fn new(path: &Path) -> Result<Self, VolumeCheckError> {
         let mut paths = vec![path.to_owned()];
         if !is_data_directory(path) {
@@ -59,6 +62,9 @@ impl VolumeCheck {
         }
         if paths.is_empty() {
             return Err(VolumeCheckError::NoDataDirectory(path.to_owned()));
+        }
+        for path in &paths {
+            DataFolder::check_format(&RealDisk, path).map_err(VolumeCheckError::OtherFormat)?;
         }
         let prepare = |path: PathBuf| FolderCheck::new(Arc::new(RealDisk), &path).map(|check| (path, check));
         Ok(Self { folders: paths.into_iter().map(prepare).collect::<Result<_, _>>()? })

@@ -7,6 +7,9 @@
 //! format is therefore detected and repeated. The identity carries a checksum, and is restored from a second file with
 //! the same content if it is lost or damaged.
 //!
+//! The identity also stores the format version of the whole directory. A directory in another format is refused before
+//! anything in it is locked or written.
+//!
 //! This module must not depend on the content of the other files.
 
 use std::collections::BTreeMap;
@@ -14,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskLock, read_small_file, write_file_durably};
-use odradek_model::{BrokerId, ClusterId, DirectoryId};
+use odradek_model::{BrokerId, ClusterId, DirectoryId, FORMAT_VERSION, OtherFormat, check_format};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -22,12 +25,10 @@ use crate::checksum::checksum;
 
 /// The file name of the identity.
 pub const IDENTITY_FILE: &str = "odradek-meta.json";
-/// The copy of a complete identity. Older versions ignore it.
+/// The copy of a complete identity.
 const COPY_FILE: &str = "odradek-meta.copy.json";
 /// The name of the lock file, as in Kafka.
 const LOCK_FILE: &str = ".lock";
-/// The format that this version reads and writes.
-pub const FORMAT_VERSION: u32 = 1;
 /// Longest identity file. Its fields need far less.
 const MAX_BYTES: usize = 64 << 10;
 
@@ -70,16 +71,13 @@ pub enum DataFolderError {
         /// This broker.
         expected: BrokerId,
     },
-    /// A newer version has written the folder.
-    #[error(
-        "the data folder {} has format version {found}, this version reads up to {FORMAT_VERSION}: use a newer version",
-        path.display()
-    )]
-    NewerFormat {
+    /// An earlier or a newer version has written the folder.
+    #[error("cannot use the data folder {}: {format}", path.display())]
+    OtherFormat {
         /// The folder.
         path: PathBuf,
         /// Its format version.
-        found: u64,
+        format: OtherFormat,
     },
     /// The identity cannot be read.
     #[error("{IDENTITY_FILE} in the data folder {} is unreadable, and there is no intact copy: {reason}; restore the file from a backup", path.display())]
@@ -142,9 +140,8 @@ struct Stored {
     complete: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     last_holder: Option<String>,
-    /// Of the fields that never change, since older versions preserve it when they change the others.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    checksum: Option<u32>,
+    /// Covers the fields that never change, including the format version.
+    checksum: u32,
     #[serde(flatten)]
     other: BTreeMap<String, serde_json::Value>,
 }
@@ -164,7 +161,6 @@ struct VersionOnly {
 struct Found {
     identity: Identity,
     complete: bool,
-    has_checksum: bool,
     other: BTreeMap<String, serde_json::Value>,
 }
 
@@ -172,8 +168,8 @@ struct Found {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FileState {
     Intact,
-    /// As older versions leave it: the identity has no checksum, and there is no copy.
-    OfOlderVersion,
+    /// The copy does not exist. That is no damage, since a crash can end a format just before the copy is written.
+    MissingCopy,
     Damaged,
 }
 
@@ -213,13 +209,24 @@ impl DataFolder {
     /// Reads the identity without locking the folder. `None` if it is missing, empty or incompletely formatted.
     ///
     /// # Errors
-    /// Fails if the identity is unreadable or has a newer format, if the directory contains foreign files but no
+    /// Fails if the identity is unreadable or has another format, if the directory contains foreign files but no
     /// identity, or on an I/O error.
     pub fn identity_at(disk: &dyn Disk, path: &Path) -> Result<Option<Identity>, DataFolderError> {
         match find(disk, path) {
             Ok(found) => Ok(found.complete.then_some(found.identity)),
             Err(DataFolderError::NotFormatted(_)) => Ok(None),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Checks only the format version, without locking the folder. All other problems are left to [`Self::open`].
+    ///
+    /// # Errors
+    /// Returns [`DataFolderError::OtherFormat`] if an earlier or a newer version has written the folder.
+    pub fn check_format(disk: &dyn Disk, path: &Path) -> Result<(), DataFolderError> {
+        match find(disk, path) {
+            Err(error @ DataFolderError::OtherFormat { .. }) => Err(error),
+            _ => Ok(()),
         }
     }
 
@@ -257,8 +264,7 @@ impl DataFolder {
         Ok(Self { disk, path: path.to_owned(), identity: found.identity, other: found.other, _lock: lock })
     }
 
-    /// Writes the identity or its copy again if it is missing or damaged, or is from an older version. A full volume
-    /// postpones that to the next start.
+    /// Writes the identity or its copy again if it is missing or damaged. A full volume postpones that to the next start.
     ///
     /// # Errors
     /// Fails if an identity file cannot be read, or cannot be written for a reason other than a full volume.
@@ -268,7 +274,7 @@ impl DataFolder {
             let file = self.path.join(name);
             match state_of(disk, &self.path, name, &self.identity)? {
                 FileState::Intact => continue,
-                FileState::OfOlderVersion => {}
+                FileState::MissingCopy => {}
                 FileState::Damaged => {
                     let file = file.display();
                     tracing::warn!(%file, "an identity file is missing or damaged; writing it again from the other one");
@@ -331,10 +337,12 @@ fn lock(disk: &dyn Disk, path: &Path) -> Result<Box<dyn DiskLock>, DataFolderErr
 /// Reads the identity, or its copy if the identity is missing, damaged, or from before the end of the format.
 fn find(disk: &dyn Disk, path: &Path) -> Result<Found, DataFolderError> {
     let found = read(disk, path, IDENTITY_FILE);
-    if matches!(found, Ok(None | Some(Found { complete: false, .. })) | Err(DataFolderError::Unreadable { .. }))
-        && let Ok(Some(copy)) = read(disk, path, COPY_FILE)
-    {
-        return Ok(copy);
+    if matches!(found, Ok(None | Some(Found { complete: false, .. })) | Err(DataFolderError::Unreadable { .. })) {
+        match read(disk, path, COPY_FILE) {
+            Ok(Some(copy)) => return Ok(copy),
+            Err(error @ DataFolderError::OtherFormat { .. }) => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
     }
     match found? {
         Some(found) => Ok(found),
@@ -345,10 +353,8 @@ fn find(disk: &dyn Disk, path: &Path) -> Result<Found, DataFolderError> {
 /// Compares one of the two identity files with the identity of its folder.
 fn state_of(disk: &dyn Disk, path: &Path, name: &str, identity: &Identity) -> Result<FileState, DataFolderError> {
     Ok(match read(disk, path, name) {
-        Ok(Some(found)) if found.complete && found.identity.directory_id == identity.directory_id => {
-            if found.has_checksum { FileState::Intact } else { FileState::OfOlderVersion }
-        }
-        Ok(None) if name == COPY_FILE => FileState::OfOlderVersion,
+        Ok(Some(found)) if found.complete && found.identity.directory_id == identity.directory_id => FileState::Intact,
+        Ok(None) if name == COPY_FILE => FileState::MissingCopy,
         Err(error @ DataFolderError::Disk(_)) => return Err(error),
         _ => FileState::Damaged,
     })
@@ -366,13 +372,14 @@ fn read(disk: &dyn Disk, path: &Path, name: &str) -> Result<Option<Found>, DataF
     };
     let version: VersionOnly = serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?;
     let stored = serde_json::from_slice::<Stored>(&bytes);
-    // A newer format has another checksum. With the checksum of this format, the version number is damaged.
-    let matches = stored.as_ref().ok().and_then(|stored| Some(stored.checksum? == stored.computed_checksum()));
-    if version.format_version > u64::from(FORMAT_VERSION) && matches != Some(true) {
-        return Err(DataFolderError::NewerFormat { path: path.to_owned(), found: version.format_version });
+    // Another format has another checksum. With the checksum of this format, the version number is damaged.
+    let matches = stored.as_ref().is_ok_and(|stored| stored.checksum == stored.computed_checksum());
+    if !matches {
+        check_format(version.format_version)
+            .map_err(|format| DataFolderError::OtherFormat { path: path.to_owned(), format })?;
     }
     let stored = stored.map_err(|error| unreadable(error.to_string()))?;
-    if matches.is_some_and(|matches| !matches || stored.format_version != FORMAT_VERSION) {
+    if !matches || stored.format_version != FORMAT_VERSION {
         return Err(unreadable("the checksum is wrong".to_owned()));
     }
     let identity = Identity {
@@ -387,7 +394,7 @@ fn read(disk: &dyn Disk, path: &Path, name: &str) -> Result<Option<Found>, DataF
     if identity.broker_id.0 < 0 {
         return Err(unreadable(format!("the broker id is {}", identity.broker_id)));
     }
-    Ok(Some(Found { identity, complete: stored.complete, has_checksum: matches.is_some(), other: stored.other }))
+    Ok(Some(Found { identity, complete: stored.complete, other: stored.other }))
 }
 
 /// The error for a folder without identity. A new file system has `lost+found`; an interrupted format may have left the
@@ -419,10 +426,10 @@ fn write(
         directory_id: identity.directory_id.to_string(),
         complete,
         last_holder: identity.last_holder.clone(),
-        checksum: None,
+        checksum: 0,
         other,
     };
-    stored.checksum = Some(stored.computed_checksum());
+    stored.checksum = stored.computed_checksum();
     let mut bytes = serde_json::to_vec_pretty(&stored).expect("texts and numbers have a JSON form");
     bytes.push(b'\n');
     Ok(write_file_durably(disk, file, &bytes)?)

@@ -23,7 +23,7 @@ mod lease;
 pub mod quorum;
 
 pub use broker_lock::{BrokerLock, BrokerLockError};
-pub use data_folder::{DataFolder, DataFolderError, FORMAT_VERSION, IDENTITY_FILE, Identity};
+pub use data_folder::{DataFolder, DataFolderError, IDENTITY_FILE, Identity};
 pub use lease::{
     ControllerLease, FileLease, InProcessLease, LeaseChange, LeaseError, LeaseView, ViewOrder, WriteOutcome,
 };

@@ -165,6 +165,20 @@ fn a_malformed_or_foreign_lease_is_reported_and_not_changed() {
 }
 
 #[test]
+fn a_folder_in_an_older_format_is_refused_before_any_file_is_created() {
+    let root = tempfile::tempdir().unwrap();
+    let site = Site::new(root.path(), "broker", 0);
+    site.configure(root.path(), "one", &[&site]);
+    std::fs::create_dir_all(&site.folder).unwrap();
+    std::fs::write(site.folder.join("odradek-meta.json"), r#"{"formatVersion": 1}"#).unwrap();
+    // Kubernetes shows the last lines of the log as the termination message.
+    site.start().expect_failure("an earlier version of Odradek wrote it in format 1,");
+    assert_eq!(std::fs::read_dir(&site.folder).unwrap().count(), 1);
+    let mut names = std::fs::read_dir(root.path()).unwrap().map(|entry| entry.unwrap().file_name());
+    assert!(!names.any(|name| name.to_string_lossy().starts_with("lease")));
+}
+
+#[test]
 fn a_second_process_of_a_folder_or_of_a_broker_id_is_refused_in_one_line() {
     let root = tempfile::tempdir().unwrap();
     let root = root.path();

@@ -25,7 +25,7 @@ use self::walk::{PartitionChain, Walk, WalkOutcome};
 use crate::bucket::{Bucket, RemoteError};
 
 /// Each prefix costs a listing. A store with more prefixes than this is probably not meant for clusters.
-const MAX_PREFIXES: usize = 1000;
+pub(crate) const MAX_PREFIXES: usize = 1000;
 /// An error names no more clusters than a person will read.
 const MAX_NAMED_CLUSTERS: usize = 10;
 /// A cluster usually keeps the snapshots of one or two hours, which are about 25.
@@ -82,9 +82,12 @@ pub enum BackupError {
     /// The store contains no matching backup, or a person has to choose one.
     #[error("{0}")]
     Choice(String),
-    /// The snapshot is damaged, or was written by a newer version.
+    /// The snapshot is damaged, or has a feature level that this version does not support.
     #[error("{0}")]
     Unreadable(String),
+    /// The snapshot is intact, but an earlier or a newer version has written it in another format.
+    #[error("{0}")]
+    OtherFormat(String),
 }
 
 impl From<RemoteError> for BackupError {
@@ -223,7 +226,7 @@ impl Backups {
     /// # Errors
     /// Fails if the store is unavailable, or contains more than 1,000 prefixes.
     pub async fn clusters(&self) -> Result<Vec<ClusterId>, BackupError> {
-        let root = Bucket::root(Arc::clone(&self.store), &self.settings, Arc::clone(&self.clock));
+        let root = self.root();
         let Some(prefixes) = root.with_retries(|| root.list_prefixes(MAX_PREFIXES)).await? else {
             return Err(BackupError::Choice(format!(
                 "the store contains more than {MAX_PREFIXES} prefixes; check the URL, or specify the cluster id"
@@ -323,7 +326,12 @@ impl Backups {
         Ok(None)
     }
 
-    fn reader(&self, cluster: &ClusterId) -> SnapshotReader {
+    /// The whole store.
+    pub(crate) fn root(&self) -> Bucket {
+        Bucket::root(Arc::clone(&self.store), &self.settings, Arc::clone(&self.clock))
+    }
+
+    pub(crate) fn reader(&self, cluster: &ClusterId) -> SnapshotReader {
         let bucket = Bucket::new(Arc::clone(&self.store), cluster, &self.settings, Arc::clone(&self.clock));
         SnapshotReader { bucket: Arc::new(bucket), max_bytes: self.max_snapshot_bytes }
     }

@@ -22,6 +22,8 @@ pub use odradek_tiering::RemoteError;
 use odradek_tiering::keys::{ParsedKey, parse_key};
 use parking_lot::Mutex;
 
+use crate::format_check::FormatCheck;
+
 /// A status lists no more unreadable objects than a person will read.
 const MAX_REPORTS: usize = 10;
 /// How long an unreadable object stays in the status after it was last reported.
@@ -104,6 +106,7 @@ pub struct Bucket {
     /// See [`Self::take_unreadable_offsets`].
     unreadable_offsets: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
     pool: OnceLock<ThreadPool>,
+    format_check: Option<FormatCheck>,
 }
 
 impl Bucket {
@@ -130,7 +133,14 @@ impl Bucket {
             reports: Mutex::default(),
             unreadable_offsets: Mutex::default(),
             pool: OnceLock::new(),
+            format_check: None,
         }
+    }
+
+    /// Lets listings, uploads and deletions fail until the check has passed. Reads need no check, since they only follow
+    /// a listing or the cluster's own metadata.
+    pub(crate) fn with_format_check(self, format_check: Option<FormatCheck>) -> Self {
+        Self { format_check, ..self }
     }
 
     /// Uploads an object.
@@ -138,6 +148,7 @@ impl Bucket {
     /// # Errors
     /// Fails if the store is unavailable. The object may still appear at any later time.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), RemoteError> {
+        self.check_format(Operation::Put).await?;
         let (key, length) = (self.full_key(key), bytes.len() as u64);
         self.call(Operation::Put, &key, self.store.put(&key, vec![bytes])).await?;
         self.stats.lock().put.bytes += length;
@@ -146,6 +157,7 @@ impl Bucket {
 
     /// Lets the store copy an object of another cluster, whose store has the URL `url`, to the same key of this cluster.
     pub(crate) async fn copy_from(&self, url: &StoreUrl, source: &Self, key: &str) -> Result<(), RemoteError> {
+        self.check_format(Operation::Copy).await?;
         let (from, to) = (source.full_key(key), self.full_key(key));
         self.call(Operation::Copy, &from, self.store.copy(url, &from, &to)).await
     }
@@ -175,6 +187,7 @@ impl Bucket {
     /// # Errors
     /// Fails if the store is unavailable, or if it returns other keys than requested.
     pub async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Vec<ListedKey>, RemoteError> {
+        self.check_format(Operation::List).await?;
         let (prefix, after) = (self.full_key(prefix), after.map(|key| self.full_key(key)));
         let page =
             self.call(Operation::List, &prefix, self.store.list(&prefix, after.as_deref(), MAX_PAGE_ITEMS)).await?;
@@ -235,6 +248,7 @@ impl Bucket {
     /// Fails if the store is unavailable. Any of the objects may have been deleted.
     pub async fn delete(&self, keys: &[String]) -> Result<(), RemoteError> {
         for keys in keys.chunks(MAX_DELETE_KEYS) {
+            self.check_format(Operation::Delete).await?;
             let keys: Vec<_> = keys.iter().map(|key| self.full_key(key)).collect();
             self.call(Operation::Delete, &keys[0], self.store.delete(&keys)).await?;
         }
@@ -295,6 +309,17 @@ impl Bucket {
     /// Verifies or decompresses what was read, on a thread that runs no tasks.
     pub(crate) async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         finished(self.pool.get_or_init(|| ThreadPool::new("tiered-reads", THREADS)).run(work)).await
+    }
+
+    /// A failure counts as a failed request of the operation that it prevents.
+    async fn check_format(&self, operation: Operation) -> Result<(), RemoteError> {
+        let Some(check) = &self.format_check else { return Ok(()) };
+        check.run().await.inspect_err(|_| {
+            let mut stats = self.stats.lock();
+            let counts = stats.counts_mut(operation);
+            counts.requests += 1;
+            counts.errors += 1;
+        })
     }
 
     async fn call<T>(&self, operation: Operation, key: &str, request: StoreFuture<'_, T>) -> Result<T, RemoteError> {

@@ -14,6 +14,7 @@ pub mod chain;
 mod context;
 mod download;
 mod footer_cache;
+mod format_check;
 mod inquiry;
 mod job_queue;
 mod probe;
@@ -26,5 +27,6 @@ mod uploads;
 
 pub use bucket_manager::BackupStatus;
 pub use context::Backlog;
+pub use format_check::find_other_format;
 pub use steps::LowerOffsets;
 pub use tiering::{RaiseStartError, Tiering, TieringOptions, TieringParts, TieringStatus};

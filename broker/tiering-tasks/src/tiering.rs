@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use odradek_metadata::BrokerSettings;
 use odradek_model::{ClusterId, LeaderEpoch, Offset, TopicIdPartition};
-use odradek_objects::ObjectStore;
+use odradek_objects::{ObjectStore, StoreUrl};
 use odradek_peers::controller::ControllerHandle;
 use odradek_peers::{ControllerClient, Peers};
 use odradek_platform::clock::Random;
@@ -20,10 +20,11 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::backups::RestoreSource;
+use crate::backups::{Backups, RestoreSource};
 use crate::bucket::{Bucket, BucketStats};
 use crate::bucket_manager::{BackupStatus, BucketManager, BucketManagerStatus, ManagerParts};
 use crate::context::{Backlog, Context};
+use crate::format_check::FormatCheck;
 use crate::reads::{RemoteReads, RemoteReadsParts};
 use crate::restore::BucketRepairSource;
 use crate::steps::{BrokerSteps, LowerOffsets};
@@ -37,6 +38,8 @@ const MAX_PROBLEMS: usize = 10;
 pub struct TieringOptions {
     /// The store.
     pub store: Arc<dyn ObjectStore>,
+    /// The URL of the store. A store without one exists only in this process, so its format needs no check.
+    pub url: Option<StoreUrl>,
     /// The memory for tiered storage. One half is for reads, and the other for uploads.
     pub memory_bytes: usize,
     /// Whether the store is probed even before the first topic uses it.
@@ -132,9 +135,14 @@ impl Tiering {
             random,
             failure,
         } = parts;
-        let TieringOptions { store, memory_bytes, probes_when_unused, runtime, restore } = options;
+        let TieringOptions { store, url, memory_bytes, probes_when_unused, runtime, restore } = options;
         let replicas = Arc::clone(&replica_manager.replicas);
-        let bucket = Arc::new(Bucket::new(store, &cluster_id, &settings, Arc::clone(&replicas.clock)));
+        let format_check = url.map(|url| {
+            let backups = Backups::new(Arc::clone(&store), &settings, Arc::clone(&replicas.clock));
+            FormatCheck::new(backups, url, cluster_id.clone(), Arc::clone(&replicas.clock))
+        });
+        let bucket = Bucket::new(store, &cluster_id, &settings, Arc::clone(&replicas.clock));
+        let bucket = Arc::new(bucket.with_format_check(format_check));
         replica_manager.set_repair_source(Arc::new(BucketRepairSource(Arc::clone(&bucket))));
         let reads = RemoteReads::new(RemoteReadsParts {
             id: replicas.id,

@@ -30,7 +30,8 @@ pub use findings::{Findings, Problem};
 pub use full_scan::{FullScan, ScanStep};
 pub use rounds::{RoundPlan, Rounds};
 pub use snapshot::{
-    SNAPSHOT_HEADER_BYTES, SnapshotHeader, decode_snapshot, decode_snapshot_header, encode_snapshot, max_snapshot_bytes,
+    SNAPSHOT_HEADER_BYTES, SnapshotHeader, decode_snapshot, decode_snapshot_header, encode_snapshot,
+    max_snapshot_bytes, snapshot_format,
 };
 
 #[cfg(test)]

@@ -6,7 +6,10 @@ use std::ops::Range;
 use bytes::{BufMut as _, Bytes};
 use crc_fast::crc32_iscsi;
 use odradek_log::{AbortedTransaction, EpochEntry};
-use odradek_model::{LeaderEpoch, LogStart, MAX_TOPIC_NAME_LENGTH, ObjectEntry, ObjectName, TopicId, TopicIdPartition};
+use odradek_model::{
+    FORMAT_VERSION, LeaderEpoch, LogStart, MAX_TOPIC_NAME_LENGTH, ObjectEntry, ObjectName, TopicId, TopicIdPartition,
+    check_format,
+};
 
 use crate::codec::{Decoder, ENTRY_BYTES, put_bytes, put_entry};
 use crate::error::{FormatError, ensure};
@@ -20,8 +23,7 @@ pub const TRAILER_BYTES: usize = 32 + ENTRY_BYTES + 28;
 pub const FOOTER_READ_BYTES: u64 = 64 << 10;
 
 const MAGIC: [u8; 4] = *b"ODRT";
-const VERSION: u32 = 1;
-/// Marks the object of a backup. Backups need a feature level at which all brokers know this flag.
+/// Marks the object of a backup.
 const BACKUP_FLAG: u32 = 1;
 /// The position of the topic id in a header, after the magic number, the version and the flags.
 const TOPIC_ID_RANGE: Range<usize> = 12..28;
@@ -140,7 +142,7 @@ impl FooterHeader {
     /// Encodes the header for the encoded index, list and state.
     pub(crate) fn encode(key: TopicIdPartition, entry: &ObjectEntry, parts: &[Vec<u8>; 3], is_backup: bool) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
-        out.put_u32(VERSION);
+        out.put_u32(FORMAT_VERSION);
         out.put_u32(if is_backup { BACKUP_FLAG } else { 0 });
         out.put_slice(key.topic.0.as_bytes());
         out.put_i32(key.partition);
@@ -179,6 +181,13 @@ impl FooterHeader {
         Self::decode(key, name, size, &bytes[bytes.len().saturating_sub(TRAILER_BYTES)..])
     }
 
+    /// The format version in the trailer of an object, whose last [`TRAILER_BYTES`] are given; `None` if they are damaged.
+    pub fn format_of(trailer: &[u8]) -> Option<u32> {
+        let (checked, crc) = trailer.split_last_chunk::<4>()?;
+        let version = checked.strip_prefix(&MAGIC)?.first_chunk::<4>()?;
+        (crc32_iscsi(checked).to_be_bytes() == *crc).then_some(u32::from_be_bytes(*version))
+    }
+
     fn decode(key: TopicIdPartition, name: &ObjectName, size: u64, bytes: &[u8]) -> Result<Self, FormatError> {
         let mut input = Decoder(bytes);
         ensure(
@@ -188,8 +197,9 @@ impl FooterHeader {
         let (checked, crc) = bytes[..TRAILER_BYTES].split_at(TRAILER_BYTES - 4);
         ensure(crc32_iscsi(checked).to_be_bytes() == crc, "the header of the footer has a wrong checksum")?;
         let (version, flags) = (input.u32()?, input.u32()?);
-        if (version, flags & !BACKUP_FLAG) != (VERSION, 0) {
-            return Err(FormatError(format!("version {version} with flags {flags:#x} needs a newer broker")));
+        check_format(version.into()).map_err(|format| FormatError(format.to_string()))?;
+        if flags & !BACKUP_FLAG != 0 {
+            return Err(FormatError(format!("the flags {flags:#x} need a newer broker")));
         }
         let partition = (input.array::<16>()?, input.i32()?);
         ensure(partition == (key.topic.0.into_bytes(), key.partition), "the footer belongs to another partition")?;

@@ -12,7 +12,7 @@ use odradek_assembly::config::{
     BrokerAddress, BrokerSettings, Config, Coordination, ListenerConfig, LogConfig, TieredStorage, host_and_port,
     settings,
 };
-use odradek_assembly::{BoundSockets, PRIVATE_LISTENER, SharedCluster};
+use odradek_assembly::{BoundSockets, PRIVATE_LISTENER, SharedCluster, check_data_format};
 use odradek_model::{BACKUP_ENABLE, TIERED_STORAGE_ENABLE};
 
 use super::environment::Node;
@@ -439,7 +439,7 @@ pub(super) fn has_data(folder: &Path) -> bool {
     folder.join(IDENTITY_FILE).exists() || folder.join(format!("{BROKER_PREFIX}0")).join(IDENTITY_FILE).exists()
 }
 
-/// Checks that the data directory fits the number of brokers, which may only increase.
+/// Checks that the data directory has this version's format, and fits the number of brokers, which may only increase.
 pub(super) fn check_folder(folder: &Path, brokers: u16) -> anyhow::Result<()> {
     let names = match std::fs::read_dir(folder) {
         Ok(entries) => entries.map(|entry| Ok(entry?.file_name())).collect::<std::io::Result<Vec<_>>>(),
@@ -448,6 +448,11 @@ pub(super) fn check_folder(folder: &Path, brokers: u16) -> anyhow::Result<()> {
     };
     let names = names.with_context(|| format!("--data-dir {}", folder.display()))?;
     let names: Vec<&str> = names.iter().filter_map(|name| name.to_str()).collect();
+    // The brokers check this too, but by then this command has written its own files, and other brokers have started.
+    check_data_format(folder)?;
+    for name in names.iter().filter(|name| name.starts_with(BROKER_PREFIX)) {
+        check_data_format(&folder.join(name))?;
+    }
     let highest = names.iter().filter_map(|name| name.strip_prefix(BROKER_PREFIX)?.parse::<u16>().ok()).max();
     let folder = folder.display();
     match highest {

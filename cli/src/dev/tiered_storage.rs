@@ -4,13 +4,16 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use odradek_assembly::config::{self, BrokerSettings, StoreConfig, StoreUrl};
+use odradek_assembly::{find_other_format, open_backups};
 use odradek_model::TIERED_STORAGE_ENABLE;
 
 use super::PRIVATE_MODE;
+use super::plan::has_data;
 use crate::output::UsageError;
 
 /// Name of the default store within the data directory. It must not be beside the data directory, which may be the only
@@ -30,6 +33,10 @@ const DIRECTORY_DEFAULTS: [(&str, &str); 3] = [
     ("remote.log.delete.delay.ms", "60000"),
     ("remote.log.snapshot.interval.ms", "60000"),
 ];
+
+/// How long the check of a given store's format may delay the first start. The brokers repeat the check before they use
+/// the store, so giving up only postpones the message.
+const FORMAT_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub(super) struct TieredStorageOptions {
@@ -68,12 +75,26 @@ impl TieredStorageOptions {
                 Err(UsageError(format!("--tiered-storage cannot be used with {TIERED_STORAGE_ENABLE}=false")).into())
             }
             (Some(url), false) => {
-                let (endpoint, region) = (self.endpoint.clone(), self.region.clone());
-                let given = StoreConfig { endpoint, region, ..StoreConfig::new(url.clone()) };
+                let given = self.given_store(url);
                 given.validate().map_err(|error| UsageError(format!("--tiered-storage: {error}")))?;
                 Ok(Some(Store::Given(given)))
             }
         }
+    }
+
+    /// Fails if a new cluster in the data directory `folder` would get a store that holds data in another format. All
+    /// other problems of the store are left to the brokers.
+    pub(super) async fn check_format(&self, folder: &Path) -> Result<()> {
+        let Some(url) = self.url.as_ref().filter(|_| !has_data(folder)) else { return Ok(()) };
+        let Ok(backups) = open_backups(&self.given_store(url)) else { return Ok(()) };
+        match tokio::time::timeout(FORMAT_CHECK_TIMEOUT, Box::pin(find_other_format(&backups, url))).await {
+            Ok(Some(refusal)) => bail!("--tiered-storage: {refusal}"),
+            Ok(None) | Err(_) => Ok(()),
+        }
+    }
+
+    fn given_store(&self, url: &StoreUrl) -> StoreConfig {
+        StoreConfig { endpoint: self.endpoint.clone(), region: self.region.clone(), ..StoreConfig::new(url.clone()) }
     }
 }
 

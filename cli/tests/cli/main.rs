@@ -25,6 +25,7 @@ mod hung_broker;
 mod lag;
 mod login;
 mod options;
+mod other_format;
 mod plugins;
 mod process;
 mod queue_commands;

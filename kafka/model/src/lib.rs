@@ -9,6 +9,7 @@
 mod account;
 mod broker_settings;
 mod coordinator_kind;
+mod format;
 mod identity;
 mod offset_reset;
 mod operator_settings;
@@ -34,6 +35,7 @@ pub use broker_settings::{
 pub use coordinator_kind::{
     CoordinatorKind, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
 };
+pub use format::{FORMAT_VERSION, OtherFormat, check_format};
 pub use identity::{
     BrokerId, ClusterId, ClusterIdError, DirectoryId, NamedPartition, TopicId, TopicIdPartition, TopicPartition,
 };

@@ -35,9 +35,8 @@ const SNAPSHOT_NAME: SnapshotName = SnapshotName { number: 1, id: 1 };
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     static VALID: LazyLock<Files> = LazyLock::new(valid_files);
     static BACKED_UP: LazyLock<Image> = LazyLock::new(|| image_with_backups(&VALID));
-    static UPLOADED: LazyLock<[Bytes; 2]> = LazyLock::new(|| {
-        [to_format_1(&uploaded_snapshot(&VALID)), encode_snapshot(&BACKED_UP, SNAPSHOT_NAME, 2, Some(1))]
-    });
+    static UPLOADED: LazyLock<[Bytes; 2]> =
+        LazyLock::new(|| [uploaded_snapshot(&VALID), encode_snapshot(&BACKED_UP, SNAPSHOT_NAME, 2, Some(1))]);
     UPLOADED.iter().try_for_each(|snapshot| check_uploaded_snapshot(input, snapshot))?;
     check_round_trip(&restores::check_request(&mut peek_all(input), &BACKED_UP)?);
     check_damaged_file(input, &VALID)?;
@@ -116,14 +115,6 @@ fn check_round_trip(image: &Image) {
     let again =
         decode_snapshot(&encode_snapshot(image, SNAPSHOT_NAME, 0, None)).expect("a broker reads its own snapshot");
     assert_eq!(encoded(&again), encoded(image));
-}
-
-/// Sets the format, and removes the recovery point and the flags from the header.
-fn to_format_1(snapshot: &[u8]) -> Bytes {
-    let mut bytes = [&snapshot[..SNAPSHOT_HEADER_BYTES - 16], &snapshot[SNAPSHOT_HEADER_BYTES..]].concat();
-    bytes[8..12].copy_from_slice(&1_u32.to_be_bytes());
-    repair("snapshot", &mut bytes);
-    bytes.into()
 }
 
 /// A new cluster with one active broker, at the beginning of its restore.

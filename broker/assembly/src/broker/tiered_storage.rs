@@ -32,7 +32,11 @@ pub(super) fn options(process: &Process) -> Result<Option<TieringOptions>, Start
     let probes_when_unused =
         is_cloud || matches!(own, TieredStorage::Configured(config) if config.credentials_directory.is_some());
     let runtime = if is_cloud { start_cloud_threads(process)? } else { process.runtime.clone() };
-    Ok(Some(TieringOptions { store, memory_bytes: process.memory.tiering, probes_when_unused, runtime, restore }))
+    let url = match own {
+        TieredStorage::Configured(config) => Some(config.url.clone()),
+        TieredStorage::Injected(_) => None,
+    };
+    Ok(Some(TieringOptions { store, url, memory_bytes: process.memory.tiering, probes_when_unused, runtime, restore }))
 }
 
 fn restore_source(own: &TieredStorage, restore: &RestoreFrom) -> Result<RestoreSource, ConfigError> {

@@ -7,6 +7,8 @@ use uuid::Uuid;
 use super::*;
 
 const PATH: &str = "/data";
+/// The directory id of [`identity`].
+const DIRECTORY_ID: &str = "AAAAAAAAAAAAAAAAAAAABw";
 
 fn path() -> &'static Path {
     Path::new(PATH)
@@ -38,6 +40,15 @@ fn put(disk: &Arc<dyn Disk>, name: &str, text: &str) {
     let file = disk.open(&path().join(name), OpenMode::Create).expect("opens");
     file.truncate(0).expect("cut");
     file.write_at(text.as_bytes(), 0).expect("written");
+}
+
+/// An identity file with the right checksum, and with a field that this version does not know.
+fn identity_text(version: u32, cluster: &str, broker: i32, directory: &str) -> String {
+    let file = serde_json::json!({
+        "formatVersion": version, "clusterId": cluster, "brokerId": broker, "directoryId": directory, "complete": true,
+        "checksum": checksum(&(version, cluster, broker, directory)), "colour": "blue",
+    });
+    file.to_string()
 }
 
 /// Asserts that opening fails with this text, that formatting fails too, and that the folder is not changed.
@@ -101,26 +112,18 @@ fn other_folders_are_refused_and_not_changed() {
     let error = DataFolder::open(disk_, path(), None, Some(BrokerId(4))).expect_err("another broker");
     assert_eq!(error.to_string(), "the data folder /data belongs to broker 3, not to broker 4");
 
-    let newer = disk();
-    put(&newer, IDENTITY_FILE, r#"{"formatVersion": 2, "whatever": true}"#);
-    refused(&newer, "format version 2");
-
+    let valid = identity_text(FORMAT_VERSION, "c", 1, DIRECTORY_ID);
     for (bad, reason) in [
-        ("", "unreadable"),
-        ("{", "unreadable"),
-        ("{}", "formatVersion"),
-        (
-            r#"{"formatVersion":1,"clusterId":"c","brokerId":-1,"directoryId":"AAAAAAAAAAAAAAAAAAAAAA","complete":true}"#,
-            "-1",
-        ),
-        (
-            r#"{"formatVersion":1,"clusterId":"","brokerId":1,"directoryId":"AAAAAAAAAAAAAAAAAAAAAA","complete":true}"#,
-            "cluster id",
-        ),
-        (r#"{"formatVersion":1,"clusterId":"c","brokerId":1,"directoryId":"x","complete":true}"#, "directory id"),
+        (String::new(), "unreadable"),
+        ("{".to_owned(), "unreadable"),
+        ("{}".to_owned(), "formatVersion"),
+        (valid.replace("checksum", "other"), "missing field `checksum`"),
+        (identity_text(FORMAT_VERSION, "c", -1, DIRECTORY_ID), "-1"),
+        (identity_text(FORMAT_VERSION, "", 1, DIRECTORY_ID), "cluster id"),
+        (identity_text(FORMAT_VERSION, "c", 1, "x"), "directory id"),
     ] {
         let disk = disk();
-        put(&disk, IDENTITY_FILE, bad);
+        put(&disk, IDENTITY_FILE, &bad);
         put(&disk, "t-0.log", "data");
         refused(&disk, reason);
     }
@@ -131,6 +134,27 @@ fn other_folders_are_refused_and_not_changed() {
     let foreign = disk();
     put(&foreign, "holiday.jpg", "picture");
     refused(&foreign, "holiday.jpg");
+}
+
+#[test]
+fn a_folder_in_another_format_is_refused_even_if_one_identity_file_is_lost() {
+    let older = identity_text(1, "ours", 3, DIRECTORY_ID);
+    for (text, reason) in [
+        (older.replace("checksum", "other"), "an earlier version of Odradek wrote it in format 1,"),
+        (older.replace("true", "false"), "an earlier version of Odradek wrote it in format 1,"),
+        (older, "an earlier version of Odradek wrote it in format 1,"),
+        (identity_text(FORMAT_VERSION + 1, "ours", 3, DIRECTORY_ID), "a newer version"),
+        (r#"{"formatVersion": 1000, "whatever": true}"#.to_owned(), "a newer version"),
+    ] {
+        for (intact, other) in [(IDENTITY_FILE, COPY_FILE), (COPY_FILE, IDENTITY_FILE)] {
+            let disk = disk();
+            put(&disk, intact, &text);
+            refused(&disk, reason);
+            put(&disk, other, "damaged");
+            refused(&disk, reason);
+            assert!(DataFolder::check_format(disk.as_ref(), path()).is_err());
+        }
+    }
 }
 
 #[test]
@@ -146,7 +170,7 @@ fn either_identity_file_replaces_the_other() {
             assert_eq!(*folder.identity(), identity(), "{name}, {damage}");
             folder.repair_identity().expect("written");
             let repaired = read(disk.as_ref(), path(), name).expect("reads").expect("exists");
-            assert!(repaired.identity == identity() && repaired.has_checksum, "{name}, {damage}");
+            assert_eq!(repaired.identity, identity(), "{name}, {damage}");
             write_file_durably(disk.as_ref(), &file, &intact).expect("written");
         };
         for bit in 0..8 * intact.len() as u64 {
@@ -171,8 +195,7 @@ fn a_new_file_system_is_an_empty_folder() {
 #[test]
 fn fields_of_a_later_version_are_preserved() {
     let disk = disk();
-    let text = r#"{"formatVersion":1,"clusterId":"ours","brokerId":3,"directoryId":"AAAAAAAAAAAAAAAAAAAABw","complete":true,"colour":"blue"}"#;
-    put(&disk, IDENTITY_FILE, text);
+    put(&disk, IDENTITY_FILE, &identity_text(FORMAT_VERSION, "ours", 3, DIRECTORY_ID));
     open(&disk).expect("opens").set_last_holder("x").expect("written");
     let bytes = read_small_file(disk.as_ref(), &path().join(IDENTITY_FILE), MAX_BYTES).expect("reads").expect("there");
     assert!(String::from_utf8_lossy(&bytes).contains("blue"));

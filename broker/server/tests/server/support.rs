@@ -209,6 +209,7 @@ impl Folder {
     ) -> Arc<Broker> {
         let tiering = settings.contains(&WITH_STORE).then(|| TieringOptions {
             store: Arc::new(self.store.clone()),
+            url: None,
             memory_bytes: 16 << 20,
             probes_when_unused: false,
             runtime: Handle::current(),

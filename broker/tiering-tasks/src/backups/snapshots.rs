@@ -8,9 +8,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use odradek_metadata::{Image, RestoreRecords};
-use odradek_model::SnapshotName;
+use odradek_model::{SnapshotName, check_format};
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::bucket_manager::{SNAPSHOT_HEADER_BYTES, SnapshotHeader, decode_snapshot, decode_snapshot_header};
+use odradek_tiering::bucket_manager::{
+    SNAPSHOT_HEADER_BYTES, SnapshotHeader, decode_snapshot, decode_snapshot_header, snapshot_format,
+};
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 
 use super::parallel::in_parallel;
@@ -62,7 +64,14 @@ impl SnapshotReader {
         }
         let key = snapshot_key(name);
         let bytes = self.bucket.with_retries(|| self.bucket.get(&key, 0..size)).await?;
-        on_blocking_thread(move || decode(name, &bytes)).await.map_err(|reason| self.unreadable(name, reason))
+        let decoded =
+            on_blocking_thread(move || decode(name, &bytes).map_err(|reason| (reason, snapshot_format(&bytes)))).await;
+        decoded.map_err(|(reason, format)| match format.and_then(|format| check_format(format.into()).err()) {
+            Some(other) => {
+                BackupError::OtherFormat(format!("cannot use the backup {}: {other}", self.bucket.full_key(&key)))
+            }
+            None => self.unreadable(name, reason),
+        })
     }
 
     /// Lists the newest snapshots, or only the snapshots with this number, newest first.
@@ -138,7 +147,7 @@ impl SnapshotReader {
                 match self.read_usable(listed, false).await {
                     Ok(_) => return Ok(Some(listed.name.number)),
                     Err(error @ BackupError::Store(_)) => return Err(error),
-                    Err(BackupError::Choice(_) | BackupError::Unreadable(_)) => {}
+                    Err(BackupError::Choice(_) | BackupError::Unreadable(_) | BackupError::OtherFormat(_)) => {}
                 }
             }
         }
@@ -191,7 +200,5 @@ fn decode(name: SnapshotName, bytes: &[u8]) -> Result<Snapshot, String> {
     if u32::try_from(image.epoch()).is_err() || image.end_offset().max(image.next_producer_id()) > i64::MAX / 2 {
         return Err("its controller epoch, end offset or next producer id is out of range".to_owned());
     }
-    // In format 1, only the records show a conflict.
-    let info = SnapshotInfo { has_conflict: image.bucket_conflict().is_some(), ..decode_header(name, bytes)? };
-    Ok(Snapshot { info, image: Arc::new(image) })
+    Ok(Snapshot { info: decode_header(name, bytes)?, image: Arc::new(image) })
 }

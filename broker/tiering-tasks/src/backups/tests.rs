@@ -8,20 +8,21 @@ use odradek_log::ProducerSnapshot;
 use odradek_metadata::records::{PartitionRecord, TieredClusterRecord, TieredPartitionRecord, TopicRecord};
 use odradek_metadata::{Record, bootstrap};
 use odradek_model::{
-    LogStart, MonotonicTime, ObjectEntry, ObjectName, SnapshotName, TieredObjects, TieredPhase, TieredState, TopicId,
-    TopicIdPartition,
+    FORMAT_VERSION, LogStart, MonotonicTime, ObjectEntry, ObjectName, SnapshotName, TieredObjects, TieredPhase,
+    TieredState, TopicId, TopicIdPartition,
 };
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Random;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_tiering::bucket_manager::encode_snapshot;
 use odradek_tiering::keys::{object_key, snapshot_key};
-use odradek_tiering::{FooterState, ObjectBuilder, ObjectList};
+use odradek_tiering::{FooterState, ObjectBuilder, ObjectList, TRAILER_BYTES};
 use tokio::time::{Instant, sleep};
 
 use super::walk::{Target, Transfer};
 use super::*;
 use crate::chain;
+use crate::format_check::FormatCheck;
 
 pub(crate) const RECOVERY_POINT_MS: Timestamp = 77;
 
@@ -218,6 +219,84 @@ async fn an_unusable_newest_snapshot_is_never_replaced_silently() {
     let listed = source.backups().snapshots(&ClusterId::new("old").unwrap()).await.unwrap();
     let listed: Vec<_> = listed.iter().map(|info| (info.number, info.has_conflict || info.problem.is_some())).collect();
     assert_eq!(listed, [(5, true), (4, true), (4, true), (3, true), (2, false), (1, false)]);
+}
+
+/// CRC32C, bit by bit.
+fn checksum(bytes: &[u8]) -> [u8; 4] {
+    let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
+    (!bytes.iter().fold(!0, |crc: u32, byte| (0..8).fold(crc ^ u32::from(*byte), shift))).to_be_bytes()
+}
+
+impl Source {
+    /// Gives all snapshots, and the trailers of all objects, another format version with a correct checksum.
+    fn set_format(&self, version: u32) {
+        for (key, bytes) in self.store.objects() {
+            let mut bytes = bytes.to_vec();
+            if key.contains("/snapshots/") {
+                bytes[8..12].copy_from_slice(&version.to_be_bytes());
+                let crc = checksum(&bytes[8..]);
+                bytes[4..8].copy_from_slice(&crc);
+            } else {
+                let (start, end) = (bytes.len() - TRAILER_BYTES, bytes.len() - 4);
+                bytes[start + 4..start + 8].copy_from_slice(&version.to_be_bytes());
+                let crc = checksum(&bytes[start..end]);
+                bytes[end..].copy_from_slice(&crc);
+            }
+            self.store.insert(&key, bytes.into());
+        }
+    }
+
+    /// The bucket as a broker of this cluster uses it.
+    fn checked_bucket(&self, cluster: &str) -> Bucket {
+        let (cluster, url) = (ClusterId::new(cluster).unwrap(), "s3://records".parse().unwrap());
+        let bucket =
+            Bucket::new(Arc::new(self.store.clone()), &cluster, &BrokerSettings::default(), self.platform.clone());
+        bucket.with_format_check(Some(FormatCheck::new(self.backups(), url, cluster, self.platform.clone())))
+    }
+
+    async fn assert_refused(&self, cluster: &str, reason: &str) {
+        let (before, bucket) = (self.store.objects(), self.checked_bucket(cluster));
+        let object = object_key(self.key, &self.entries[0].name);
+        for outcome in [
+            bucket.put(&object, Bytes::new()).await,
+            bucket.delete(std::slice::from_ref(&object)).await,
+            bucket.list("", None).await.map(drop),
+        ] {
+            let Err(RemoteError::Unavailable(text)) = outcome else { panic!("cluster {cluster}: {outcome:?}") };
+            assert!(text.contains("s3://records") && text.contains("cluster old") && text.contains(reason), "{text}");
+        }
+        assert_eq!(self.store.objects(), before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bucket_in_another_format_is_neither_restored_nor_changed() {
+    for (version, reason) in [(2, "an earlier version"), (FORMAT_VERSION + 1, "a newer version")] {
+        let source = Source::new("t", TieredPhase::Active);
+        source.store.set_faults(StoreFaults::default());
+        source.set_format(version);
+        let error = source.verify("old").await.unwrap_err();
+        assert!(matches!(&error, BackupError::OtherFormat(text) if text.contains(reason)), "{error}");
+        source.assert_refused("old", reason).await;
+        source.assert_refused("new", reason).await;
+
+        // A cluster that already has data in the store does not depend on its neighbours.
+        source.upload_snapshot("new", 1);
+        source.checked_bucket("new").put("probes/0000000000", Bytes::new()).await.unwrap();
+
+        source.store.remove(source.store.objects().keys().find(|key| key.starts_with("old/snapshots/")).unwrap());
+        source.assert_refused("old", reason).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_format_version_is_not_taken_for_another_format() {
+    let source = Source::new("t", TieredPhase::Active);
+    source.flip(source.store.objects().keys().find(|key| key.contains("/snapshots/")).unwrap(), 11);
+    assert!(matches!(source.verify("old").await, Err(BackupError::Unreadable(_))));
+    for cluster in ["old", "new"] {
+        source.checked_bucket(cluster).put("probes/0000000000", Bytes::new()).await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,23 +11,23 @@
 //! 80 records of the metadata log, up to the end
 //! ```
 //!
-//! This is format 2. Below the feature level of backups, a cluster writes format 1, whose records begin at byte 64.
+//! The first twelve bytes mean the same in all formats, so that each version can tell another format from damage.
 
 use bytes::{Buf, BufMut, Bytes};
 use crc_fast::CrcAlgorithm;
 use odradek_metadata::records::RecordBody;
-use odradek_metadata::{Feature, Image, MAX_METADATA_BYTES, Record, SUPPORTED_FEATURE_LEVEL};
-use odradek_model::{BrokerId, SnapshotName, Timestamp};
+use odradek_metadata::{Image, MAX_METADATA_BYTES, Record, SUPPORTED_FEATURE_LEVEL};
+use odradek_model::{BrokerId, FORMAT_VERSION, SnapshotName, Timestamp, check_format};
 
 const MAGIC: [u8; 4] = *b"ODTS";
 const CHECKED_FROM: usize = 8;
 /// The position of the end offset, which the two epochs follow.
 const END_OFFSET_AT: usize = 40;
-const FORMAT_1_HEADER_BYTES: usize = 64;
+const RECOVERY_POINT_AT: usize = 64;
 const CONFLICT_FLAG: u64 = 1;
 const NO_HEADER: &str = "it does not begin with the header of a metadata snapshot";
 
-/// The size of the largest header.
+/// The size of the header.
 pub const SNAPSHOT_HEADER_BYTES: usize = 80;
 
 /// What the first bytes of a snapshot say about it.
@@ -41,7 +41,7 @@ pub struct SnapshotHeader {
     pub created_ms: Timestamp,
     /// A restore brings back all records of protected topics that were acknowledged before this time.
     pub recovery_point_ms: Option<Timestamp>,
-    /// Whether the cluster had a bucket conflict. In format 1 this is always false, and only the records show a conflict.
+    /// Whether the cluster had a bucket conflict.
     pub has_conflict: bool,
 }
 
@@ -59,20 +59,17 @@ pub fn encode_snapshot(
     now_ms: Timestamp,
     recovery_point_ms: Option<Timestamp>,
 ) -> Bytes {
-    let version = if image.has_feature(Feature::Backup) { 2 } else { 1 };
     let mut bytes = MAGIC.to_vec();
     bytes.put_u32(0);
-    bytes.put_u32(version);
+    bytes.put_u32(FORMAT_VERSION);
     bytes.put_u32(image.feature_level());
     bytes.put_u64(name.number);
     bytes.put_u64(name.id);
     for number in [now_ms, image.end_offset(), image.epoch(), image.highest_broker_epoch()] {
         bytes.put_i64(number);
     }
-    if version == 2 {
-        bytes.put_i64(recovery_point_ms.unwrap_or(0));
-        bytes.put_u64(if image.bucket_conflict().is_some() { CONFLICT_FLAG } else { 0 });
-    }
+    bytes.put_i64(recovery_point_ms.unwrap_or(0));
+    bytes.put_u64(if image.bucket_conflict().is_some() { CONFLICT_FLAG } else { 0 });
     for record in image.to_records() {
         record.encode(&mut bytes);
     }
@@ -84,9 +81,12 @@ pub fn encode_snapshot(
 /// The metadata in a snapshot.
 ///
 /// # Errors
-/// Returns the reason if the snapshot is damaged, or was written by a newer version.
+/// Returns the reason if the snapshot is damaged, or was written by another version.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Image, String> {
-    if after_magic(bytes)?.get_u32() != checksum(&bytes[CHECKED_FROM..]) {
+    if !bytes.starts_with(&MAGIC) {
+        return Err(NO_HEADER.to_owned());
+    }
+    if snapshot_format(bytes).is_none() {
         return Err("its checksum is wrong".to_owned());
     }
     let (_, mut rest) = split_header(bytes)?;
@@ -108,29 +108,29 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Image, String> {
 /// Decodes the header from the first [`SNAPSHOT_HEADER_BYTES`] of a snapshot, without verifying the checksum.
 ///
 /// # Errors
-/// Returns the reason if the bytes are no header, or were written by a newer version.
+/// Returns the reason if the bytes are no header, or were written by another version.
 pub fn decode_snapshot_header(bytes: &[u8]) -> Result<SnapshotHeader, String> {
     split_header(bytes).map(|(header, _)| header)
 }
 
-fn after_magic(bytes: &[u8]) -> Result<&[u8], &'static str> {
-    bytes.strip_prefix(&MAGIC).filter(|_| bytes.len() >= FORMAT_1_HEADER_BYTES).ok_or(NO_HEADER)
+/// The format version of a whole snapshot in any format; `None` if the snapshot is damaged.
+pub fn snapshot_format(bytes: &[u8]) -> Option<u32> {
+    let mut rest = bytes.strip_prefix(&MAGIC).filter(|rest| rest.len() >= 8)?;
+    (rest.get_u32() == checksum(&bytes[CHECKED_FROM..])).then(|| rest.get_u32())
 }
 
 /// Returns the header and the bytes after it.
 fn split_header(bytes: &[u8]) -> Result<(SnapshotHeader, &[u8]), String> {
-    let mut rest = after_magic(bytes)?;
+    let mut rest = bytes.strip_prefix(&MAGIC).filter(|_| bytes.len() >= SNAPSHOT_HEADER_BYTES).ok_or(NO_HEADER)?;
     let (_checksum, version, level) = (rest.get_u32(), rest.get_u32(), rest.get_u32());
-    if !matches!(version, 1 | 2) || level > SUPPORTED_FEATURE_LEVEL {
-        return Err(format!("its format {version} and feature level {level} need a newer version of the brokers"));
-    }
-    if version == 2 && bytes.len() < SNAPSHOT_HEADER_BYTES {
-        return Err(NO_HEADER.to_owned());
+    check_format(version.into()).map_err(|format| format.to_string())?;
+    if level > SUPPORTED_FEATURE_LEVEL {
+        return Err(format!("its feature level {level} needs a newer version of the brokers"));
     }
     let name = SnapshotName { number: rest.get_u64(), id: rest.get_u64() };
     let created_ms = rest.get_i64();
-    rest = &bytes[FORMAT_1_HEADER_BYTES..];
-    let (point_ms, flags) = if version == 2 { (rest.get_i64(), rest.get_u64()) } else { (0, 0) };
+    rest = &bytes[RECOVERY_POINT_AT..];
+    let (point_ms, flags) = (rest.get_i64(), rest.get_u64());
     let (recovery_point_ms, has_conflict) = ((point_ms > 0).then_some(point_ms), flags & CONFLICT_FLAG != 0);
     Ok((SnapshotHeader { name, feature_level: level, created_ms, recovery_point_ms, has_conflict }, rest))
 }

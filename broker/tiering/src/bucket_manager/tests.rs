@@ -86,6 +86,7 @@ fn a_snapshot_keeps_the_image_and_shows_any_damage() {
         let mut flipped = bytes.to_vec();
         flipped[at] ^= 1;
         assert!(decode_snapshot(&flipped).is_err() && decode_snapshot(&bytes[..at]).is_err(), "byte {at}");
+        assert_eq!(snapshot_format(&flipped), None, "byte {at}");
     }
     let mut newer = [&bytes[..], &[99, 0]].concat();
     let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &newer[8..]) as u32;
@@ -94,10 +95,7 @@ fn a_snapshot_keeps_the_image_and_shows_any_damage() {
 }
 
 #[test]
-fn the_header_contains_the_recovery_point_and_the_conflict_from_the_level_of_backups_on() {
-    let old = encode_snapshot(&image(15), SNAPSHOT, 7, Some(6));
-    assert_eq!((old[11], decode_snapshot_header(&old[..64]).unwrap().recovery_point_ms), (1, None));
-
+fn the_header_contains_the_recovery_point_and_the_conflict() {
     let mut records = bootstrap(&Image::empty(), &ClusterId::new("c").unwrap());
     for (recovery_point_ms, has_conflict) in [(Some(6), false), (None, true)] {
         if has_conflict {

@@ -125,6 +125,7 @@ fn new_broker(
         loggers: Arc::default(),
         tiering: host.profile.tiered.map(|_| TieringOptions {
             store: Arc::new(identity.store.clone()),
+            url: None,
             memory_bytes: MEMORY_BYTES,
             probes_when_unused: false,
             runtime: Handle::current(),

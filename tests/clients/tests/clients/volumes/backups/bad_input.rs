@@ -36,14 +36,15 @@ fn a_wrong_source_blocks_a_restore_and_a_cluster_with_data_ignores_any_source() 
         expect_rejected(&mut target, store.restore_from(json!({"snapshot": 99_999})), "no snapshot 99999")?;
         let (_, key) = store.newest_snapshot(SOURCE)?;
         let intact = store.read(&key)?;
-        for field in [FORMAT_FIELD, FEATURE_LEVEL_FIELD] {
+        // Exit code 1 says that a backup in another format could not be checked.
+        for (field, code) in [(FORMAT_FIELD, 1), (FEATURE_LEVEL_FIELD, BAD_BACKUP)] {
             let mut newer = intact.clone();
             newer[field].copy_from_slice(&1000_u32.to_be_bytes());
             let checksum = crc32c(&newer[8..]);
             newer[4..8].copy_from_slice(&checksum.to_be_bytes());
             store.write(&key, Some(newer.as_slice()))?;
-            store.backup_command(&["verify"], BAD_BACKUP)?;
-            expect_rejected(&mut target, store.restore_from(json!({})), "need a newer version")?;
+            store.backup_command(&["verify"], code)?;
+            expect_rejected(&mut target, store.restore_from(json!({})), "a newer version")?;
         }
         store.write(&key, Some(intact.as_slice()))?;
         copy_tree(&store.root.join(SOURCE), &store.root.join("another"))?;

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Keeps a cluster out of a store that holds data in another format (docs/protocol/tiered-storage.md, "The format version").
+//!
+//! Without this check, a cluster would mix its objects with objects that it cannot read, would report these as damaged,
+//! and might delete them. Only data with a correct checksum counts as evidence, so damage never leads to a refusal.
+use std::pin::Pin;
+use std::sync::Arc;
+
+use odradek_metadata::Image;
+use odradek_model::{BrokerId, ClusterId, FORMAT_VERSION, MonotonicTime, check_format};
+use odradek_objects::StoreUrl;
+use odradek_platform::clock::Clock;
+use odradek_platform::threads::on_blocking_thread;
+use odradek_tiering::bucket_manager::{
+    SNAPSHOT_HEADER_BYTES, decode_snapshot_header, max_snapshot_bytes, snapshot_format,
+};
+use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key};
+use odradek_tiering::{FooterHeader, TRAILER_BYTES};
+use parking_lot::Mutex;
+
+use crate::backups::parallel::in_parallel;
+use crate::backups::{Backups, MAX_PREFIXES};
+use crate::bucket::{Bucket, ListedKey, RemoteError};
+
+/// The number of snapshots, and of objects, that are examined. The first intact one decides.
+const MAX_SAMPLES: usize = 5;
+/// How long a refusal is remembered. Callers retry much sooner, and each check may read a whole snapshot.
+const REFUSAL_EXPIRY_MS: i64 = 60_000;
+
+#[derive(Debug)]
+enum Verdict {
+    Unknown,
+    Accepted,
+    Refused { message: String, at: MonotonicTime },
+}
+
+/// The check that precedes a broker's first listing, upload or deletion.
+#[derive(Debug)]
+pub(crate) struct FormatCheck {
+    backups: Backups,
+    url: StoreUrl,
+    cluster: ClusterId,
+    clock: Arc<dyn Clock>,
+    verdict: Mutex<Verdict>,
+}
+
+impl FormatCheck {
+    pub(crate) fn new(backups: Backups, url: StoreUrl, cluster: ClusterId, clock: Arc<dyn Clock>) -> Self {
+        Self { backups, url, cluster, clock, verdict: Mutex::new(Verdict::Unknown) }
+    }
+
+    /// Fails until the store is known to hold no other format. Concurrent callers do not wait for each other, so that a
+    /// store that hangs costs each of them only its own timeouts. The future is boxed, because it calls a [`Bucket`] itself.
+    pub(crate) fn run(&self) -> Pin<Box<dyn Future<Output = Result<(), RemoteError>> + Send + '_>> {
+        Box::pin(async move {
+            if let Some(known) = self.known_outcome() {
+                return known;
+            }
+            let refusal = match own_format(&self.backups.reader(&self.cluster).bucket).await? {
+                Some(format) => describe_refusal(&self.url, &self.cluster, format),
+                None => find_other_format(&self.backups, &self.url).await,
+            };
+            let at = self.clock.monotonic();
+            *self.verdict.lock() =
+                refusal.clone().map_or(Verdict::Accepted, |message| Verdict::Refused { message, at });
+            refusal.map_or(Ok(()), |message| Err(RemoteError::Unavailable(message)))
+        })
+    }
+
+    fn known_outcome(&self) -> Option<Result<(), RemoteError>> {
+        match &*self.verdict.lock() {
+            Verdict::Accepted => Some(Ok(())),
+            Verdict::Refused { message, at } if self.clock.monotonic().millis_since(*at) < REFUSAL_EXPIRY_MS => {
+                Some(Err(RemoteError::Unavailable(message.clone())))
+            }
+            Verdict::Unknown | Verdict::Refused { .. } => None,
+        }
+    }
+}
+
+/// Explains why a new cluster must not use the store at `url`, if any cluster there has snapshots in another format.
+///
+/// Failed requests are ignored, since credentials may be limited to a cluster's own prefix. That endangers no data,
+/// because a cluster writes only below that prefix.
+pub async fn find_other_format(backups: &Backups, url: &StoreUrl) -> Option<String> {
+    let prefixes = backups.root().list_prefixes(MAX_PREFIXES).await.ok()??;
+    let refusals = in_parallel(prefixes.len(), |index| examine_cluster(backups, url, &prefixes[index])).await.ok()?;
+    refusals.into_iter().flatten().next()
+}
+
+async fn examine_cluster(
+    backups: &Backups,
+    url: &StoreUrl,
+    prefix: &str,
+) -> Result<Option<String>, std::convert::Infallible> {
+    let Ok(cluster) = ClusterId::new(prefix.trim_end_matches('/')) else { return Ok(None) };
+    let format = format_of_snapshots(&backups.reader(&cluster).bucket).await.ok().flatten();
+    Ok(format.and_then(|format| describe_refusal(url, &cluster, format)))
+}
+
+fn describe_refusal(url: &StoreUrl, cluster: &ClusterId, format: u32) -> Option<String> {
+    let other = check_format(format.into()).err()?;
+    Some(format!("cannot use the bucket {url} with the data of cluster {cluster}: {other}"))
+}
+
+/// The format below a cluster's prefix; `None` if nothing there is intact. The first objects may precede the first snapshot.
+async fn own_format(bucket: &Bucket) -> Result<Option<u32>, RemoteError> {
+    if let Some(format) = format_of_snapshots(bucket).await? {
+        return Ok(Some(format));
+    }
+    for ListedKey { key, size } in samples(bucket, "").await? {
+        let trailer = unless_lost(bucket.get(&key, size.saturating_sub(TRAILER_BYTES as u64)..size).await)?;
+        if let Some(format) = trailer.and_then(|trailer| FooterHeader::format_of(&trailer)) {
+            return Ok(Some(format));
+        }
+    }
+    Ok(None)
+}
+
+async fn format_of_snapshots(bucket: &Bucket) -> Result<Option<u32>, RemoteError> {
+    for ListedKey { key, size } in samples(bucket, SNAPSHOT_PREFIX).await? {
+        let header = unless_lost(bucket.get(&key, 0..size.min(SNAPSHOT_HEADER_BYTES as u64)).await)?;
+        if header.is_some_and(|header| decode_snapshot_header(&header).is_ok()) {
+            return Ok(Some(FORMAT_VERSION));
+        }
+        // Only the checksum of the whole snapshot tells another format from a damaged header.
+        if size > max_snapshot_bytes(&Image::empty(), BrokerId(0)) {
+            continue;
+        }
+        let Some(bytes) = unless_lost(bucket.get(&key, 0..size).await)? else { continue };
+        if let Some(format) = on_blocking_thread(move || snapshot_format(&bytes)).await {
+            return Ok(Some(format));
+        }
+    }
+    Ok(None)
+}
+
+/// The last snapshots or objects on the first page of a listing.
+async fn samples(bucket: &Bucket, prefix: &str) -> Result<Vec<ListedKey>, RemoteError> {
+    let page = bucket.list(prefix, None).await?;
+    let is_wanted = |listed: &ListedKey| match parse_key(&listed.key) {
+        ParsedKey::Object(..) => true,
+        ParsedKey::Snapshot(_) => prefix == SNAPSHOT_PREFIX,
+        ParsedKey::Probe | ParsedKey::Unknown => false,
+    };
+    Ok(page.into_iter().rev().filter(is_wanted).take(MAX_SAMPLES).collect())
+}
+
+fn unless_lost<T>(outcome: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
+    match outcome {
+        Ok(value) => Ok(Some(value)),
+        Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => Ok(None),
+        Err(error @ RemoteError::Unavailable(_)) => Err(error),
+    }
+}
