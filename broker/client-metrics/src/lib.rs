@@ -6,7 +6,7 @@
 //! - `subscription` parses what administrators subscribe to, and makes the [`Selection`] for a client.
 //! - `session` checks that a client keeps to its interval.
 //! - `report` reads the valid points of an untrusted payload into a [`Report`], with the reader in `protobuf`.
-//! - `limits` gives each account a share of the rate, of the series, and of the queue to the collector.
+//! - `limits` gives each account an allowance of the rate, of the series, and of the queue to the collector.
 //! - `otlp` writes a report for the collector, with the identity of its sender.
 //!
 //! The part `clients` of `odradek-server` calls them. This crate must not depend on the wire protocol, sockets or clocks.

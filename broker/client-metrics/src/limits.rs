@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The limits that protect a broker and its collector from pushes. Each account has a share of each of them
+//! The limits that protect a broker and its collector from pushes. Each account has an allowance of each of them
 //! (docs/decisions/0033).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use odradek_model::{Account, MonotonicTime, Shares};
+use odradek_model::{Account, Allowances, MonotonicTime};
 
 use crate::otlp::Sender;
 use crate::report::Report;
@@ -28,12 +28,12 @@ const FULL_BATCH_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub struct RateLimit {
     second: i64,
-    bytes: Shares<Account>,
+    bytes: Allowances<Account>,
 }
 
 impl Default for RateLimit {
     fn default() -> Self {
-        Self { second: 0, bytes: Shares::new(MAX_BYTES_PER_SECOND) }
+        Self { second: 0, bytes: Allowances::new(MAX_BYTES_PER_SECOND) }
     }
 }
 
@@ -41,7 +41,7 @@ impl RateLimit {
     /// Charges one request to an account.
     ///
     /// # Errors
-    /// Fails if the account has used up its share of this second.
+    /// Fails if the account has used up its allowance of this second.
     pub fn admit(&mut self, account: &Account, now: MonotonicTime) -> Result<(), TelemetryError> {
         if now.0 / 1000 > self.second {
             *self = Self { second: now.0 / 1000, ..Self::default() };
@@ -50,7 +50,7 @@ impl RateLimit {
     }
 
     /// Charges the size of a payload, which is known only after its decompression. A payload that exceeds the account's
-    /// share takes nothing from the other accounts.
+    /// allowance takes nothing from the other accounts.
     pub fn charge(&mut self, account: &Account, bytes: usize) {
         let bytes = bytes.min(self.bytes.available_to(account));
         self.bytes.add(account, bytes);
@@ -62,17 +62,17 @@ impl RateLimit {
 pub struct SeriesLimit {
     period: i64,
     hashes: BTreeSet<u64>,
-    shares: Shares<Account>,
+    allowances: Allowances<Account>,
 }
 
 impl Default for SeriesLimit {
     fn default() -> Self {
-        Self { period: 0, hashes: BTreeSet::new(), shares: Shares::new(MAX_SERIES) }
+        Self { period: 0, hashes: BTreeSet::new(), allowances: Allowances::new(MAX_SERIES) }
     }
 }
 
 impl SeriesLimit {
-    /// Removes the points that would begin a new series beyond the account's share.
+    /// Removes the points that would begin a new series beyond the account's allowance.
     pub fn apply(&mut self, report: &mut Report, account: &Account, sender: &Sender, now: MonotonicTime) {
         if now.0 / SERIES_PERIOD_MS > self.period {
             *self = Self { period: now.0 / SERIES_PERIOD_MS, ..Self::default() };
@@ -87,7 +87,8 @@ impl SeriesLimit {
                 let mut hasher = of_sender.clone();
                 (name, labels).hash(&mut hasher);
                 let hash = hasher.finish();
-                self.hashes.contains(&hash) || (self.shares.try_take(account, 1).is_ok() && self.hashes.insert(hash))
+                self.hashes.contains(&hash)
+                    || (self.allowances.try_take(account, 1).is_ok() && self.hashes.insert(hash))
             });
             !metric.points.is_empty()
         });
@@ -106,17 +107,17 @@ pub struct ExportBatch {
 pub struct ExportQueue {
     /// A collector may reject a whole request for one point, so accounts never share a batch.
     batches: BTreeMap<Account, Vec<ExportBatch>>,
-    bytes: Shares<Account>,
+    bytes: Allowances<Account>,
 }
 
 impl Default for ExportQueue {
     fn default() -> Self {
-        Self { batches: BTreeMap::new(), bytes: Shares::new(MAX_QUEUE_BYTES) }
+        Self { batches: BTreeMap::new(), bytes: Allowances::new(MAX_QUEUE_BYTES) }
     }
 }
 
 impl ExportQueue {
-    /// Adds a report. Returns false, and drops the report, if the account's share of the queue is full.
+    /// Adds a report. Returns false, and drops the report, if the account's allowance of the queue is full.
     pub fn offer(&mut self, account: &Account, report: ExportBatch) -> bool {
         if self.bytes.try_take(account, report.body.len()).is_err() {
             return false;
@@ -160,7 +161,7 @@ mod tests {
 
     #[test]
     fn known_series_continue_when_an_account_gets_no_new_ones() {
-        let mut limit = SeriesLimit { shares: Shares::new(4), ..SeriesLimit::default() };
+        let mut limit = SeriesLimit { allowances: Allowances::new(4), ..SeriesLimit::default() };
         let mut kept = |user: &str, topics: &[&str], now: i64| {
             let payload: Vec<u8> = topics.iter().flat_map(|topic| gauge("a", &[("topic", *topic)], 1.0)).collect();
             let mut report = parse(&payload, "*").unwrap();

@@ -13,7 +13,7 @@ use crate::subscription::Selection;
 pub enum TelemetryError {
     /// The instance id is reserved, the client has announced its last push, or the connection is not a client's.
     InvalidClient,
-    /// The request is early, or the account has used up its share of the rate.
+    /// The request is early, or the account has used up its allowance of the rate.
     Throttled,
     /// The subscriptions have changed since the client asked for them.
     UnknownSubscription,

@@ -8,25 +8,26 @@
 //! A state machine reserves memory before its state grows, but never has to report that the state has shrunk. Instead,
 //! it measures its whole state from time to time, and the result replaces its reservations.
 //!
-//! All state is charged to an account, which may use only its share of the budget ([`Shares`]).
+//! All state is charged to an account, which may use only its allowance of the budget ([`Allowances`]).
 
 use std::collections::BTreeMap;
 use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use odradek_model::{Account, MonotonicTime, ShareExceeded, Shares};
+use odradek_model::{Account, AllowanceExceeded, Allowances, MonotonicTime};
 use parking_lot::Mutex;
 
 use crate::timers::Timers;
 
-/// New groups and transactional ids leave this part of their account's share to those that exist. Transient state can
-/// always have this part of the budget.
+/// New groups and transactional ids leave this part of their account's allowance to those that exist. Transient state
+/// can always have this part of the budget.
 const RESERVE_FRACTION: usize = 4;
-/// Accounts that are above their shares may together add this part of the budget to their existing keys, as long as half
+/// Accounts that are above their allowances may together add this part of the budget to their existing keys, as long as half
 /// as much stays free. With the smallest budget for groups, a lone account can add 13,000 offsets.
-const ALLOWANCE_FRACTION: usize = 8;
-/// A state is measured once its reservations exceed this part of it, so that each request pays a constant share of the work.
+const MARGIN_FRACTION: usize = 8;
+/// A state is measured once its reservations exceed this part of it, so that each request pays a constant fraction of
+/// the work.
 const UNMEASURED_FRACTION: usize = 4;
 /// Smaller reservations are not worth a measurement.
 const MIN_UNMEASURED_BYTES: usize = 64 << 10;
@@ -50,9 +51,9 @@ impl MemoryBudget {
     /// A budget of which nothing is used.
     pub fn new(limit_bytes: usize) -> Self {
         let ledger = Ledger {
-            all: Shares::new(limit_bytes),
-            transient: Shares::new(limit_bytes / RESERVE_FRACTION),
-            allowance: Shares::new(limit_bytes / ALLOWANCE_FRACTION),
+            all: Allowances::new(limit_bytes),
+            transient: Allowances::new(limit_bytes / RESERVE_FRACTION),
+            margin: Allowances::new(limit_bytes / MARGIN_FRACTION),
         };
         Self { ledger: Arc::new(Mutex::new(ledger)), used: Arc::default(), limit_bytes }
     }
@@ -94,25 +95,29 @@ pub enum Growth {
 
 #[derive(Debug)]
 struct Ledger {
-    all: Shares<Account>,
+    all: Allowances<Account>,
     /// The part of `all` that is [`Growth::Transient`].
-    transient: Shares<Account>,
-    /// The part of `all` that accounts have added while they were above their shares.
-    allowance: Shares<Account>,
+    transient: Allowances<Account>,
+    /// The part of `all` that accounts have added while they were above their allowances.
+    margin: Allowances<Account>,
 }
 
 impl Ledger {
-    fn check(&self, account: &Account, growth: Growth) -> Result<(), ShareExceeded> {
-        let check = |shares: &Shares<Account>, bytes: usize| {
+    fn check(&self, account: &Account, growth: Growth) -> Result<(), AllowanceExceeded> {
+        let check = |allowances: &Allowances<Account>, bytes: usize| {
             let is_new = matches!(growth, Growth::NewKey(_));
-            let usable = |share: usize| if is_new { share - share / RESERVE_FRACTION } else { share };
-            let used = shares.used_by(account);
-            // This share is never larger than the next one, and is faster to compute.
-            if used + bytes <= usable(shares.share_of(account)) {
+            let usable = |allowance: usize| if is_new { allowance - allowance / RESERVE_FRACTION } else { allowance };
+            let used = allowances.used_by(account);
+            // This allowance is never larger than the next one, and is faster to compute.
+            if used + bytes <= usable(allowances.allowance_of(account)) {
                 return Ok(());
             }
-            let share = usable(shares.share_ignoring_excess(account));
-            if used + bytes <= share { Ok(()) } else { Err(ShareExceeded { used, share, limit: shares.limit() }) }
+            let allowance = usable(allowances.allowance_ignoring_excess(account));
+            if used + bytes <= allowance {
+                Ok(())
+            } else {
+                Err(AllowanceExceeded { used, allowance, limit: allowances.limit() })
+            }
         };
         match growth {
             Growth::NewKey(bytes) | Growth::ExistingKey(bytes) => check(&self.all, bytes),
@@ -120,17 +125,17 @@ impl Ledger {
         }
     }
 
-    /// Admits growth that [`Self::check`] has rejected, so that running clients continue. An account gets above its share
-    /// without growing: when others grow, in a failover, or when it takes over the state of an earlier version.
-    fn take_allowance(
+    /// Admits growth that [`Self::check`] has rejected, so that running clients continue. An account gets above its
+    /// allowance without growing: when others grow, in a failover, or when it takes over the state of an earlier version.
+    fn take_margin(
         &mut self,
         account: &Account,
         growth: Growth,
-        exceeded: ShareExceeded,
-    ) -> Result<(), ShareExceeded> {
+        exceeded: AllowanceExceeded,
+    ) -> Result<(), AllowanceExceeded> {
         let (Growth::ExistingKey(bytes) | Growth::Transient(bytes)) = growth else { return Err(exceeded) };
-        let has_room = self.all.used() + bytes <= self.all.limit() - self.allowance.limit() / 2;
-        let is_taken = exceeded.used > exceeded.share && has_room && self.allowance.try_take(account, bytes).is_ok();
+        let has_room = self.all.used() + bytes <= self.all.limit() - self.margin.limit() / 2;
+        let is_taken = exceeded.used > exceeded.allowance && has_room && self.margin.try_take(account, bytes).is_ok();
         if is_taken { Ok(()) } else { Err(exceeded) }
     }
 
@@ -178,7 +183,8 @@ impl StateMemory {
         Self { budget, topic, charged, measured: 0, reserved: 0, next_warning: MonotonicTime(i64::MIN) }
     }
 
-    /// Reserves memory of an account, or logs its share and returns false. A request that adds nothing is never refused.
+    /// Reserves memory of an account, or logs its allowance and returns false. A request that adds nothing is
+    /// never refused.
     #[must_use]
     pub fn reserve(&mut self, account: &Account, growth: Growth, now: MonotonicTime) -> bool {
         let (bytes, transient) = match growth {
@@ -187,7 +193,7 @@ impl StateMemory {
             Growth::Transient(bytes) => (bytes, bytes),
         };
         let take = |ledger: &mut Ledger| {
-            let admitted = ledger.check(account, growth).or_else(|error| ledger.take_allowance(account, growth, error));
+            let admitted = ledger.check(account, growth).or_else(|error| ledger.take_margin(account, growth, error));
             admitted.map(|()| ledger.add(account, bytes, transient))
         };
         let Err(exceeded) = self.budget.change(take) else {
@@ -201,7 +207,7 @@ impl StateMemory {
                 topic = self.topic,
                 %account,
                 account_bytes = exceeded.used,
-                share_bytes = exceeded.share,
+                allowance_bytes = exceeded.allowance,
                 used_bytes = self.budget.used(),
                 limit_bytes = exceeded.limit,
                 ?growth,
@@ -212,7 +218,7 @@ impl StateMemory {
         false
     }
 
-    /// Charges state that already exists, even beyond the account's share. With [`Self::release`], this serves a
+    /// Charges state that already exists, even beyond the account's allowance. With [`Self::release`], this serves a
     /// coordinator that knows the size of each change, and therefore needs no measurements.
     pub fn charge(&mut self, account: &Account, bytes: usize) {
         self.budget.change(|ledger| ledger.add(account, bytes, 0));
@@ -231,7 +237,7 @@ impl StateMemory {
             }
             self.budget.change(|ledger| {
                 ledger.all.release(account, bytes);
-                ledger.allowance.release(account, bytes);
+                ledger.margin.release(account, bytes);
             });
         }
     }
@@ -264,7 +270,7 @@ impl StateMemory {
             }
             for (account, (before, _)) in &self.charged.0 {
                 let after = usage.0.get(account).map_or(0, |(bytes, _)| *bytes);
-                ledger.allowance.release(account, before.saturating_sub(after));
+                ledger.margin.release(account, before.saturating_sub(after));
             }
         });
         self.measured = usage.0.values().map(|(bytes, _)| bytes).sum();
@@ -302,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn existing_keys_can_grow_a_little_after_their_account_was_pushed_above_its_share() {
+    fn existing_keys_can_grow_a_little_after_their_account_was_pushed_above_its_allowance() {
         let [app, other] = ["app", "other"].map(Account::user);
         // An upgrade, the growth of another account, and a budget that is almost full.
         for (own, others, allowed) in [(1_000, 0, 100), (600, 500, 100), (1_480, 0, 20)] {

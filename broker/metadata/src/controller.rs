@@ -211,7 +211,8 @@ pub enum ControllerCommand {
         /// Random seed of replica placement.
         placement_seed: u64,
     },
-    /// A command that may use only this account's share of the cluster's capacity. It has the reply of that command.
+    /// A command that may use only this account's allowance of the cluster's capacity. It has the reply of
+    /// that command.
     ForAccount(Account, Box<ControllerCommand>),
 }
 

@@ -2,14 +2,14 @@
 //! A shared memory budget, which bounds the memory that clients can make the broker use.
 //!
 //! A [`Charge`] grows with the memory that a request really needs. Each flow (the connections of one principal or
-//! address) may use a share of the budget. The share depends on how much memory is still free, as in a switch with
+//! address) has an allowance of the budget. The allowance depends on how much memory is still free, as in a switch with
 //! dynamic thresholds (Choudhury and Hahne 1998), so that one flow never uses the whole budget:
 //!
 //! - A flow that is alone can charge half of the budget, and two flows can charge a third each. Small requests may go
-//!   beyond this share.
+//!   beyond this allowance.
 //! - A single request can charge up to a quarter of the budget.
-//! - A request that does not fit into its flow's share either waits or becomes the *large request*. There is only one
-//!   large request at a time, and its bytes do not count towards the budget. So memory use stays below
+//! - A request that does not fit into its flow's allowance either waits or becomes the *large request*. There is only
+//!   one large request at a time, and its bytes do not count towards the budget. So memory use stays below
 //!   `total + largest request`, and requests that wait for each other's memory cannot block the broker.
 //!
 //! While requests wait for memory, connections that hold memory but receive their requests too slowly are closed
@@ -46,7 +46,7 @@ pub struct Budget {
     /// The part of them that is for unread responses.
     unread: AtomicUsize,
     state: Mutex<BudgetState>,
-    shares: Mutex<HashMap<Flow, Weak<FlowShare>>>,
+    flows: Mutex<HashMap<Flow, Weak<FlowUsage>>>,
 }
 
 /// Bounded by the number of connections, which have one incomplete frame each.
@@ -79,7 +79,7 @@ struct LargeRequest {
 
 /// The charged bytes of a flow.
 #[derive(Debug, Default)]
-struct FlowShare {
+struct FlowUsage {
     bytes: AtomicUsize,
     /// The part of them that is for the records in unread responses.
     records: AtomicUsize,
@@ -89,7 +89,7 @@ struct FlowShare {
 #[derive(Debug)]
 pub struct BudgetConnection {
     budget: Arc<Budget>,
-    share: Arc<FlowShare>,
+    usage: Arc<FlowUsage>,
     eviction: Arc<Eviction>,
     /// Received bytes of all requests.
     received: AtomicU64,
@@ -144,11 +144,11 @@ impl BudgetState {
         self.large.as_ref().is_some_and(|large| large.id == id)
     }
 
-    /// Whether a charge may grow by `more` bytes within the share of its flow.
+    /// Whether a charge may grow by `more` bytes within the allowance of its flow.
     fn has_space(&self, budget: &Budget, growing: &GrowingCharge, more: usize) -> bool {
         let free = budget.total.saturating_sub(self.shared_bytes(budget));
         let size = growing.bytes + more;
-        let of_flow = growing.connection.share.bytes.load(Ordering::Relaxed) + more;
+        let of_flow = growing.connection.usage.bytes.load(Ordering::Relaxed) + more;
         if size <= SMALL_REQUEST {
             more <= free && of_flow <= free.saturating_mul(3)
         } else {
@@ -201,7 +201,7 @@ impl Budget {
             used: AtomicUsize::new(0),
             unread: AtomicUsize::new(0),
             state: Mutex::default(),
-            shares: Mutex::default(),
+            flows: Mutex::default(),
         })
     }
 
@@ -219,7 +219,7 @@ impl Budget {
     pub fn connection(self: &Arc<Self>, flow: Flow, eviction: &Arc<Eviction>) -> Arc<BudgetConnection> {
         Arc::new(BudgetConnection {
             budget: Arc::clone(self),
-            share: self.share(flow),
+            usage: self.usage(flow),
             eviction: Arc::clone(eviction),
             received: AtomicU64::new(0),
             is_read: AtomicBool::new(true),
@@ -227,19 +227,19 @@ impl Budget {
         })
     }
 
-    fn share(&self, flow: Flow) -> Arc<FlowShare> {
-        let mut shares = self.shares.lock();
-        if let Some(share) = shares.get(&flow).and_then(Weak::upgrade) {
-            return share;
+    fn usage(&self, flow: Flow) -> Arc<FlowUsage> {
+        let mut flows = self.flows.lock();
+        if let Some(usage) = flows.get(&flow).and_then(Weak::upgrade) {
+            return usage;
         }
-        // Shares without connections are removed whenever the map is full, so there are at most twice as many as
+        // Flows without connections are removed whenever the map is full, so there are at most twice as many as
         // connections.
-        if shares.len() == shares.capacity() {
-            shares.retain(|_, share| share.strong_count() > 0);
+        if flows.len() == flows.capacity() {
+            flows.retain(|_, usage| usage.strong_count() > 0);
         }
-        let share = Arc::<FlowShare>::default();
-        shares.insert(flow, Arc::downgrade(&share));
-        share
+        let usage = Arc::<FlowUsage>::default();
+        flows.insert(flow, Arc::downgrade(&usage));
+        usage
     }
 
     /// Charges `requested` bytes, or fewer if fewer are free, but at least `minimum`. Never waits.
@@ -261,28 +261,28 @@ impl Budget {
 
     /// As [`Self::charge_unread`], for a response of which up to `records` bytes are records.
     pub fn charge_unread_with_records(self: &Arc<Self>, flow: Flow, bytes: usize, records: usize) -> Charge {
-        let (share, records) = (self.share(flow), records.min(bytes));
-        share.records.fetch_add(records, Ordering::Relaxed);
-        share.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let (usage, records) = (self.usage(flow), records.min(bytes));
+        usage.records.fetch_add(records, Ordering::Relaxed);
+        usage.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.unread.fetch_add(bytes, Ordering::Relaxed);
         self.used.fetch_add(bytes, Ordering::Relaxed);
-        Charge { budget: Arc::clone(self), bytes, request: None, unread: Some(share), records }
+        Charge { budget: Arc::clone(self), bytes, request: None, unread: Some(usage), records }
     }
 
     /// The responses that the clients of a flow have not read.
     pub fn unread_of(&self, flow: &Flow) -> usize {
-        let shares = self.shares.lock();
-        shares.get(flow).and_then(Weak::upgrade).map_or(0, |share| share.bytes.load(Ordering::Relaxed))
+        let flows = self.flows.lock();
+        flows.get(flow).and_then(Weak::upgrade).map_or(0, |usage| usage.bytes.load(Ordering::Relaxed))
     }
 
     /// Whether the unread responses of a flow take more than half of the budget. Its expensive requests then wait.
     ///
     /// Records do not count: [`Self::read_allowance`] limits them, and ordinary consumers leave them unread between two polls.
     pub fn has_too_much_unread(&self, flow: &Flow) -> bool {
-        let shares = self.shares.lock();
-        shares.get(flow).and_then(Weak::upgrade).is_some_and(|share| {
-            let records = share.records.load(Ordering::Relaxed);
-            share.bytes.load(Ordering::Relaxed).saturating_sub(records) > self.total / 2
+        let flows = self.flows.lock();
+        flows.get(flow).and_then(Weak::upgrade).is_some_and(|usage| {
+            let records = usage.records.load(Ordering::Relaxed);
+            usage.bytes.load(Ordering::Relaxed).saturating_sub(records) > self.total / 2
         })
     }
 
@@ -340,10 +340,10 @@ impl Budget {
         if let Some(large) = state.large.as_mut().filter(|_| is_large) {
             large.bytes += more;
         } else if has_space {
-            request.connection.share.bytes.fetch_add(more, Ordering::Relaxed);
+            request.connection.usage.bytes.fetch_add(more, Ordering::Relaxed);
         } else {
             // The bytes that it has charged so far are free for others.
-            request.connection.share.bytes.fetch_sub(before, Ordering::Relaxed);
+            request.connection.usage.bytes.fetch_sub(before, Ordering::Relaxed);
             state.large = Some(LargeRequest { id, bytes: before + more });
             wakers = state.wakers(self);
         }
@@ -354,8 +354,8 @@ impl Budget {
 
     /// Closes connections that hold much more memory than they receive in a few seconds, the worst first. One call stops
     /// once the connections that it has closed hold more than a quarter of the budget. The free memory does not matter,
-    /// because a request may also be waiting for its flow's share, or for the large request to end. To be called while a
-    /// request waits; does nothing if progress was measured a moment ago.
+    /// because a request may also be waiting for its flow's allowance, or for the large request to end. To be called
+    /// while a request waits; does nothing if progress was measured a moment ago.
     ///
     /// Connections that wait for memory, or from which the broker does not read, are not slow.
     fn close_slow_connections(&self) {
@@ -382,7 +382,7 @@ pub struct Charge {
     /// `None` for reads.
     request: Option<RequestCharge>,
     /// The flow of an unread response.
-    unread: Option<Arc<FlowShare>>,
+    unread: Option<Arc<FlowUsage>>,
     /// The part of `bytes` that is for the records in an unread response.
     records: usize,
 }
@@ -442,18 +442,18 @@ impl Charge {
         self.bytes -= surplus;
         let mut state = self.budget.lock();
         self.budget.used.fetch_sub(surplus, Ordering::Relaxed);
-        if let Some(share) = &self.unread {
+        if let Some(usage) = &self.unread {
             self.budget.unread.fetch_sub(surplus, Ordering::Relaxed);
-            share.bytes.fetch_sub(surplus, Ordering::Relaxed);
+            usage.bytes.fetch_sub(surplus, Ordering::Relaxed);
             let records = self.records.min(surplus);
             self.records -= records;
-            share.records.fetch_sub(records, Ordering::Relaxed);
+            usage.records.fetch_sub(records, Ordering::Relaxed);
         }
         if let Some(request) = &self.request {
             match &mut state.large {
                 Some(large) if large.id == request.id => large.bytes -= surplus,
                 _ => {
-                    request.connection.share.bytes.fetch_sub(surplus, Ordering::Relaxed);
+                    request.connection.usage.bytes.fetch_sub(surplus, Ordering::Relaxed);
                 }
             }
             if self.bytes == 0 && state.is_large(request.id) {

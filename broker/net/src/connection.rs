@@ -325,7 +325,7 @@ impl<'a> Pipeline<'a> {
         if self.may_start() { Poll::Ready(None) } else { Poll::Pending }
     }
 
-    /// Replaces the charges that responses have for their records, which do not count towards the client's share.
+    /// Replaces the charges that responses have for their records, which do not count towards the client's allowance.
     fn charge_held_responses(&mut self) {
         let held = |request: &InFlight| match &request.state {
             State::Complete(outcome) => outcome.bytes_in_memory(),
@@ -623,7 +623,7 @@ async fn write_response(
     }
     let (flow, unread) = (connection.flow(), writer.bytes_in_memory());
     let stalled = Stalled { after: limits.stall_timeout(), memory: &limits.responses, flow: &flow };
-    // Unlike the response's own charge, this one covers all of its bytes and counts towards the client's share.
+    // Unlike the response's own charge, this one covers all of its bytes and counts towards the client's allowance.
     let records = charge.as_ref().map_or(0, Charge::bytes);
     let unread = (unread > UNCHARGED_RESPONSE)
         .then(|| limits.responses.charge_unread_with_records(flow.clone(), unread, records));

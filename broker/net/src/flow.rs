@@ -6,7 +6,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-use odradek_model::{Principal, ShareHolder};
+use odradek_model::{AllowanceHolder, Principal};
 
 /// The connections of a principal, or those from an address whose clients have not authenticated themselves.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -31,7 +31,7 @@ impl Flow {
     }
 }
 
-impl ShareHolder for Flow {}
+impl AllowanceHolder for Flow {}
 
 impl fmt::Display for Flow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -220,7 +220,7 @@ impl ConnectionContext {
         self.account.get_or_init(|| Account::of(principal)).clone()
     }
 
-    /// Whose share of the broker the connection uses.
+    /// Whose allowance of the broker the connection uses.
     pub fn flow(&self) -> Flow {
         Flow::new(self.principal.get(), self.address.ip())
     }

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 
 use super::Flow;
 use super::budget::Budget;
-use super::shared_limit::Share;
+use super::shared_limit::LimitPermit;
 use super::transport::Transport;
 use super::turns::Turns;
 
@@ -84,7 +84,7 @@ enum WriteProgress {
 pub(super) struct ResponseWriter {
     parts: VecDeque<ResponsePart>,
     /// The permission to encrypt large chunks.
-    large_chunks: Option<Share>,
+    large_chunks: Option<LimitPermit>,
 }
 
 impl ResponseWriter {

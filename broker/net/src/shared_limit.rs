@@ -2,10 +2,10 @@
 //! A limit that all clients share, for a resource such as bytes or open files. A request never waits for it: the
 //! request either gets the resource at once or continues without it.
 //!
-//! This is [`Shares`] for flows, with a lock and with a guard that returns the units.
+//! This is [`Allowances`] for flows, with a lock and with a guard that returns the units.
 use std::sync::Arc;
 
-use odradek_model::Shares;
+use odradek_model::Allowances;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::Flow;
@@ -13,12 +13,12 @@ use crate::Flow;
 /// A number of units, such as bytes or open files.
 #[derive(Debug)]
 pub struct SharedLimit {
-    usage: Mutex<Shares<Flow>>,
+    usage: Mutex<Allowances<Flow>>,
 }
 
 /// Units that a flow holds. Dropping it returns them.
 #[derive(Debug)]
-pub struct Share {
+pub struct LimitPermit {
     limit: Arc<SharedLimit>,
     flow: Flow,
     units: usize,
@@ -27,27 +27,27 @@ pub struct Share {
 impl SharedLimit {
     /// A limit of `total` units.
     pub fn new(total: usize) -> Arc<Self> {
-        Arc::new(Self { usage: Mutex::new(Shares::new(total)) })
+        Arc::new(Self { usage: Mutex::new(Allowances::new(total)) })
     }
 
-    /// Takes `units`, unless the flow would exceed its share. While nothing is taken, one request may have any number, so
-    /// that no request is too large for ever. Never waits.
-    pub fn try_take(self: &Arc<Self>, flow: &Flow, units: usize) -> Option<Share> {
+    /// Takes `units`, unless the flow would exceed its allowance. While nothing is taken, one request may have any
+    /// number, so that no request is too large for ever. Never waits.
+    pub fn try_take(self: &Arc<Self>, flow: &Flow, units: usize) -> Option<LimitPermit> {
         let mut usage = self.usage();
         if usage.used() == 0 {
             usage.add(flow, units);
         } else {
             usage.try_take(flow, units).ok()?;
         }
-        Some(Share { limit: Arc::clone(self), flow: flow.clone(), units })
+        Some(LimitPermit { limit: Arc::clone(self), flow: flow.clone(), units })
     }
 
-    fn usage(&self) -> MutexGuard<'_, Shares<Flow>> {
+    fn usage(&self) -> MutexGuard<'_, Allowances<Flow>> {
         self.usage.lock()
     }
 }
 
-impl Drop for Share {
+impl Drop for LimitPermit {
     fn drop(&mut self) {
         self.limit.usage().release(&self.flow, self.units);
     }

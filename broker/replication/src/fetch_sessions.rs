@@ -114,7 +114,7 @@ pub struct SessionRequest {
     pub by_id: bool,
     /// The broker epoch if the client is a follower. Followers' sessions take precedence over consumers' sessions.
     pub follower_epoch: Option<BrokerEpoch>,
-    /// A consumer's new session uses this account's share of the cache.
+    /// A consumer's new session uses this account's allowance of the cache.
     pub account: Account,
 }
 

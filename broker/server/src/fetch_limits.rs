@@ -5,13 +5,13 @@
 //! The size of a request says nothing about either, because a request of 50 bytes can stand for a fetch session with
 //! thousands of partitions.
 //!
-//! Each client may use a share of each limit. A client that exceeds its share is served more slowly, but gets no error.
-//! Followers do not share a limit with consumers.
+//! Each client has an allowance of each limit. A client that exceeds its allowance is served more slowly, but gets no
+//! error. Followers do not share a limit with consumers.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use odradek_disk::FileRegion;
-use odradek_net::shared_limit::{Share, SharedLimit};
+use odradek_net::shared_limit::{LimitPermit, SharedLimit};
 use odradek_net::throttle::ConnectionThrottle;
 use odradek_net::turns::Turns;
 use odradek_net::{ConnectionContext, Flow};
@@ -27,11 +27,11 @@ const DISK_READ_BYTES: usize = 64 << 10;
 /// Memory of each of its partitions: the position, a view of the log, and the part of the response.
 const READ_PARTITION_BYTES: usize = 1 << 10;
 /// One request with this many partitions fits into the 64 KiB that each connection may have. So an ordinary consumer takes no
-/// lock, and can wait even if other clients with its principal have used up the share.
+/// lock, and can wait even if other clients with its principal have used up the allowance.
 const MAX_UNCHARGED_PARTITIONS: usize = 60;
 /// The rack and the client id of such a request may have this many bytes together.
 const MAX_UNCHARGED_NAME_BYTES: usize = 1 << 10;
-/// The throttle of a client beyond its share. It would otherwise repeat its request at once.
+/// The throttle of a client beyond its allowance. It would otherwise repeat its request at once.
 const BACKOFF_MS: i64 = 100;
 /// Reads of consumers, and of followers, that wait for the disk at the same time: half of the 16 blocking threads of their
 /// runtime. Logins, coordinators and the requests of other brokers need these threads too.
@@ -64,7 +64,7 @@ pub(crate) struct FetchAccount {
 /// The permission for a request to wait. Dropping it releases the memory.
 #[derive(Debug, Default)]
 pub(crate) struct WaitPermit {
-    _share: Option<Share>,
+    _permit: Option<LimitPermit>,
     /// The connection's flag, if this is its uncharged request.
     uncharged: Option<Arc<AtomicBool>>,
 }
@@ -84,7 +84,7 @@ impl FetchAccount {
         Self { flow: connection.flow(), throttle, has_uncharged_wait, is_follower }
     }
 
-    /// Throttles the connection of a client that gets an early or empty response because it has used up a share.
+    /// Throttles the connection of a client that gets an early or empty response because it has used up an allowance.
     pub(crate) fn back_off(&self) {
         if !self.is_follower {
             self.throttle.throttle(BACKOFF_MS);
@@ -150,7 +150,7 @@ impl FetchLimits {
     /// Counts a region until it is sent or dropped. `None` if the records have to be copied instead.
     pub(crate) fn hold_file(&self, account: &FetchAccount, region: FileRegion) -> Option<FileRegion> {
         let files = if account.is_follower { &self.follower_files } else { &self.consumer_files };
-        files.try_take(&account.flow, 1).map(|share| region.with_permit(share))
+        files.try_take(&account.flow, 1).map(|permit| region.with_permit(permit))
     }
 }
 
@@ -159,8 +159,8 @@ fn permit(limit: &Arc<SharedLimit>, account: &FetchAccount, bytes: usize, is_sma
     if account.is_follower {
         Some(WaitPermit::default())
     } else if is_small && !account.has_uncharged_wait.swap(true, Ordering::Relaxed) {
-        Some(WaitPermit { _share: None, uncharged: Some(Arc::clone(&account.has_uncharged_wait)) })
+        Some(WaitPermit { _permit: None, uncharged: Some(Arc::clone(&account.has_uncharged_wait)) })
     } else {
-        limit.try_take(&account.flow, bytes).map(|share| WaitPermit { _share: Some(share), uncharged: None })
+        limit.try_take(&account.flow, bytes).map(|permit| WaitPermit { _permit: Some(permit), uncharged: None })
     }
 }

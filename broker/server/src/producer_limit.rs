@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use odradek_model::{Account, MonotonicTime, ProducerId, ShareExceeded, Shares, TopicId, TopicIdPartition};
+use odradek_model::{Account, AllowanceExceeded, Allowances, MonotonicTime, ProducerId, TopicId, TopicIdPartition};
 use parking_lot::Mutex;
 
 /// A partition with fewer producers is not counted, so most appends take no lock. Their state is a fifth of the 16 KiB
@@ -30,16 +30,16 @@ pub(crate) struct ProducerLimit {
 
 #[derive(Debug)]
 struct State {
-    /// Bounded by `shares`, and for exempt producers by the state in the logs.
+    /// Bounded by `allowances`, and for exempt producers by the state in the logs.
     topics: BTreeMap<TopicId, TopicProducers>,
-    shares: Shares<Account>,
+    allowances: Allowances<Account>,
     next_expiry: MonotonicTime,
 }
 
 impl ProducerLimit {
     pub(crate) fn new(memory_bytes: usize, expiration_ms: i64) -> Self {
-        let shares = Shares::new(memory_bytes / BYTES_PER_PRODUCER);
-        let state = State { topics: BTreeMap::new(), shares, next_expiry: MonotonicTime(i64::MIN) };
+        let allowances = Allowances::new(memory_bytes / BYTES_PER_PRODUCER);
+        let state = State { topics: BTreeMap::new(), allowances, next_expiry: MonotonicTime(i64::MIN) };
         Self { expiration_ms, state: Mutex::new(state) }
     }
 
@@ -51,8 +51,8 @@ impl ProducerLimit {
         producer: ProducerId,
         now: MonotonicTime,
         has_topic: impl Fn(TopicId) -> bool,
-    ) -> Result<(), ShareExceeded> {
-        let State { topics, shares, next_expiry } = &mut *self.state.lock();
+    ) -> Result<(), AllowanceExceeded> {
+        let State { topics, allowances, next_expiry } = &mut *self.state.lock();
         if now >= *next_expiry {
             *next_expiry = MonotonicTime(now.0.saturating_add(EXPIRY_INTERVAL_MS));
             topics.retain(|topic, producers| {
@@ -60,7 +60,7 @@ impl ProducerLimit {
                 producers.retain(|_, (account, last_batch)| {
                     let stays = exists && now.millis_since(*last_batch) < self.expiration_ms;
                     if !stays {
-                        shares.release(account, 1);
+                        allowances.release(account, 1);
                     }
                     stays
                 });
@@ -70,7 +70,7 @@ impl ProducerLimit {
         match topics.entry(partition.topic).or_default().entry((partition.partition, producer)) {
             Entry::Occupied(mut known) => known.get_mut().1 = now,
             Entry::Vacant(new) => {
-                shares.try_take(account, 1)?;
+                allowances.try_take(account, 1)?;
                 new.insert((account.clone(), now));
             }
         }
@@ -78,7 +78,7 @@ impl ProducerLimit {
     }
 
     /// Admits a producer that [`Self::admit`] has rejected although the log has its state, for example from another leader.
-    /// No account pays for it, because units beyond a share would shrink the shares of the others.
+    /// No account pays for it, because units beyond an allowance would shrink the allowances of the others.
     pub(crate) fn exempt(&self, partition: TopicIdPartition, producer: ProducerId, now: MonotonicTime) {
         let mut state = self.state.lock();
         let producers = state.topics.entry(partition.topic).or_default();
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_new_producers_of_an_account_at_its_share_are_rejected() {
+    fn only_new_producers_of_an_account_at_its_allowance_are_rejected() {
         let limit = ProducerLimit::new(8 * BYTES_PER_PRODUCER, 100_000);
         let partition = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
         let admitted = |user: &str, ids: std::ops::Range<i64>, now: i64, exists: bool| {

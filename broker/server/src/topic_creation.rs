@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{BrokerSettings, CreateTopics, NewTopic};
-use odradek_model::{Account, CoordinatorKind, MANAGED_TOPICS, Shares, TopicId};
+use odradek_model::{Account, Allowances, CoordinatorKind, MANAGED_TOPICS, TopicId};
 use odradek_net::ConnectionContext;
 use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_peers::PRIVATE_LISTENER;
@@ -33,7 +33,7 @@ const FORWARDING_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub(crate) struct TopicCreator {
     /// The topics that are being created for clients, and their number for each account.
-    auto_creations: Mutex<(HashSet<String>, Shares<Account>)>,
+    auto_creations: Mutex<(HashSet<String>, Allowances<Account>)>,
     /// Limits the warnings about internal topics that cannot be created.
     internal_topic_failures: LogRateLimiter,
     cluster: Arc<Cluster>,
@@ -44,7 +44,7 @@ pub(crate) struct TopicCreator {
 impl TopicCreator {
     pub(crate) fn new(cluster: &Arc<Cluster>, settings: &Arc<BrokerSettings>, random: &Arc<dyn Random>) -> Self {
         Self {
-            auto_creations: Mutex::new((HashSet::new(), Shares::new(MAX_AUTO_CREATIONS))),
+            auto_creations: Mutex::new((HashSet::new(), Allowances::new(MAX_AUTO_CREATIONS))),
             internal_topic_failures: LogRateLimiter::default(),
             cluster: Arc::clone(cluster),
             settings: Arc::clone(settings),
@@ -63,8 +63,8 @@ impl TopicCreator {
 pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, client: Option<&ConnectionContext>, name: &str) {
     let account = client.map(ConnectionContext::account).unwrap_or_default();
     {
-        let (names, shares) = &mut *creator.auto_creations.lock();
-        if names.contains(name) || shares.try_take(&account, 1).is_err() {
+        let (names, allowances) = &mut *creator.auto_creations.lock();
+        if names.contains(name) || allowances.try_take(&account, 1).is_err() {
             return;
         }
         names.insert(name.to_owned());
@@ -75,9 +75,9 @@ pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, client: Option<&Con
     #[expect(clippy::disallowed_methods, reason = "a panic ends only this creation")]
     tokio::spawn(async move {
         let _ = catch_panic(create_topic(&creator, client.as_ref(), &name, -1, -1, Vec::new())).await;
-        let (names, shares) = &mut *creator.auto_creations.lock();
+        let (names, allowances) = &mut *creator.auto_creations.lock();
         names.remove(&name);
-        shares.release(&account, 1);
+        allowances.release(&account, 1);
     });
 }
 

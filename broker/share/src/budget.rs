@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The limits that apply to all share leaders of a broker together, such as the number of sessions and ranges. Each
-//! account has a share of each limit.
+//! account has an allowance of each limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_model::{Account, MonotonicTime, Shares};
+use odradek_model::{Account, Allowances, MonotonicTime};
 use parking_lot::Mutex;
 
 use crate::messages::{Now, ShareError};
@@ -55,9 +55,9 @@ pub(crate) struct Usage {
 }
 
 #[derive(Debug)]
-struct SessionShares {
-    sessions: Shares<Account>,
-    partitions: Shares<Account>,
+struct SessionAllowances {
+    sessions: Allowances<Account>,
+    partitions: Allowances<Account>,
 }
 
 /// The monotonic microseconds until which the past reads of each group have used its part of the rate. A group is
@@ -68,21 +68,22 @@ type Rereads = BTreeMap<Account, BTreeMap<Arc<str>, i64>>;
 #[derive(Debug)]
 pub struct Budget {
     pub(crate) limits: Limits,
-    pub(crate) loads: Mutex<Shares<Account>>,
-    ranges: Mutex<Shares<Account>>,
-    sessions: Mutex<SessionShares>,
+    pub(crate) loads: Mutex<Allowances<Account>>,
+    ranges: Mutex<Allowances<Account>>,
+    sessions: Mutex<SessionAllowances>,
     rereads: Mutex<Rereads>,
 }
 
 impl Budget {
     /// A budget of which nothing is used.
     pub fn new(limits: Limits) -> Self {
-        let (sessions, partitions) = (Shares::new(limits.max_sessions), Shares::new(limits.max_session_partitions));
+        let (sessions, partitions) =
+            (Allowances::new(limits.max_sessions), Allowances::new(limits.max_session_partitions));
         Self {
             limits,
-            loads: Mutex::new(Shares::new(MAX_FETCH_LOADS)),
-            ranges: Mutex::new(Shares::new(limits.max_ranges)),
-            sessions: Mutex::new(SessionShares { sessions, partitions }),
+            loads: Mutex::new(Allowances::new(MAX_FETCH_LOADS)),
+            ranges: Mutex::new(Allowances::new(limits.max_ranges)),
+            sessions: Mutex::new(SessionAllowances { sessions, partitions }),
             rereads: Mutex::default(),
         }
     }
@@ -113,17 +114,17 @@ impl Budget {
     }
 
     pub(crate) fn reserve(&self, account: Option<&str>, usage: Usage) -> Result<(), ShareError> {
-        let (account, mut shares) = (account.map_or(Account::COMMON, Account::user), self.sessions.lock());
-        shares.sessions.check(&account, usage.sessions).or(Err(ShareError::SessionLimitReached))?;
-        shares.partitions.try_take(&account, usage.partitions).or(Err(ShareError::SessionLimitReached))?;
-        shares.sessions.add(&account, usage.sessions);
+        let (account, mut allowances) = (account.map_or(Account::COMMON, Account::user), self.sessions.lock());
+        allowances.sessions.check(&account, usage.sessions).or(Err(ShareError::SessionLimitReached))?;
+        allowances.partitions.try_take(&account, usage.partitions).or(Err(ShareError::SessionLimitReached))?;
+        allowances.sessions.add(&account, usage.sessions);
         Ok(())
     }
 
     pub(crate) fn release(&self, account: Option<&str>, usage: Usage) {
-        let (account, mut shares) = (account.map_or(Account::COMMON, Account::user), self.sessions.lock());
-        shares.sessions.release(&account, usage.sessions);
-        shares.partitions.release(&account, usage.partitions);
+        let (account, mut allowances) = (account.map_or(Account::COMMON, Account::user), self.sessions.lock());
+        allowances.sessions.release(&account, usage.sessions);
+        allowances.partitions.release(&account, usage.partitions);
     }
 
     /// Counts a read of delayed ranges, and returns when its share partition may read the next. The accounts that are

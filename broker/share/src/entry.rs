@@ -94,7 +94,7 @@ pub(crate) struct Entry<W> {
     pub(crate) timer: MonotonicTime,
     /// Its part of the budget.
     pub(crate) reserved_ranges: i64,
-    /// The account whose share contains `reserved_ranges`.
+    /// The account whose allowance contains `reserved_ranges`.
     pub(crate) account: Account,
     state_call: Call<StateCall<W>>,
     /// During a change of the leader epoch, the result of the last write in the old epoch. It is smaller than the ranges

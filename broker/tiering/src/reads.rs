@@ -19,7 +19,7 @@ mod turns;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
-use odradek_model::{Account, MonotonicTime, Offset, Shares, Timestamp};
+use odradek_model::{Account, Allowances, MonotonicTime, Offset, Timestamp};
 
 use self::ahead::ReadAhead;
 use self::items::{Class, Items};
@@ -118,7 +118,7 @@ pub struct ReadCache<W> {
     settings: ReadSettings,
     items: Items,
     readers: BTreeMap<ReaderKey, Reader<W>>,
-    reader_counts: Shares<Account>,
+    reader_counts: Allowances<Account>,
     turns: Turns<ReaderKey>,
     /// The readers that wait for each running load.
     loading: BTreeMap<ItemKey, BTreeSet<ReaderKey>>,
@@ -135,7 +135,7 @@ impl<W> ReadCache<W> {
         Self {
             items: Items::new(settings.memory_bytes),
             readers: BTreeMap::new(),
-            reader_counts: Shares::new(MAX_READERS),
+            reader_counts: Allowances::new(MAX_READERS),
             turns: Turns::new(),
             loading: BTreeMap::new(),
             ahead: ReadAhead::new(settings.read_ahead_bytes),

@@ -4,11 +4,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::allowances::AllowanceHolder;
 use crate::principal::Principal;
-use crate::shares::ShareHolder;
 
 /// Names are stored in records, and a certificate or a token can make them very long. Longer names are cut, so users
-/// whose names begin with the same 256 bytes have one share together.
+/// whose names begin with the same 256 bytes have one allowance together.
 const MAX_NAME_BYTES: usize = 256;
 
 /// An authenticated user, or else [`Account::COMMON`], which is the default. Cloning does not allocate.
@@ -48,7 +48,7 @@ impl Account {
     }
 }
 
-impl ShareHolder for Account {
+impl AllowanceHolder for Account {
     fn may_use_whole_limit(&self) -> bool {
         self.is_common()
     }

@@ -4,9 +4,10 @@
 //!
 //! The crate only validates, parses and counts, and does no I/O. It must not depend on the wire protocol, the disk,
 //! clocks or any other crate of the workspace. Start reading at `identity.rs` for the ids, `topic_settings.rs` for the
-//! settings, or `shares.rs` for limits that accounts share.
+//! settings, or `allowances.rs` for limits that accounts share.
 
 mod account;
+mod allowances;
 mod broker_settings;
 mod coordinator_kind;
 mod format;
@@ -18,7 +19,6 @@ mod principal;
 mod producer;
 mod quorum;
 mod setting_kind;
-mod shares;
 mod throttled_replicas;
 mod tiered;
 mod time;
@@ -26,6 +26,7 @@ mod topic_name;
 mod topic_settings;
 
 pub use account::Account;
+pub use allowances::{AllowanceExceeded, AllowanceHolder, Allowances};
 pub use broker_settings::{
     ADOPT_STALL_ID, BACKUP_ENABLE, BALANCE_MIN_LOAD, BALANCE_TIME_DIVISOR, BROKER_SETTINGS, BrokerSetting,
     CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DELETED_TOPIC_RETENTION, DynamicScope, GROUP_SETTINGS, GroupSetting,
@@ -49,7 +50,6 @@ pub use producer::{
 };
 pub use quorum::{BrokerIncarnation, LogPosition, ProbeOutcome, Promise, QuorumIdentityError, Voter};
 pub use setting_kind::{SettingKind, SettingSupport};
-pub use shares::{ShareExceeded, ShareHolder, Shares};
 pub use throttled_replicas::ThrottledReplicas;
 pub use tiered::{
     LocalStart, LogStart, ObjectEntry, ObjectName, PARTITION_EPOCH_JUMP, SnapshotName, TieredObjects, TieredPhase,

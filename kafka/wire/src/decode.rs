@@ -102,9 +102,9 @@ pub enum DecodeError {
 /// are not copied, so they get 64 MiB plus their size.
 pub const fn allocation_limit(frame_length: usize) -> usize {
     const SMALL_FRAME_FLOOR: usize = 64 << 10;
-    const LARGE_FRAME_ALLOWANCE: usize = 64 << 20;
+    const LARGE_FRAME_MARGIN: usize = 64 << 20;
     let small = frame_length.saturating_mul(16).saturating_add(SMALL_FRAME_FLOOR);
-    let large = frame_length.saturating_add(LARGE_FRAME_ALLOWANCE);
+    let large = frame_length.saturating_add(LARGE_FRAME_MARGIN);
     if small < large { small } else { large }
 }
 

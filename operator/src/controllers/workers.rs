@@ -42,8 +42,8 @@ impl Workers {
         Self(Arc::new(Mutex::new(State { free: count.into(), namespaces: HashMap::new() })))
     }
 
-    /// Takes a worker, or returns when to ask again. The worker counts `weight` times towards the share of its own namespace.
-    /// `resources` is the number of resources that could be waiting.
+    /// Takes a worker, or returns when to ask again. The worker counts `weight` times towards the allowance of its own
+    /// namespace. `resources` is the number of resources that could be waiting.
     pub(super) fn take(
         &self,
         namespace: &str,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use bytes::Bytes;
-use odradek_model::ShareHolder;
+use odradek_model::AllowanceHolder;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -32,7 +32,7 @@ pub enum LimitKey {
     Common,
 }
 
-impl ShareHolder for LimitKey {
+impl AllowanceHolder for LimitKey {
     fn may_use_whole_limit(&self) -> bool {
         matches!(self, Self::Common)
     }
@@ -139,7 +139,7 @@ impl fmt::Display for Size {
     }
 }
 
-/// A limit of the service, of which each [`LimitKey`] has a share.
+/// A limit of the service, of which each [`LimitKey`] has an allowance.
 #[derive(Debug)]
 pub struct Limit {
     service: &'static str,
@@ -209,23 +209,23 @@ impl Limit {
 
     /// The sum of all permits.
     pub fn used(&self) -> usize {
-        self.queue.lock().shares().used()
+        self.queue.lock().allowances().used()
     }
 
     /// Acquires `amount` without waiting.
     ///
     /// # Errors
-    /// Fails with 429 if `amount` exceeds what is left of the key's share or of the total. The error says which limit
-    /// is reached.
+    /// Fails with 429 if `amount` exceeds what is left of the key's allowance or of the total. The error says which
+    /// limit is reached.
     pub fn try_acquire(&self, limit_key: &LimitKey, amount: usize) -> Result<Permit, Refusal> {
         let is_taken = self.queue.lock().try_take(limit_key, amount);
         if is_taken { Ok(self.permit(limit_key, amount, None)) } else { Err(self.refusal(limit_key)) }
     }
 
-    /// Waits for at most `wait`. The requests that exceed a key's share wait behind none but its own.
+    /// Waits for at most `wait`. The requests that exceed a key's allowance wait behind none but its own.
     ///
     /// # Errors
-    /// Fails with 429 if `amount` exceeds the largest possible share, or does not become free within `wait`.
+    /// Fails with 429 if `amount` exceeds the largest possible allowance, or does not become free within `wait`.
     pub async fn acquire(&self, limit_key: &LimitKey, amount: usize, wait: Duration) -> Result<Permit, Refusal> {
         let queued = {
             let mut queue = self.queue.lock();
@@ -233,7 +233,7 @@ impl Limit {
                 return Ok(self.permit(limit_key, amount, None));
             }
             // An amount that never fits must not hold up the queue.
-            (amount <= queue.largest_share(limit_key)).then(|| queue.push(limit_key, amount))
+            (amount <= queue.largest_allowance(limit_key)).then(|| queue.push(limit_key, amount))
         };
         let (ticket, granted) = queued.ok_or_else(|| self.refusal(limit_key))?;
         let mut permit = self.permit(limit_key, amount, Some(ticket));
@@ -248,8 +248,8 @@ impl Limit {
 
     fn refusal(&self, limit_key: &LimitKey) -> Refusal {
         let (service, what, size) = (self.service, self.what, self.size);
-        let share = self.queue.lock().shares().share_of(limit_key);
-        if share == 0 || limit_key.may_use_whole_limit() {
+        let allowance = self.queue.lock().allowances().allowance_of(limit_key);
+        if allowance == 0 || limit_key.may_use_whole_limit() {
             return Refusal::too_many(format!(
                 "the {service} has reached its limit for {what} ({size}); try again later"
             ));
@@ -258,7 +258,7 @@ impl Limit {
         Refusal::too_many(format!(
             "your {kind} has reached its limit for {what} ({}), which is half of what other callers leave; try again \
              when one ends",
-            size.with_permits(share)
+            size.with_permits(allowance)
         ))
     }
 }
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_large_request_may_exceed_the_share_but_leaves_a_reserve() {
+    fn a_single_large_request_may_exceed_the_allowance_but_leaves_a_reserve() {
         let (limit, [alice, bob, carol]) = (Limit::new("console", "copies", Size::Bytes(64)), keys());
         assert!(limit.try_acquire(&alice, 33).is_err());
         let _permits = [limit.try_acquire(&alice, 4).unwrap(), limit.try_acquire(&bob, 32).unwrap()];

@@ -166,7 +166,7 @@ impl Caller {
         peer.set_session(self.session.has_ended.subscribe());
     }
 
-    /// Whose share of the service's limits the request uses.
+    /// Whose allowance of the service's limits the request uses.
     pub fn limit_key(&self) -> &LimitKey {
         &self.limit_key
     }

@@ -164,7 +164,7 @@ impl Leader {
         self.submit_for(Account::COMMON, ticket, command, now_ms);
     }
 
-    /// Like [`Self::submit`]. What the command stores counts against the share of `account`.
+    /// Like [`Self::submit`]. What the command stores counts against the allowance of `account`.
     pub fn submit_for(&mut self, account: Account, ticket: u64, command: Command, now_ms: u64) {
         if !self.is_elected {
             self.fail(ticket, not_leader());

@@ -76,7 +76,8 @@ impl Store {
         self.versions.memory_bytes() + self.config_bytes + (self.configs.size() + self.modes.size()) * SCOPE_BYTES
     }
 
-    /// Whether a version of this subject would create a context beyond the account's share, as only administrators may.
+    /// Whether a version of this subject would create a context beyond the account's allowance, as only
+    /// administrators may.
     pub fn needs_reserved_context(&self, subject: &Subject, account: &Account) -> bool {
         !self.has_context_for(account)
             && !subject.is_in_default_context()

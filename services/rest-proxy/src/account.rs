@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The state of a principal and its share of the limits. All requests of the principal share them, whichever password
-//! or token they use.
+//! The state of a principal and its allowance of the limits. All requests of the principal share them, whichever
+//! password or token they use.
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
 

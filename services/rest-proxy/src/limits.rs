@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The limits of the proxy, and the check that their sum fits its memory. An account has a share of each limit.
+//! The limits of the proxy, and the check that their sum fits its memory. An account has an allowance of each limit.
 use std::time::Duration;
 
 use odradek_client::RecordMemory;

@@ -2,7 +2,7 @@
 //! Checks a caller's permission before it gets something that lasts: a consumer instance, a queue or a stream for writing.
 //!
 //! The brokers authorise each read and write themselves. But an idle instance or stream sends them nothing, so an account
-//! without any ACL could occupy its share of these limits.
+//! without any ACL could occupy its allowance of these limits.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;

@@ -69,7 +69,7 @@ fn wait_until_idle(cluster: &Cluster) -> Result<()> {
     bail!("the broker keeps using more than {MAX_IDLE_LOAD} processors without clients")
 }
 
-/// Checks that the restart has not given the attacker a new share.
+/// Checks that the restart has not given the attacker a new allowance.
 fn check_attacker(case: &Case, cluster: &Cluster) -> Result<()> {
     let state = match case.attack {
         Some(Attack::StoredState(state)) if state.outlasts_restart() => state,

@@ -42,11 +42,11 @@ async fn the_next_request_of_a_fetch_session_ends_the_waiting_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn beyond_its_share_a_client_is_throttled_but_its_small_consumers_still_wait() {
+async fn beyond_its_allowance_a_client_is_throttled_but_its_small_consumers_still_wait() {
     const PARTITIONS: i32 = 100;
     let folder = tempfile::tempdir().unwrap();
     let mut small = config(folder.path(), &[]);
-    // The share of one client is 2 MiB, or 38 of these requests.
+    // The allowance of one client is 2 MiB, or 38 of these requests.
     small.memory_limit_bytes = Some(64 << 20);
     let broker = try_start(small).await.unwrap();
     let address = broker.address("plain").unwrap();

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use odradek_model::{Account, Shares, TopicId};
+use odradek_model::{Account, Allowances, TopicId};
 use uuid::Uuid;
 
 use crate::image::AccountTotals;
 use crate::records::RecordBody;
 use crate::{Image, Record};
 
-/// The default is for the common account, which has no share to check.
+/// The default is for the common account, which has no allowance to check.
 #[derive(Debug, Default)]
 pub(super) struct AccountUsage {
     pub(super) account: Account,
@@ -42,10 +42,10 @@ impl AccountUsage {
     }
 
     /// A limit of which all accounts together use `total`, and this account uses `own`.
-    pub(super) fn shares(&self, limit: usize, total: usize, own: usize) -> Shares<Account> {
-        let mut shares = Shares::new(limit);
-        shares.add(&self.account, own);
-        shares.add(&Account::COMMON, total.saturating_sub(own));
-        shares
+    pub(super) fn allowances(&self, limit: usize, total: usize, own: usize) -> Allowances<Account> {
+        let mut allowances = Allowances::new(limit);
+        allowances.add(&self.account, own);
+        allowances.add(&Account::COMMON, total.saturating_sub(own));
+        allowances
     }
 }

@@ -6,11 +6,11 @@
 //! broker's memory. Only growth that clients request is checked. A cluster that is already above a limit keeps its
 //! existing metadata, and deleting or shrinking that metadata is still allowed.
 //!
-//! The topics and group settings of an authenticated account may use only its share of each limit.
+//! The topics and group settings of an authenticated account may use only its allowance of each limit.
 
 use std::collections::BTreeMap;
 
-use odradek_model::{Account, BrokerId, ShareExceeded, Shares};
+use odradek_model::{Account, AllowanceExceeded, Allowances, BrokerId};
 use thiserror::Error;
 
 use super::account_usage::AccountUsage;
@@ -47,20 +47,20 @@ pub enum CapacityError {
         /// Its capacity.
         limit: usize,
     },
-    /// An account would exceed its share of a broker's replicas.
-    #[error("the account would exceed its share of the replicas on broker {0} ({1}); delete topics or add brokers")]
-    ReplicaShare(BrokerId, ShareExceeded),
-    /// An account would exceed its share of the groups with settings.
+    /// An account would exceed its allowance of a broker's replicas.
+    #[error("the account would exceed its allowance of the replicas on broker {0} ({1}); delete topics or add brokers")]
+    ReplicaAllowance(BrokerId, AllowanceExceeded),
+    /// An account would exceed its allowance of the groups with settings.
     #[error(
-        "the account would exceed its share of the groups with settings ({0}); delete the settings of unused groups"
+        "the account would exceed its allowance of the groups with settings ({0}); delete the settings of unused groups"
     )]
-    GroupShare(ShareExceeded),
-    /// An account would exceed its share of the metadata.
+    GroupAllowance(AllowanceExceeded),
+    /// An account would exceed its allowance of the metadata.
     #[error(
-        "the account would exceed its share of the metadata, in bytes ({0}); delete topics or settings, or give up \
+        "the account would exceed its allowance of the metadata, in bytes ({0}); delete topics or settings, or give up \
          deleted topics with `odradek topic purge`"
     )]
-    MetadataShare(ShareExceeded),
+    MetadataAllowance(AllowanceExceeded),
     /// Too many groups would have settings.
     #[error("at most {MAX_GROUPS_WITH_SETTINGS} groups can have settings; delete the settings of unused groups")]
     Groups,
@@ -107,7 +107,7 @@ impl<'a> Headroom<'a> {
         }
     }
 
-    /// Limits the changes of topics and groups to the share of `account`.
+    /// Limits the changes of topics and groups to the allowance of `account`.
     pub(super) fn for_account(self, account: &Account) -> Self {
         Self { own: AccountUsage::new(self.image, account), ..self }
     }
@@ -118,12 +118,12 @@ impl<'a> Headroom<'a> {
 
     /// The number of further replicas that the broker can take from the account.
     pub(super) fn free_replicas(&self, broker: BrokerId) -> usize {
-        self.replica_shares(broker).available_to(self.account())
+        self.replica_allowances(broker).available_to(self.account())
     }
 
-    fn replica_shares(&self, broker: BrokerId) -> Shares<Account> {
+    fn replica_allowances(&self, broker: BrokerId) -> Allowances<Account> {
         let own = self.own.totals.replicas.get(&broker).copied().unwrap_or(0);
-        self.own.shares(self.max_replicas(broker), self.replicas(broker), own)
+        self.own.allowances(self.max_replicas(broker), self.replicas(broker), own)
     }
 
     /// Takes the capacity for the records of a change of one topic or its partitions; all of it or none.
@@ -137,11 +137,11 @@ impl<'a> Headroom<'a> {
         }
         let (growth, new_replicas) =
             (self.size_after(records).saturating_sub(self.size), self.new_replicas_in(records));
-        let sizes = self.own.shares(max_size, self.size, self.own.totals.size);
-        sizes.check(self.account(), growth).map_err(CapacityError::MetadataShare)?;
+        let sizes = self.own.allowances(max_size, self.size, self.own.totals.size);
+        sizes.check(self.account(), growth).map_err(CapacityError::MetadataAllowance)?;
         for (&broker, &new) in &new_replicas {
-            let checked = self.replica_shares(broker).check(self.account(), new);
-            checked.map_err(|exceeded| CapacityError::ReplicaShare(broker, exceeded))?;
+            let checked = self.replica_allowances(broker).check(self.account(), new);
+            checked.map_err(|exceeded| CapacityError::ReplicaAllowance(broker, exceeded))?;
         }
         self.take(records, max_size, |_| 0)?;
         self.own.totals.size += growth;
@@ -158,8 +158,8 @@ impl<'a> Headroom<'a> {
         if is_new && groups >= MAX_GROUPS_WITH_SETTINGS {
             return Err(CapacityError::Groups);
         }
-        let shares = self.own.shares(MAX_GROUPS_WITH_SETTINGS, groups, self.own.totals.groups);
-        shares.check(self.account(), usize::from(is_new)).map_err(CapacityError::GroupShare)?;
+        let allowances = self.own.allowances(MAX_GROUPS_WITH_SETTINGS, groups, self.own.totals.groups);
+        allowances.check(self.account(), usize::from(is_new)).map_err(CapacityError::GroupAllowance)?;
         self.take_for_topics(records)?;
         self.own.totals.groups += usize::from(is_new);
         self.new_groups += usize::from(is_new);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Counts how much of the metadata each authenticated account uses. Each record updates the totals, so that the controller
-//! can check an account's share without visiting all topics.
+//! can check an account's allowance without visiting all topics.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +60,7 @@ impl TotalsByAccount {
 }
 
 impl Image {
-    /// All totals of the common account are zero, since it has no share to check.
+    /// All totals of the common account are zero, since it has no allowance to check.
     pub(crate) fn account_totals(&self, account: &Account) -> AccountTotals {
         self.account_totals.0.get(account).cloned().unwrap_or_default()
     }

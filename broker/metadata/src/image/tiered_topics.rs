@@ -22,7 +22,8 @@ pub struct DeletedTieredTopic {
     pub deleted_ms: Timestamp,
     /// What a restore of the topic needs. The bucket manager deletes no object of the topic before this is released.
     pub kept: Option<Arc<KeptTopic>>,
-    /// The entry stays in this account's share, or a tenant could fill the metadata by creating and deleting topics.
+    /// The entry stays in this account's allowance, or a tenant could fill the metadata by creating and
+    /// deleting topics.
     pub(crate) account: Account,
 }
 

@@ -14,7 +14,7 @@ pub struct DeletedTieredTopicRecord {
     /// When the topic was deleted. If it is absent, all objects are gone, and the topic is forgotten.
     #[prost(int64, optional, tag = "3")]
     pub deleted_ms: Option<i64>,
-    /// The user whose share of the metadata the entry uses. `None` stands for the common account.
+    /// The user whose allowance of the metadata the entry uses. `None` stands for the common account.
     #[prost(string, optional, tag = "4")]
     pub account: Option<String>,
     /// Level 10. Whether the objects are kept for a restore. A second record without this flag releases them.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shares of flows, the large request, and connections that are too slow.
+//! Allowances of flows, the large request, and connections that are too slow.
 use super::*;
 
 const SHORT: Duration = Duration::from_millis(20);

@@ -25,7 +25,7 @@ const LARGE_CHUNK_BYTES: usize = 128 * 1024;
 const BYTES_IN_A_ROW: usize = 256 * 1024;
 
 impl ResponseWriter {
-    /// Switches to large chunks if the response is long enough and the client's share of `limit` allows it.
+    /// Switches to large chunks if the response is long enough and the client's allowance of `limit` permits it.
     pub(crate) fn request_large_chunks(&mut self, limit: &Arc<SharedLimit>, flow: &Flow) {
         if self.len() > CHUNK_BYTES {
             self.large_chunks = limit.try_take(flow, 1);
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unread_responses_get_large_chunks_only_within_their_clients_share() {
+    fn unread_responses_get_large_chunks_only_within_their_clients_allowance() {
         let limit = SharedLimit::new(4);
         let start = |host| {
             let mut writer = ResponseWriter::new(vec![Bytes::from(vec![0; LARGE_CHUNK_BYTES]).into()]);

@@ -6,14 +6,14 @@
 //!
 //! If there is no such session, the new one is not created.
 //!
-//! An authenticated account may use only its share of the slots and of the memory. At its share it evicts only sessions
-//! that have not been used for two minutes.
+//! An authenticated account may use only its allowance of the slots and of the memory. At its allowance it evicts only
+//! sessions that have not been used for two minutes.
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
 use super::session::Session;
 use super::{NO_SESSION, SessionCounts, SessionHost};
-use odradek_model::{Account, MonotonicTime, Shares};
+use odradek_model::{Account, Allowances, MonotonicTime};
 
 /// Minimum time without use, or since creation, before a session can be evicted
 /// (`MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
@@ -45,7 +45,7 @@ struct CachedSession<H: SessionHost> {
 /// The cache of fetch sessions.
 #[derive(Debug)]
 pub(super) struct SessionCache<H: SessionHost> {
-    slots: Shares<Account>,
+    slots: Allowances<Account>,
     sessions: HashMap<i32, CachedSession<H>>,
     by_last_use: BTreeSet<(MonotonicTime, i32)>,
     /// Sessions that a new session of a consumer can evict.
@@ -53,20 +53,20 @@ pub(super) struct SessionCache<H: SessionHost> {
     /// Sessions that a new session of a follower can evict.
     evictable_by_followers: BTreeSet<EvictableKey>,
     partitions: usize,
-    bytes: Shares<Account>,
+    bytes: Allowances<Account>,
     evictions: u64,
 }
 
 impl<H: SessionHost> SessionCache<H> {
     pub(super) fn new(max_sessions: usize) -> Self {
         Self {
-            slots: Shares::new(max_sessions),
+            slots: Allowances::new(max_sessions),
             sessions: HashMap::new(),
             by_last_use: BTreeSet::new(),
             evictable_by_all: BTreeSet::new(),
             evictable_by_followers: BTreeSet::new(),
             partitions: 0,
-            bytes: Shares::new(MAX_BYTES),
+            bytes: Allowances::new(MAX_BYTES),
             evictions: 0,
         }
     }

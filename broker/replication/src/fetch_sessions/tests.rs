@@ -631,7 +631,7 @@ proptest! {
 }
 
 #[test]
-fn an_account_gets_only_its_share_of_the_sessions() {
+fn an_account_gets_only_its_allowance_of_the_sessions() {
     let sessions = FetchSessions::new(8, 30_000);
     let open_all = |user, now| {
         let opens = |_: &i32| {

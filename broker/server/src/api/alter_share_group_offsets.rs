@@ -66,8 +66,8 @@ pub(crate) fn handle(
     })
 }
 
-/// The operator creates queues for tenants. Where ACLs separate these, such queues have one share together until their workers
-/// join. In the common account they could fill the share coordinator.
+/// The operator creates queues for tenants. Where ACLs separate these, such queues have one allowance together until their
+/// workers join. In the common account they could fill the share coordinator.
 fn account_of(broker: &Broker, context: &RequestContext<'_>) -> Account {
     if context.connection.principal().kind == Principal::OPERATOR && broker.settings.authorizer().is_some() {
         Account::user("(queues of the operator)")

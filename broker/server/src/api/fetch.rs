@@ -194,8 +194,8 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
     PreparedResponse { response, charge, files, waited: Duration::ZERO }
 }
 
-/// The response to a consumer that would exceed its quota or its share, and repeats its request after the throttle. Also
-/// the error for a request whose fetch session has continued without it.
+/// The response to a consumer that would exceed its quota or its allowance, and repeats its request after the throttle.
+/// Also the error for a request whose fetch session has continued without it.
 fn without_partitions(fetch: &ResolvedFetch) -> PreparedResponse<FetchResponse> {
     let (error, session_id) = fetch.session.throttled();
     let throttle_time_ms = fetch.account.throttle.time_ms();
@@ -325,7 +325,7 @@ async fn wait_and_read(
 }
 
 /// Registers waits for all partitions, unless the session watches them. Returns `None` if one of them already has new
-/// records. With several partitions the sum of their bytes counts: once that is reached, one of them has its share.
+/// records. With several partitions the sum of their bytes counts: once that is reached, one of them has its part.
 fn register_waits(
     fetch: &ResolvedFetch,
     read: &ReadResult,

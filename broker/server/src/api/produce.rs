@@ -95,7 +95,7 @@ fn keep_order(broker: &Broker, sent: SentBatch<'_>, validated: Option<&ProducedB
     }
 }
 
-/// Rejects the batch of a new producer if its account has used up its share of the producer state.
+/// Rejects the batch of a new producer if its account has used up its allowance of the producer state.
 fn check_producer_limit(
     broker: &Broker,
     connection: &ConnectionContext,

@@ -77,7 +77,7 @@ pub(crate) fn handle(
         .min(broker.settings.number("fetch.max.bytes") as usize)
         .min(quota.as_ref().map_or(usize::MAX, |client| broker.client_quotas.largest_fetch(client)));
     let account = FetchAccount::new(context.connection, false);
-    // A client beyond its share does not wait, and one with too many unread responses gets no records.
+    // A client beyond its allowance does not wait, and one with too many unread responses gets no records.
     let name_bytes = quota.as_ref().map_or(0, QuotaClient::client_id_bytes);
     let permit = (!wait.is_zero()).then(|| broker.limits.fetches.permit_wait(&account, partitions.len(), name_bytes));
     let allowance = broker.limits.reads.read_allowance(&account.flow);

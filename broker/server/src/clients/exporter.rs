@@ -64,7 +64,7 @@ impl Exporter {
         *self.endpoint.lock() = (!url.is_empty()).then(|| Arc::from(url));
     }
 
-    /// Queues as much of a report as the account's shares allow. Returns the number of bytes that it has encoded.
+    /// Queues as much of a report as the account's allowances permit. Returns the number of bytes that it has encoded.
     pub(super) fn offer(&self, mut report: Report, account: &Account, sender: &Sender) -> usize {
         if self.endpoint.lock().is_none() {
             return 0;

@@ -99,8 +99,8 @@ impl Clients {
         Ok(())
     }
 
-    /// As [`Self::receive`], up to `telemetry.max.bytes`. The account's other pushes may have used up its share of the rate
-    /// while this one waited for a thread.
+    /// As [`Self::receive`], up to `telemetry.max.bytes`. The account's other pushes may have used up its allowance of the
+    /// rate while this one waited for a thread.
     pub(crate) fn receive_large(&self, push: &AdmittedPush) -> Result<(), TelemetryError> {
         self.charge_request(&push.connection.context)?;
         self.receive(push, usize::MAX)

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shares the work and the memory for dead letters among accounts, and within an account among its groups
+//! Divides the work and the memory for dead letters among accounts, and within an account among its groups
 //! (docs/protocol/share-partitions.md, "Work on behalf of a client").
 //!
 //! Turns alone would make a small letter wait for one letter of 60 MB from each other group. So small and large letters

@@ -137,7 +137,7 @@ async fn a_client_pushes_what_is_subscribed_to_once_in_each_interval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_payloads_use_up_only_the_share_of_their_account() {
+async fn hostile_payloads_use_up_only_the_allowance_of_their_account() {
     let (cluster, eve) = (Cluster::with_settings(1, &[ENABLED]), client("eve"));
     // The limit renews with each later second, so this keeps it in its first one on a slow machine.
     cluster.clock.advance(-3_600_000);
@@ -195,7 +195,7 @@ async fn an_account_pays_for_the_labels_that_the_broker_adds() {
     let cluster = Cluster::with_settings(1, &[ENABLED, ("client.metrics.otlp.endpoint", "http://127.0.0.1:1")]);
     // Keeps the limit in its first second.
     cluster.clock.advance(-3_600_000);
-    // With this name, 0.3 MB of points grow to 1.2 MB. The account's share is 4 MiB.
+    // With this name, 0.3 MB of points grow to 1.2 MB. The account's allowance is 4 MiB.
     let eve = client(&"e".repeat(250));
     let payload: Vec<u8> = (0..3500).flat_map(|node| latency_of_node(node, 1.0)).collect();
     for _ in 0..4 {

@@ -292,7 +292,7 @@ async fn the_length_of_a_group_id_is_limited() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_of_the_operator_is_stored_with_an_account_that_has_a_share() {
+async fn a_queue_of_the_operator_is_stored_with_an_account_that_has_an_allowance() {
     let (cluster, _) = cluster(&[]).await;
     let operator = ConnectionContext::new("test".into(), "10.0.0.1:1".parse().unwrap(), CancellationToken::new());
     assert!(operator.authenticate(Principal { kind: Principal::OPERATOR.to_owned(), name: "operator".to_owned() }));

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_model::{Account, MonotonicTime, Offset, Shares};
+use odradek_model::{Account, Allowances, MonotonicTime, Offset};
 
 use super::items::Items;
 use super::load::{ChainId, Kind, Load, Query};
@@ -39,14 +39,19 @@ struct Stream {
 pub(super) struct ReadAhead {
     max_window_bytes: usize,
     streams: BTreeMap<StreamKey, Stream>,
-    counts: Shares<Account>,
+    counts: Allowances<Account>,
     /// The streams whose windows may contain something to load.
     dirty: BTreeSet<StreamKey>,
 }
 
 impl ReadAhead {
     pub(super) fn new(max_window_bytes: usize) -> Self {
-        Self { max_window_bytes, streams: BTreeMap::new(), counts: Shares::new(MAX_STREAMS), dirty: BTreeSet::new() }
+        Self {
+            max_window_bytes,
+            streams: BTreeMap::new(),
+            counts: Allowances::new(MAX_STREAMS),
+            dirty: BTreeSet::new(),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {

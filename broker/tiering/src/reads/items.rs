@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included};
 
-use odradek_model::{Account, MonotonicTime, Offset, Shares};
+use odradek_model::{Account, Allowances, MonotonicTime, Offset};
 
 use super::load::{ChainId, Extent, ItemKey, Kind, Load, LoadPart, Loaded};
 use crate::error::RemoteError;
@@ -55,12 +55,13 @@ pub(super) struct Items {
     /// The items that may be evicted. Among blocks that were read ahead together, the last ones go first.
     eviction_order: BTreeSet<(Class, MonotonicTime, Reverse<ItemKey>)>,
     total_bytes: usize,
-    /// The bytes that cannot be evicted. Readers that wait are admitted by these shares.
-    protected: Shares<Account>,
-    /// The protected bytes and the read-ahead. More read-ahead is admitted by these shares.
-    unconsumed: Shares<Account>,
-    loads: Shares<Account>,
-    /// The one protected item that exceeds its account's share. It counts in no share, so it keeps no other account out.
+    /// The bytes that cannot be evicted. Readers that wait are admitted by these allowances.
+    protected: Allowances<Account>,
+    /// The protected bytes and the read-ahead. More read-ahead is admitted by these allowances.
+    unconsumed: Allowances<Account>,
+    loads: Allowances<Account>,
+    /// The one protected item that exceeds its account's allowance. It counts in no allowance, so it keeps no other
+    /// account out.
     excess: Option<ItemKey>,
 }
 
@@ -70,9 +71,9 @@ impl Items {
             by_key: BTreeMap::new(),
             eviction_order: BTreeSet::new(),
             total_bytes: 0,
-            protected: Shares::new(limit),
-            unconsumed: Shares::new(limit),
-            loads: Shares::new(MAX_LOADS),
+            protected: Allowances::new(limit),
+            unconsumed: Allowances::new(limit),
+            loads: Allowances::new(MAX_LOADS),
             excess: None,
         }
     }
@@ -106,7 +107,7 @@ impl Items {
         self.loads.available_to(account) > RESERVED_LOADS && fits(&self.unconsumed, account, bytes)
     }
 
-    /// Reserves the memory of an admitted load. A load beyond the account's share is cut to one block.
+    /// Reserves the memory of an admitted load. A load beyond the account's allowance is cut to one block.
     pub(super) fn start(&mut self, load: &mut Load, account: &Account, now: MonotonicTime) {
         if !fits(&self.protected, account, load.memory_bytes())
             && let LoadPart::Blocks(_, numbers) = &mut load.part
@@ -117,7 +118,7 @@ impl Items {
         // A large index replaces its header.
         self.remove(key);
         if !fits(&self.protected, account, load.memory_bytes()) {
-            assert!(self.excess.replace(key).is_none(), "only one item exceeds a share");
+            assert!(self.excess.replace(key).is_none(), "only one item exceeds an allowance");
         }
         let item = Item {
             extent: load.extent(),
@@ -197,19 +198,21 @@ impl Items {
     }
 
     /// Ends the protection of unclaimed blocks that were passed over, or that keep one of the `waiting` accounts below an
-    /// equal share. The `blocked` accounts have a request that waits for memory, and lose the protection of their own
+    /// equal allowance. The `blocked` accounts have a request that waits for memory, and lose the protection of their own
     /// blocks: one account can stand for many clients, and the client of those blocks is slow or has left.
     pub(super) fn revoke_protection(&mut self, waiting: &[Account], blocked: &BTreeSet<&Account>, now: MonotonicTime) {
         let newcomers = waiting.iter().filter(|account| self.protected.used_by(account) == 0).count();
-        let equal_share = self.limit() / (self.protected.holders().count() + newcomers + 1);
-        let starved: Vec<_> = waiting.iter().filter(|account| self.protected.used_by(account) <= equal_share).collect();
+        let equal_allowance = self.limit() / (self.protected.holders().count() + newcomers + 1);
+        let starved: Vec<_> =
+            waiting.iter().filter(|account| self.protected.used_by(account) <= equal_allowance).collect();
         let is_old = |item: &Item| item.class == Class::Needed && now.millis_since(item.used_at) >= MIN_PROTECTION_MS;
         for key in self.keys_where(is_old) {
             let item = &self.by_key[&key];
-            let is_above_share = self.excess == Some(key) || self.protected.used_by(&item.account) > equal_share;
+            let is_above_allowance =
+                self.excess == Some(key) || self.protected.used_by(&item.account) > equal_allowance;
             if item.is_passed_over
                 || blocked.contains(&item.account)
-                || (is_above_share && starved.iter().any(|account| **account != item.account))
+                || (is_above_allowance && starved.iter().any(|account| **account != item.account))
             {
                 self.demote(key, Class::Ahead, now);
             }
@@ -230,7 +233,7 @@ impl Items {
 
     fn attach(&mut self, key: ItemKey, item: Item) {
         self.total_bytes += item.bytes;
-        self.count(key, &item, Shares::add);
+        self.count(key, &item, Allowances::add);
         if item.class < Class::Needed {
             self.eviction_order.insert((item.class, item.used_at, Reverse(key)));
         }
@@ -240,13 +243,13 @@ impl Items {
     fn detach(&mut self, key: ItemKey) -> Option<Item> {
         let item = self.by_key.remove(&key)?;
         self.total_bytes -= item.bytes;
-        self.count(key, &item, Shares::release);
+        self.count(key, &item, Allowances::release);
         self.eviction_order.remove(&(item.class, item.used_at, Reverse(key)));
         Some(item)
     }
 
     /// Applies `change` to each limit that the item counts against.
-    fn count(&mut self, key: ItemKey, item: &Item, change: fn(&mut Shares<Account>, &Account, usize)) {
+    fn count(&mut self, key: ItemKey, item: &Item, change: fn(&mut Allowances<Account>, &Account, usize)) {
         let bytes = if self.excess == Some(key) { 0 } else { item.bytes };
         if item.class >= Class::Ahead {
             change(&mut self.unconsumed, &item.account, bytes);
@@ -260,8 +263,9 @@ impl Items {
     }
 }
 
-/// Whether one more item fits into an account's share. Even the common account leaves a quarter of the limit to footers
-/// and to other accounts.
-fn fits(shares: &Shares<Account>, account: &Account, bytes: usize) -> bool {
-    shares.used_by(account) + bytes + ITEM_OVERHEAD_BYTES <= shares.share_of(account).min(shares.limit() / 4 * 3)
+/// Whether one more item fits into an account's allowance. Even the common account leaves a quarter of the limit to
+/// footers and to other accounts.
+fn fits(allowances: &Allowances<Account>, account: &Account, bytes: usize) -> bool {
+    allowances.used_by(account) + bytes + ITEM_OVERHEAD_BYTES
+        <= allowances.allowance_of(account).min(allowances.limit() / 4 * 3)
 }

@@ -114,7 +114,7 @@ impl Planner<'_> {
     }
 
     fn inspect_index(&self, index: &Arc<ObjectIndex>, offset: Offset) -> Progress {
-        // Several loads have to fit into an account's share, even if the cache is small.
+        // Several loads have to fit into an account's allowance, even if the cache is small.
         let max_bytes = self.query.max_bytes.min(self.items.limit() / 8);
         let Some(mut numbers) = index.select(offset, max_bytes) else {
             return Continue(Cursor::at(index.entry.name.end));

@@ -36,8 +36,8 @@ pub struct ShareCall {
     /// The leader's log, for an initialisation or a load. Earlier versions neither send nor use it.
     #[wire(tag = 10, tagged = "0+", nullable = "0+", default = None)]
     pub log: Option<ShareLog>,
-    /// In `INITIALIZE` and `DELETE`, the user whose share of the coordinator's memory the state uses. Null for the common
-    /// account, and from an older broker. In `FIND_TIME`, the user who is charged for a search of tiered storage.
+    /// In `INITIALIZE` and `DELETE`, the user whose allowance of the coordinator's memory the state uses. Null for the
+    /// common account, and from an older broker. In `FIND_TIME`, the user who is charged for a search of tiered storage.
     #[wire(nullable = "0+", tag = 30, tagged = "0+", default = None)]
     pub group_account: Option<Text>,
 }

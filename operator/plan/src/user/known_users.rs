@@ -148,7 +148,7 @@ pub fn verify_names(users: &mut [User], namespace_of: impl Fn(&str) -> Option<St
 /// remains free, so that it cannot keep other tenants out.
 ///
 /// # Errors
-/// Fails if the namespace has reached its limit or its share.
+/// Fails if the namespace has reached its limit or its allowance.
 pub fn check_room<'a>(
     user: &User,
     entries: impl Iterator<Item = (&'a String, &'a String)>,
@@ -177,7 +177,7 @@ pub fn check_room<'a>(
             key.name
         ),
         _ if own_bytes + bytes >= CAPACITY => format!(
-            "the {} Users of this namespace fill its share of the users that Cluster {} can have; delete another User first",
+            "the {} Users of this namespace fill its allowance of the users that Cluster {} can have; delete another User first",
             own_names.len(),
             key.name
         ),

@@ -6,10 +6,11 @@
 
 use std::collections::VecDeque;
 
-use odradek_model::{ShareHolder, Shares};
+use odradek_model::{AllowanceHolder, Allowances};
 use tokio::sync::oneshot;
 
-/// A request that exceeds its holder's share must leave this part of the limit free: 4 of 64 MiB, for usual requests.
+/// A request that exceeds its holder's allowance must leave this part of the limit free: 4 of 64 MiB, for
+/// usual requests.
 const RESERVE_DIVISOR: usize = 16;
 
 #[derive(Debug)]
@@ -22,34 +23,34 @@ struct Waiter {
 /// Invariant: between two calls, no holder's first waiter fits.
 #[derive(Debug)]
 pub(super) struct Queue<K> {
-    shares: Shares<K>,
+    allowances: Allowances<K>,
     /// Only holders with a waiter. Each waiter is a request, so the connections bound their number.
     waiting: VecDeque<(K, VecDeque<Waiter>)>,
     last_ticket: u64,
 }
 
-impl<K: ShareHolder> Queue<K> {
+impl<K: AllowanceHolder> Queue<K> {
     pub(super) fn new(limit: usize) -> Self {
-        Self { shares: Shares::new(limit), waiting: VecDeque::new(), last_ticket: 0 }
+        Self { allowances: Allowances::new(limit), waiting: VecDeque::new(), last_ticket: 0 }
     }
 
-    pub(super) fn shares(&self) -> &Shares<K> {
-        &self.shares
+    pub(super) fn allowances(&self) -> &Allowances<K> {
+        &self.allowances
     }
 
-    /// The share of a holder that is alone. No larger amount ever fits.
-    pub(super) fn largest_share(&self, holder: &K) -> usize {
-        Shares::new(self.shares.limit()).share_of(holder)
+    /// The allowance of a holder that is alone. No larger amount ever fits.
+    pub(super) fn largest_allowance(&self, holder: &K) -> usize {
+        Allowances::new(self.allowances.limit()).allowance_of(holder)
     }
 
-    /// The largest requests need half of their limit, which is more than a share as soon as another holder uses one byte.
-    /// So a holder that uses nothing may exceed its share with one request.
+    /// The largest requests need half of their limit, which is more than an allowance as soon as another holder uses one
+    /// byte. So a holder that uses nothing may exceed its allowance with one request.
     fn fits(&self, holder: &K, amount: usize) -> bool {
-        let (shares, limit) = (&self.shares, self.shares.limit());
-        amount <= shares.available_to(holder)
-            || (shares.used_by(holder) == 0
-                && amount <= self.largest_share(holder)
-                && shares.used() + amount <= limit - limit / RESERVE_DIVISOR)
+        let (allowances, limit) = (&self.allowances, self.allowances.limit());
+        amount <= allowances.available_to(holder)
+            || (allowances.used_by(holder) == 0
+                && amount <= self.largest_allowance(holder)
+                && allowances.used() + amount <= limit - limit / RESERVE_DIVISOR)
     }
 
     fn position(&self, holder: &K) -> Option<usize> {
@@ -60,7 +61,7 @@ impl<K: ShareHolder> Queue<K> {
     pub(super) fn try_take(&mut self, holder: &K, amount: usize) -> bool {
         let is_granted = amount == 0 || (self.position(holder).is_none() && self.fits(holder, amount));
         if is_granted {
-            self.shares.add(holder, amount);
+            self.allowances.add(holder, amount);
         }
         is_granted
     }
@@ -81,13 +82,13 @@ impl<K: ShareHolder> Queue<K> {
     /// Returns `amount` to the limit. If the request with `ticket` still waits, it has taken nothing, and is only removed.
     pub(super) fn release(&mut self, holder: &K, amount: usize, ticket: Option<u64>) {
         if ticket.and_then(|ticket| self.remove_waiter(holder, ticket)).is_none() {
-            self.shares.release(holder, amount);
+            self.allowances.release(holder, amount);
         }
         while let Some(index) = self.waiting.iter().position(|(next, waiters)| self.fits(next, waiters[0].amount))
             && let Some((next, mut waiters)) = self.waiting.remove(index)
             && let Some(waiter) = waiters.pop_front()
         {
-            self.shares.add(&next, waiter.amount);
+            self.allowances.add(&next, waiter.amount);
             // A request that has just given up releases the amount again.
             let _ = waiter.granted.send(());
             if !waiters.is_empty() {

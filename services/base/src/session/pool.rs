@@ -55,7 +55,7 @@ impl Pool {
         self.idle().retain(|idle| idle.connected.elapsed() < MAX_AGE);
     }
 
-    /// Keeps a client for the next request, unless the account has used up its share of the idle ones.
+    /// Keeps a client for the next request, unless the account has used up its allowance of the idle ones.
     pub(super) fn put(&self, mut client: Client, connected: Instant) {
         if let Ok(permit) = self.idle_limit.try_acquire(&self.limit_key, 1) {
             client.set_isolation(Isolation::default());

@@ -31,7 +31,7 @@ struct Submission {
     command: Command,
     account: Account,
     reply: ReplySender,
-    /// Counts the command in its caller's share of the queue, where it stays even if the caller disconnects.
+    /// Counts the command in its caller's allowance of the queue, where it stays even if the caller disconnects.
     turn: Arc<Permit>,
 }
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Charges versions, settings and contexts to the accounts that have written them. An account with permissions for a
-//! prefix can invent any number of topics, so the share of a topic does not bound it.
+//! prefix can invent any number of topics, so the allowance of a topic does not bound it.
 //!
 //! The charges follow from the records alone, so they cover every kind of command, and are the same after a replay.
 
-use odradek_model::{Account, ShareExceeded, Shares};
+use odradek_model::{Account, AllowanceExceeded, Allowances};
 use rpds::RedBlackTreeMapSync;
 
 use super::{SCOPE_BYTES, Store, not_permitted};
@@ -23,7 +23,7 @@ struct Amount {
     contexts: usize,
 }
 
-/// What each account but the common one stores. Unlike [`Shares`], it is cloned in constant time.
+/// What each account but the common one stores. Unlike [`Allowances`], it is cloned in constant time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Charges {
     by_key: RedBlackTreeMapSync<Key, (Account, Amount)>,
@@ -96,11 +96,12 @@ impl Store {
         Some(Amount { bytes: bytes + CHARGE_BYTES + account.name().map_or(0, str::len), contexts: 0 })
     }
 
-    /// Names the paying account in each record that `account` is about to write. Fails if that exceeds its share.
+    /// Names the paying account in each record that `account` is about to write. Fails if that exceeds its allowance.
     pub(crate) fn charge(&self, account: &Account, mut records: Vec<Record>) -> Result<Vec<Record>, Error> {
         for record in records.iter_mut().filter(|record| record.value.is_some()) {
             record.account = match &parse_key(&record.key) {
-                // A soft delete writes the version again. It must work even if the deleting account has no share left.
+                // A soft delete writes the version again. It must work even if the deleting account has no
+                // allowance left.
                 Some(key @ Key::Schema(subject, number)) if self.versions.get(subject, *number).is_some() => {
                     self.charges.by_key.get(key).map(|(payer, _)| payer.clone()).unwrap_or_default()
                 }
@@ -117,14 +118,14 @@ impl Store {
         }
         let (old, new) = (self.charges.of(account), changed.charges.of(account));
         if new.contexts > old.contexts && !self.has_context_for(account) {
-            return Err(not_permitted(format!("{account} has used up its share of the contexts")));
+            return Err(not_permitted(format!("{account} has used up its allowance of the contexts")));
         }
-        let bytes = shares(MAX_STORED_BYTES, self.stored_bytes(), account, old.bytes);
+        let bytes = allowances(MAX_STORED_BYTES, self.stored_bytes(), account, old.bytes);
         bytes.check(account, new.bytes.saturating_sub(old.bytes)).map_err(
-            |ShareExceeded { used, share, .. }| {
-                let [used, share] = [used, share].map(|bytes| bytes >> 10);
+            |AllowanceExceeded { used, allowance, .. }| {
+                let [used, allowance] = [used, allowance].map(|bytes| bytes >> 10);
                 not_permitted(format!(
-                    "The registry is full for {account}: it stores {used} KiB, and may store {share} KiB. \
+                    "The registry is full for {account}: it stores {used} KiB, and may store {allowance} KiB. \
                  Delete schemas permanently, or settings"
                 ))
             },
@@ -135,7 +136,7 @@ impl Store {
     /// Whether the account may create another one of the contexts that are not left to administrators.
     pub(super) fn has_context_for(&self, account: &Account) -> bool {
         let own = self.charges.of(account).contexts;
-        shares(MAX_UNRESERVED_CONTEXTS, self.contexts.size(), account, own).available_to(account) > 0
+        allowances(MAX_UNRESERVED_CONTEXTS, self.contexts.size(), account, own).available_to(account) > 0
     }
 }
 
@@ -144,9 +145,9 @@ fn parse_key(key: &[u8]) -> Option<Key> {
 }
 
 /// A limit of which `used` units are in use, `own` of them by the account.
-fn shares(limit: usize, used: usize, account: &Account, own: usize) -> Shares<Account> {
-    let mut shares = Shares::new(limit);
-    shares.add(account, own);
-    shares.add(&Account::COMMON, used.saturating_sub(own));
-    shares
+fn allowances(limit: usize, used: usize, account: &Account, own: usize) -> Allowances<Account> {
+    let mut allowances = Allowances::new(limit);
+    allowances.add(account, own);
+    allowances.add(&Account::COMMON, used.saturating_sub(own));
+    allowances
 }

@@ -103,7 +103,7 @@ fn an_account_with_many_topics_gets_half_of_what_the_others_leave_even_after_a_r
     let [first, second] =
         ["a", "b"].map(|user| (0..200).take_while(|number| register(&mut instance, user, *number).is_ok()).count());
     assert!(second.abs_diff(first / 2) <= 1, "{first} {second}");
-    // A soft delete needs no share, and releases nothing.
+    // A soft delete needs no allowance, and releases nothing.
     instance.delete_version("a0", "1", false).unwrap();
     instance.delete_version("b0", "1", false).unwrap();
     let mut instance = instance.compacted();
@@ -117,11 +117,11 @@ fn an_account_with_many_topics_gets_half_of_what_the_others_leave_even_after_a_r
 #[test]
 fn an_account_gets_half_of_the_contexts_that_the_others_leave() {
     let mut instance = Instance::default();
-    for (user, share) in [("a", 50), ("b", 25)] {
+    for (user, allowance) in [("a", 50), ("b", 25)] {
         instance.account = Account::user(user);
         assert!(!instance.store.needs_reserved_context(&subject(":.new:s"), &instance.account));
         let created = (0..100).take_while(|number| instance.register(&format!(":.{user}{number}:s"), "a").is_ok());
-        assert_eq!(created.count(), share);
+        assert_eq!(created.count(), allowance);
         assert!(instance.store.needs_reserved_context(&subject(":.new:s"), &instance.account));
     }
 }

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_model::{Account, Offset, Shares, Timestamp};
+use odradek_model::{Account, Allowances, Offset, Timestamp};
 
 use super::record::{InstanceKey, InstanceRecord, MAX_RECORD_BYTES};
 use crate::limits::INSTANCE_TABLE_BYTES;
@@ -20,7 +20,8 @@ use crate::limits::INSTANCE_TABLE_BYTES;
 /// A record does not count if its writer has missed more records. So a reader can forget older deletions. Each replica
 /// writes one record at a time, and usually misses one of each other replica.
 const MAX_MISSED_RECORDS: Offset = 1024;
-/// Encoded size of the records of all replicas, of which an account has a share. Decoded they are about 4 times as large.
+/// Encoded size of the records of all replicas, of which an account has an allowance. Decoded they are about 4 times
+/// as large.
 const MAX_BYTES: usize = 6 << 20;
 /// Writers do not see the records in flight of other replicas, so readers allow more.
 const MAX_READ_BYTES: usize = MAX_BYTES + 4 * MAX_RECORD_BYTES;
@@ -92,10 +93,10 @@ impl InstanceTable {
         let own = self.instances.iter().filter(|(other, _)| other.account == key.account).map(|(_, one)| one.bytes);
         let own: usize = own.sum();
         let account = if key.account.is_empty() { Account::COMMON } else { Account::user(&key.account) };
-        let mut shares = Shares::new(MAX_BYTES);
-        shares.add(&account, own);
-        shares.add(&Account::COMMON, self.bytes - own);
-        shares.check(&account, growth).is_ok()
+        let mut allowances = Allowances::new(MAX_BYTES);
+        allowances.add(&account, own);
+        allowances.add(&Account::COMMON, self.bytes - own);
+        allowances.check(&account, growth).is_ok()
     }
 }
 

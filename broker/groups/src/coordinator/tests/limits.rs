@@ -273,7 +273,7 @@ fn a_full_budget_refuses_new_groups_before_new_offsets_and_no_replaced_offset() 
 }
 
 #[test]
-fn groups_of_each_type_are_limited_to_the_share_of_their_account_and_are_loaded_with_it() {
+fn groups_of_each_type_are_limited_to_the_allowance_of_their_account_and_are_loaded_with_it() {
     let creations: [fn(&mut Rig); 4] = [
         |rig| rig.commit(0..1),
         |rig| rig.join("i", 0),

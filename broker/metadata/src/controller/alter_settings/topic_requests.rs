@@ -83,7 +83,7 @@ fn restore(
     };
     // The topic is created only after its objects are copied, but an obstacle should show before that work.
     let trial = kept_topics::new_topic_records(image, settings, &restore, &kept.states, 0).map_err(InvalidChange)?;
-    // The client's share applies, so that an administrator can still help an owner whose share is full.
+    // The client's allowance applies, so that an administrator can still help an owner whose allowance is full.
     Headroom::new(image, settings).for_account(account).take_for_topics(&trial)?;
     Ok(vec![restore.record()])
 }

@@ -2,7 +2,7 @@
 //! Tests that the controller rejects changes which exceed the brokers' capacity, and that no other topic can prevent an
 //! internal topic from being created.
 
-use odradek_model::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, ShareExceeded, TRANSACTIONS_TOPIC};
+use odradek_model::{AllowanceExceeded, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use odradek_security::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 
 use super::*;
@@ -144,8 +144,10 @@ fn load_from_snapshot(cluster: &mut Cluster) {
 }
 
 #[test]
-fn an_account_gets_only_its_share_of_the_replicas() {
-    let exceeded = |used, share| CapacityError::ReplicaShare(BrokerId(1), ShareExceeded { used, share, limit: 200 });
+fn an_account_gets_only_its_allowance_of_the_replicas() {
+    let exceeded = |used, allowance| {
+        CapacityError::ReplicaAllowance(BrokerId(1), AllowanceExceeded { used, allowance, limit: 200 })
+    };
     let mut cluster = with_capacity(&[200], 0);
     let outcomes = create_for(&mut cluster, Account::user("greedy"), &[("a", 90), ("b", 11), ("c", 10)]);
     assert_eq!(outcomes, [Ok(()), Err(exceeded(90, 100).into()), Ok(())]);
@@ -187,7 +189,7 @@ fn the_totals_of_an_account_follow_its_topics_and_settings() {
 }
 
 #[test]
-fn an_account_gets_only_its_share_of_the_settings_of_groups() {
+fn an_account_gets_only_its_allowance_of_the_settings_of_groups() {
     fn configure(cluster: &mut Cluster, user: &str, groups: std::ops::Range<usize>) -> usize {
         let resources = groups.map(|group| ResourceChanges {
             resource: SettingsResource::Group(format!("{group:013}")),
@@ -200,9 +202,9 @@ fn an_account_gets_only_its_share_of_the_settings_of_groups() {
         reply.iter().filter(|(_, outcome)| outcome.is_ok()).count()
     }
     // Each group takes 300 bytes.
-    for (max_metadata_bytes, share) in [(0, 5_000), (16_000, 25)] {
+    for (max_metadata_bytes, allowance) in [(0, 5_000), (16_000, 25)] {
         let mut cluster = with_capacity(&[0], max_metadata_bytes);
-        assert_eq!(configure(&mut cluster, "greedy", 0..share + 5), share);
+        assert_eq!(configure(&mut cluster, "greedy", 0..allowance + 5), allowance);
         load_from_snapshot(&mut cluster);
         assert_eq!(["greedy", "other"].map(|user| configure(&mut cluster, user, 6_000..6_002)), [0, 2]);
     }

@@ -211,7 +211,7 @@ fn the_leadership_moves_only_to_an_in_sync_replica() {
 }
 
 #[test]
-fn a_deleted_topic_stays_in_its_accounts_share_until_it_is_forgotten() {
+fn a_deleted_topic_stays_in_its_accounts_allowance_until_it_is_forgotten() {
     let mut cluster = with_store();
     let (account, id) = (Account::user("tenant"), TopicId(Uuid::from_u128(99)));
     let settings = vec![(ENABLE.to_owned(), Some("true".to_owned()))];

@@ -3,7 +3,7 @@
 //!
 //! For consumers, the memory for the largest possible response is charged before the logs are read. Afterwards the
 //! charge is reduced to the records that stay in memory until they are sent. That is at most [`SEND_FROM`] bytes per
-//! partition, because longer reads are sent from the file, unless the client has used up its share of open files. A
+//! partition, because longer reads are sent from the file, unless the client has used up its allowance of open files. A
 //! client that leaves responses unread gets fewer records, and eventually none. Records from tiered storage have no
 //! file, and stay charged in full.
 //!

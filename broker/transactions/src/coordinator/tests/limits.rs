@@ -83,7 +83,7 @@ fn a_transaction_begins_although_loaded_journals_exceed_the_budget() {
 }
 
 #[test]
-fn an_account_gets_only_its_share_of_ids_even_after_a_restart() {
+fn an_account_gets_only_its_allowance_of_ids_even_after_a_restart() {
     fn init(driver: &mut Driver, user: &str, id: i64) -> bool {
         let init = InitProducerId {
             transactional_id: id.to_string().into(),

@@ -306,7 +306,7 @@ fn a_restore_waits_for_an_absent_volume_and_refills_none_after_its_end() {
 }
 
 #[test]
-fn a_kept_topic_stays_in_its_accounts_share_and_is_forgotten_only_after_its_release() {
+fn a_kept_topic_stays_in_its_accounts_allowance_and_is_forgotten_only_after_its_release() {
     let mut cluster = with_store();
     let (account, id) = (Account::user("tenant"), NEW_ID);
     let settings = vec![(ENABLE.to_owned(), Some("true".to_owned()))];
@@ -408,7 +408,7 @@ fn the_stored_ends_are_those_after_the_losses() {
 }
 
 #[test]
-fn a_restore_has_to_fit_into_the_share_of_its_client() {
+fn a_restore_has_to_fit_into_the_allowance_of_its_client() {
     let (mut cluster, account) = (with_one_broker(20, 0), Account::user("tenant"));
     cluster.topic("t", &[&[1]], &[]);
     assert!(cluster.takes_effect(ON) && cluster.commit(&cluster.uploaded_to(10)));

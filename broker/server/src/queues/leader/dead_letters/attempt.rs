@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_net::shared_limit::Share;
+use odradek_net::shared_limit::LimitPermit;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_share::Letter;
 use odradek_share_state::Payer;
@@ -25,9 +25,9 @@ pub(super) struct LetterAttempt {
 }
 
 impl LetterAttempt {
-    /// Returns the batch with its share of the memory. The size of a compressed batch is not known in advance, so each
-    /// attempt begins in a turn for small letters. The caller needs a deadline.
-    pub(super) async fn run(self: Arc<Self>) -> Result<(Built, Share), Obstacle> {
+    /// Returns the batch with the permit for its memory. The size of a compressed batch is not known in advance, so
+    /// each attempt begins in a turn for small letters. The caller needs a deadline.
+    pub(super) async fn run(self: Arc<Self>) -> Result<(Built, LimitPermit), Obstacle> {
         let (limits, account, group) = (&self.queues.letter_limits, &self.payer.account, &self.origin.group);
         self.check_limits()?;
         let (turn, this) = (limits.small.acquire_for_group(account, group).await, Arc::clone(&self));
@@ -58,7 +58,7 @@ impl LetterAttempt {
     }
 
     /// Checks and charges within the turn, so that attempts which have waited together cannot all pass the check.
-    fn build(&self, max_bytes: usize) -> Result<(Built, Share), Obstacle> {
+    fn build(&self, max_bytes: usize) -> Result<(Built, LimitPermit), Obstacle> {
         self.check_limits()?;
         let limits = &self.queues.letter_limits;
         let built = self.origin.build(&self.letters, &self.queues.batches, max_bytes)?;
