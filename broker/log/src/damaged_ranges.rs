@@ -61,6 +61,13 @@ fn overlap(first: &Range<Offset>, second: &Range<Offset>) -> bool {
     first.start < second.end && second.start < first.end
 }
 
+fn log_new_damage(LogDamage { file, offsets, reason, .. }: &LogDamage) {
+    tracing::error!(
+        file = %file.display(), first_offset = offsets.start, last_offset = offsets.end - 1, reason,
+        "log is damaged; reads of these offsets fail until the replica is repaired"
+    );
+}
+
 /// The offsets in the file. A corrupt file counts as empty, and the scrubber finds the damage again.
 pub(crate) fn read_damaged_segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<Offset>, DiskError> {
     let bytes = match read_small_file(disk, &dir.join(DAMAGED_SEGMENTS), MAX_FILE_BYTES) {
@@ -149,6 +156,17 @@ impl DamagedRanges {
         Some(self.suspected.swap(NO_OFFSET, Ordering::AcqRel)).filter(|offset| *offset != NO_OFFSET)
     }
 
+    /// Adds these ranges to the known ones.
+    pub(crate) fn add(&self, directory: &LogDirectory, found: Vec<DamagedRange>) {
+        let mut stored = self.stored.lock();
+        let mut ranges = self.ranges.lock().clone();
+        for range in found {
+            log_new_damage(&range.damage);
+            ranges.push(range);
+        }
+        self.replace(directory, &mut stored, ranges);
+    }
+
     /// Replaces the ranges within `offsets` with those that were `found` there, unless `check` fails. Returns whether any
     /// of them is new.
     ///
@@ -181,11 +199,7 @@ impl DamagedRanges {
             if let Some(known) = earlier.find(|earlier| earlier.damage.offsets == range.damage.offsets) {
                 range.damage = known.damage.clone();
             } else {
-                let LogDamage { file, offsets, reason, .. } = &range.damage;
-                tracing::error!(
-                    file = %file.display(), first_offset = offsets.start, last_offset = offsets.end - 1, reason,
-                    "log is damaged; reads of these offsets fail until the replica is repaired"
-                );
+                log_new_damage(&range.damage);
                 has_new = true;
             }
             ranges.push(range);

@@ -68,6 +68,15 @@ impl SharedState {
         self.damage.has_any_from(self.start.load(Ordering::Acquire))
     }
 
+    /// Adds the damage that recovery has found, and keeps all known ranges.
+    pub(crate) fn add_damage(&self, found: Vec<DamagedRange>) {
+        let has_new = !found.is_empty();
+        self.damage.add(&self.directory, found);
+        if has_new {
+            self.cache.count_damage_event();
+        }
+    }
+
     /// See [`DamagedRanges::record`].
     pub(crate) fn record_damage(
         &self,

@@ -15,7 +15,7 @@ use crate::verification::{VerificationStep, VerifiedSegment};
 use odradek_disk::DiskError;
 use std::sync::Arc;
 
-/// The file is rewritten once it has this many entries more than two for each segment. So a roll writes less than three
+/// The file is rewritten once it has `2 * segments + SPARE_ENTRIES` entries. So a roll writes less than three
 /// entries on average, and a short log rewrites the file only after 64 rolls.
 const SPARE_ENTRIES: usize = 64;
 
@@ -59,7 +59,7 @@ impl Log {
             return Ok(());
         }
         self.shared.damage.hold_file();
-        self.shared.record_damage(&(0..0), damage, || Ok(()))?;
+        self.shared.add_damage(damage);
         let mut verified_end = 0;
         // An offset below the log start counts too: recovery has not validated the later batches of its segment.
         for offset in suspected {

@@ -117,10 +117,12 @@ pub fn attach_loads(layout: &mut Layout, reports: &Reports) -> Result<(), Report
     let brokers: BTreeSet<i32> = alive().map(|broker| broker.id).collect();
     let measurement = check_reports(&brokers, reports)?;
     for broker in alive() {
-        match broker.space {
-            None if !planted.has(PlantedBug::MissingReportIsZero) => return Err(ReportProblem::Missing(broker.id)),
-            Some(space) if space.free > space.total => return Err(ReportProblem::Invalid(broker.id)),
-            _ => {}
+        if planted.has(PlantedBug::MissingReportIsZero) && broker.space.is_none() {
+            continue;
+        }
+        let space = broker.space.ok_or(ReportProblem::Missing(broker.id))?;
+        if space.free > space.total {
+            return Err(ReportProblem::Invalid(broker.id));
         }
     }
 

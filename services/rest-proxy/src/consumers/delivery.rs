@@ -24,8 +24,8 @@ use crate::call::Call;
 use crate::proxy::Proxy;
 use crate::replicas::{DELIVERY_HEADER, ID_PATH, ReplicaId};
 
-/// Possible losses in a row that are repeated. A caller that resets every connection would otherwise never advance.
-/// A network that loses a quarter of the responses exceeds this less than once in a million polls.
+/// How often in a row a possibly lost response is sent again. Without this limit, a caller that resets every connection
+/// would never advance. A network that loses a quarter of the responses exceeds it less than once in a million polls.
 const MAX_REPEATS: u32 = 10;
 /// Load balancers add one of these. Some of them reset healthy connections, to free their ports sooner.
 const LOAD_BALANCER_HEADERS: [&str; 3] = ["x-forwarded-for", "forwarded", "via"];
