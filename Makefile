@@ -206,7 +206,7 @@ check-exactly-once-frameworks: setup-frameworks ## Transactions of Apache Flink,
 	tools/checks/run exactly-once-frameworks $(ARGS)
 
 .PHONY: check-upgrade
-check-upgrade: setup-clients ## Upgrades three brokers of an earlier version under load, raises the feature level, and adds a bucket; FROM=commit.
+check-upgrade: setup-clients ## Upgrades three brokers of an earlier version under load, with transactions, groups, queues and a bucket; FROM=commit.
 	tools/checks/upgrade $(FROM)
 
 ##@ Other checks, and benchmarks

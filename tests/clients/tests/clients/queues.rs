@@ -9,4 +9,5 @@ mod jobs;
 mod locks;
 mod queue;
 mod scenarios;
+mod upgrade;
 mod workers;

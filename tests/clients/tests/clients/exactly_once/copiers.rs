@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// More than the two members and a killed one, since a copier that gets no partition exits.
-const PARTITIONS: i32 = 6;
+pub(super) const PARTITIONS: i32 = 6;
 /// Timeout of each step.
 const TIMEOUT: Duration = Duration::from_mins(5);
 
@@ -32,7 +32,7 @@ fn start_copier(copy: &CopiedTopic, id: u32, folder: &Path) -> Result<Process> {
     programs::start_tool("org.apache.kafka.tools.TransactionalMessageCopier", &arguments, &log)
 }
 
-fn check_copiers(copy: &CopiedTopic) -> Result<()> {
+pub(super) fn check_copiers(copy: &CopiedTopic) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let start = |id| start_copier(copy, id, folder.path());
     let (mut killed, mut other) = (start(0)?, start(1)?);

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A cluster of an earlier version is upgraded under load. If it had no transactions, it gets the feature level that has them.
+//! A cluster of an earlier version is upgraded one broker at a time, while clients write, read and run transactions. The upgrade
+//! tests of groups, queues and buckets use the same steps.
 
+use super::copied_topic::CopiedTopic;
+use super::copiers::{self, check_copiers};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native;
 use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor, JavaTools, eventually};
@@ -8,21 +11,18 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const TOPIC: &str = "events";
-const TRANSACTIONAL: &str = "payments";
 const PARTITIONS: i32 = 6;
-pub(crate) const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
 /// Timeout of Java's clients: that of the upgrade, and some time to read everything.
 const CLIENTS_TIMEOUT: Duration = Duration::from_mins(5);
 const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(1);
 
-pub(crate) fn start_earlier_version() -> Result<BrokerProcesses> {
+pub(crate) fn start_earlier_version(options: ClusterOptions) -> Result<BrokerProcesses> {
     let earlier = std::env::var_os("ODRADEK_EARLIER_BROKER_BIN").context("ODRADEK_EARLIER_BROKER_BIN is not set")?;
     ensure!(Path::new(&earlier).is_file(), "ODRADEK_EARLIER_BROKER_BIN is not a file");
     // Runs the earlier program instead of the one in the first argument.
     let script = r#"shift; exec "$0" "$@""#;
     let launcher = vec!["sh".into(), "-c".into(), script.into(), earlier];
-    let options = ClusterOptions { launcher, ..ClusterOptions::default() };
-    BrokerProcesses::start_local(Flavor::Odradek, options)
+    BrokerProcesses::start_local(Flavor::Odradek, ClusterOptions { launcher, ..options })
 }
 
 /// Replaces one broker after another by the present version.
@@ -44,28 +44,6 @@ pub(crate) fn restart_in_turn(brokers: &mut BrokerProcesses) -> Result<()> {
         println!("broker {id} has restarted, all in sync after {:.1} s", begun.elapsed().as_secs_f64());
     }
     Ok(())
-}
-
-fn has_transactions(tools: &mut JavaTools, bootstrap: &str) -> Result<bool> {
-    has_feature(tools, bootstrap, "transaction.version", 2)
-}
-
-pub(crate) fn has_feature(tools: &mut JavaTools, bootstrap: &str, name: &str, level: i16) -> Result<bool> {
-    let described = tools.expect_success(FEATURES, &["--bootstrap-server", bootstrap, "describe"], "")?.stdout;
-    Ok(described.lines().any(|line| line.contains(name) && line.contains(&format!("FinalizedVersionLevel: {level}"))))
-}
-
-/// Transactions of running producers, from the first feature level that has them.
-fn check_features(tools: &mut JavaTools, bootstrap: &str, had_transactions: bool) -> Result<()> {
-    let transactions = [bootstrap, TRANSACTIONAL, &PARTITIONS.to_string(), "2", "0", "3"];
-    if !had_transactions {
-        let before = tools.run("TransactionalLoad", &transactions, "")?;
-        ensure!(before.status != 0, "there were transactions at the old feature level: {before:?}");
-        let raise = ["--bootstrap-server", bootstrap, "upgrade", "--feature", "odradek.level=5"];
-        tools.expect_success(FEATURES, &raise, "")?;
-    }
-    ensure!(has_transactions(tools, bootstrap)?, "transaction.version is not 2");
-    tools.expect_success("TransactionalLoad", &transactions, "").map(drop)
 }
 
 /// Runs `work` while Java's clients write and read a topic. Afterwards they read it from its start, and must find each
@@ -101,14 +79,19 @@ pub(crate) fn under_load(bootstrap: &str, topic: &str, work: impl FnOnce() -> Re
 #[test]
 #[ignore = "needs an earlier version: make check-upgrade"]
 fn a_cluster_has_its_records_and_transactions_after_an_upgrade_under_load() -> Result<()> {
-    let mut brokers = start_earlier_version()?;
+    let mut brokers = start_earlier_version(ClusterOptions::default())?;
     let bootstrap = brokers.bootstrap();
-    for topic in [TOPIC, TRANSACTIONAL] {
-        native::create_replicated_topic(&bootstrap, topic, PARTITIONS, 3, &[("min.insync.replicas", "2")])?;
-    }
-    let had_transactions = has_transactions(&mut JavaTools::start()?, &bootstrap)?;
+    native::create_replicated_topic(&bootstrap, TOPIC, PARTITIONS, 3, &[("min.insync.replicas", "2")])?;
+    let copy = CopiedTopic::create(&bootstrap, copiers::PARTITIONS, 3, 20_000)?;
     under_load(&bootstrap, TOPIC, || {
-        upgrade(&mut brokers)?;
-        check_features(&mut JavaTools::start()?, &bootstrap, had_transactions)
-    })
+        std::thread::scope(|scope| {
+            let copiers = scope.spawn(|| check_copiers(&copy));
+            // The earlier version stores the first transactions, and the present one has to continue from that state.
+            let upgraded = copy.wait_for_a_third(|| Ok(())).and_then(|()| upgrade(&mut brokers));
+            let copied = copiers.join().map_err(|_| anyhow::anyhow!("the thread of the copiers panicked"))?;
+            upgraded.and(copied)
+        })
+    })?;
+    // The copiers may have finished before the last broker was upgraded.
+    copy.check(|| brokers.check_running())
 }
