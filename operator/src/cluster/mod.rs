@@ -207,7 +207,7 @@ async fn reconcile_objects(
         found = context.kafka.findings(&key, &ask).await;
     }
     let mut valid = scaling::without_retiring(all, &report.scaling.retiring);
-    report.tiered_storage = Box::pin(Writer { cluster, valid: &valid, context }.bucket_condition(view, &found)).await;
+    report.tiered_storage = Box::pin(Writer { cluster, valid: &valid, context }.bucket_condition(&found)).await;
     // During a failover two brokers may report the backup, and only the older recovery point is certain.
     let backups = found.values().map(|found| &found.backup).filter(|backup| backup.is_reported);
     report.backup = backups.min_by_key(|backup| backup.recovery_point_ms).cloned();

@@ -11,7 +11,7 @@ use kube::api::Api;
 use odradek_crds::tiered_storage::TieredStorage;
 use odradek_plan::cluster::tiered_storage::{CONDITION, ObservedBucket};
 use odradek_plan::conditions::{self, NewCondition};
-use odradek_plan::kafka::{BrokerFindings, ClusterView};
+use odradek_plan::kafka::BrokerFindings;
 use tracing::warn;
 
 use super::objects::Writer;
@@ -19,18 +19,13 @@ use crate::calls::with_timeout;
 
 impl Writer<'_> {
     /// The condition of the bucket; `None` if the Cluster has none.
-    pub(super) async fn bucket_condition(
-        &self,
-        view: Option<&ClusterView>,
-        findings: &BTreeMap<i32, BrokerFindings>,
-    ) -> Option<NewCondition> {
+    pub(super) async fn bucket_condition(&self, findings: &BTreeMap<i32, BrokerFindings>) -> Option<NewCondition> {
         let spec = self.valid.tiered_storage.as_ref()?;
         let missing_secret = self.missing_bucket_secret(spec).await;
         let ids = self.valid.brokers.iter().map(|broker| broker.id);
         let observed = ObservedBucket {
             missing_secret,
             reports: ids.map(|id| (id, findings.get(&id).map(|found| found.bucket.clone()))).collect(),
-            feature_level: view.map_or(0, |view| view.feature_level),
         };
         let previous = self.cluster.status.as_ref().and_then(|status| conditions::find(&status.conditions, CONDITION));
         Some(observed.condition(&spec.url, previous))

@@ -9,7 +9,6 @@ use odradek_crds::tiered_storage::{BackupStatus, MAX_UNPROTECTED_TOPICS};
 
 use super::tiered_storage::quote;
 use super::validated::ValidatedCluster;
-use super::version::BACKUP_LEVEL;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
 use crate::kafka::{BackupReport, ClusterView};
 
@@ -43,13 +42,6 @@ fn recovery_point(report: &BackupReport) -> Option<Timestamp> {
 pub(super) fn condition(view: Option<&ClusterView>, report: Option<&BackupReport>) -> NewCondition {
     let pending =
         |awaited: &str| new_condition(CONDITION, ConditionStatus::Unknown, "Pending", format!("waiting for {awaited}"));
-    if let Some(level) = view.map(|view| view.feature_level).filter(|level| (1..BACKUP_LEVEL).contains(level)) {
-        let message = format!(
-            "spec.tieredStorage.allTopics: needs feature level {BACKUP_LEVEL}, but the cluster is at level {level}; once \
-             all brokers support it, raise it with kafka-features.sh upgrade --feature odradek.level={BACKUP_LEVEL}"
-        );
-        return new_condition(CONDITION, false, "FeatureLevelTooLow", message);
-    }
     let Some(report) = report else { return pending("a report of the active controller") };
     if !report.is_enabled {
         return pending("the active controller to restart with spec.tieredStorage.allTopics");

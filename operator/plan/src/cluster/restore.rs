@@ -13,9 +13,9 @@ use odradek_crds::tiered_storage::{RestoreFrom, TieredStorage};
 use super::broker_settings::BrokerSettings;
 use super::resolved::{Restore, RestoreSource};
 use super::tiered_storage::quote;
-use super::{ObservedCluster, pod, version};
+use super::{ObservedCluster, pod};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
-use crate::failure::{PhaseFailure, ValidationError, WOULD_DELETE_RECORDS};
+use crate::failure::{PhaseFailure, WOULD_DELETE_RECORDS};
 use crate::kafka::{ClusterView, RestoreView};
 use crate::ownership::may_adopt;
 
@@ -71,18 +71,6 @@ fn with_defaults(bucket: &TieredStorage) -> Option<RestoreFrom> {
         from.credentials_secret = None;
     }
     Some(from)
-}
-
-/// Fails if brokers of this version would start as an empty cluster instead of restoring the backup.
-pub(super) fn check_version(restore: &Restore, version: &str) -> Result<(), ValidationError> {
-    if restore.source.is_none() || version::supports_backups(version) {
-        return Ok(());
-    }
-    let message = format!(
-        "spec.tieredStorage.restoreFrom: brokers of version {version} cannot restore a backup; set spec.version to a \
-         later version"
-    );
-    Err(ValidationError { reason: "RestoreUnsupported", message })
 }
 
 /// Why `spec.config` must not replace the restored settings yet. The reason `Done` records that the spec has once agreed with

@@ -16,8 +16,6 @@ pub const CONDITION: &str = "TieredStorageReady";
 
 const PROBING: &str = "Probing";
 const STORE_ERROR: &str = "StoreError";
-/// The feature level from which topics can be tiered.
-const MIN_FEATURE_LEVEL: i32 = 9;
 /// Maximum number of characters that a message quotes of one text. A message has at most three quotes, so that it fits into
 /// its 2,048 characters.
 const MAX_QUOTE_LENGTH: usize = 500;
@@ -31,8 +29,6 @@ pub struct ObservedBucket {
     pub missing_secret: Option<String>,
     /// The report of each broker of the Cluster; `None` if the broker has not responded.
     pub reports: BTreeMap<i32, Option<TieredStorageReport>>,
-    /// The feature level of the cluster; 0 if it is unknown.
-    pub feature_level: i32,
 }
 
 impl ObservedBucket {
@@ -51,14 +47,6 @@ impl ObservedBucket {
         }
         if let Some(message) = self.conflict() {
             return new_condition(CONDITION, false, "Stalled", message);
-        }
-        if (1..MIN_FEATURE_LEVEL).contains(&self.feature_level) {
-            let message = format!(
-                "spec.tieredStorage: needs feature level {MIN_FEATURE_LEVEL}, but the cluster is at level {}; raise it with \
-                 kafka-features.sh upgrade --feature odradek.level={MIN_FEATURE_LEVEL}",
-                self.feature_level
-            );
-            return new_condition(CONDITION, false, "FeatureLevelTooLow", message);
         }
         if let Some(awaited) = self.awaited(previous.is_some_and(|before| before.status == "True")) {
             return new_condition(CONDITION, ConditionStatus::Unknown, PROBING, format!("waiting for {awaited}"));
@@ -216,12 +204,5 @@ mod tests {
         for Condition { message, .. } in [troubled, conflict] {
             assert!(message.contains("broker 1 reports: An object is missing; there are 3 problems"), "{message}");
         }
-    }
-
-    #[test]
-    fn a_cluster_from_an_older_version_has_to_raise_its_feature_level() {
-        assert_eq!(MIN_FEATURE_LEVEL, odradek_metadata::Feature::TieredStorage as i32);
-        let observed = ObservedBucket { feature_level: MIN_FEATURE_LEVEL - 1, ..ObservedBucket::default() };
-        assert_eq!(observed.condition("s3://records", None).reason, "FeatureLevelTooLow");
     }
 }

@@ -68,7 +68,6 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     }
     errors.extend(operator.omitted.refuse_peers(spec).map(|message| invalid("NoNetworkPolicy", message)));
     let restore = restore::resolve(cluster, observed);
-    may_create &= restore::check_version(&restore, &target.version).map_err(|error| errors.push(error)).is_ok();
     let pod_additions = Additions::resolve(cluster, observed, &mut errors);
     may_create &= set.zones.keys().all(|id| pod_additions.of(*id).is_some());
     let storage = storage(cluster, &set, observed).unwrap_or_else(|error| {

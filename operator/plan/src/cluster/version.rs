@@ -14,9 +14,6 @@ use crate::failure::ValidationError;
 /// The highest feature level that brokers support, by the first minor version that has it.
 const FEATURE_LEVELS: [([u64; 2], i32); 1] = [([0, 1], 11)];
 
-/// The feature level from which a cluster can be backed up and restored.
-pub(super) const BACKUP_LEVEL: i32 = 10;
-
 /// The version of a Cluster's brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TargetVersion {
@@ -121,11 +118,6 @@ fn supported_level(minor: [u64; 2]) -> i32 {
     FEATURE_LEVELS.iter().rev().find(|(first, _)| *first <= minor).map_or(0, |(_, level)| *level)
 }
 
-/// Whether brokers of this version can back up and restore a cluster. Older ones would reject such a configuration file.
-pub(super) fn supports_backups(version: &str) -> bool {
-    minor_of(version).is_none_or(|minor| supported_level(minor) >= BACKUP_LEVEL)
-}
-
 fn minor_of(version: &str) -> Option<[u64; 2]> {
     let [major, minor, _] = numbers(version)?;
     Some([major, minor])
@@ -210,6 +202,5 @@ mod tests {
     fn the_feature_level_of_this_version_is_known() {
         let own = minor_of(env!("CARGO_PKG_VERSION")).unwrap();
         assert_eq!(u32::try_from(supported_level(own)), Ok(odradek_metadata::SUPPORTED_FEATURE_LEVEL));
-        assert_eq!(BACKUP_LEVEL, odradek_metadata::Feature::Backup as i32);
     }
 }

@@ -29,7 +29,7 @@ fn stage(name: &str) -> RestoreView {
 
 fn answered(restore: Option<RestoreView>) -> ReconcileReport {
     let tiered_storage = yaml("{snapshotIntervalMs: 10000}");
-    let view = ClusterView { feature_level: 10, tiered_storage, restore, ..ClusterView::default() };
+    let view = ClusterView { feature_level: 1, tiered_storage, restore, ..ClusterView::default() };
     ReconcileReport { view: Some(Ok(view)), ..ReconcileReport::default() }
 }
 
@@ -48,18 +48,6 @@ fn only_all_topics_switches_the_backup_on() {
     off.spec.config.insert(BACKUP_ENABLE.into(), json!(true));
     assert!(validated(&off, &observed).errors[0].message.contains("set by spec.tieredStorage.allTopics"));
     assert!(build::settings_of(&first_workload(&off, &observed).config_map).unwrap().is_empty());
-}
-
-#[test]
-fn an_older_version_gets_no_backup_and_does_not_start_instead_of_a_restore() {
-    let [backup, restore] = ["allTopics: true", SOURCE].map(|fields| {
-        let mut old = with_bucket(fields);
-        (old.spec.version, old.spec.image) = (Some("0.0.1".into()), Some("old".into()));
-        old
-    });
-    assert!(build::settings_of(&created(&backup).config_maps[&0]).unwrap().is_empty());
-    let valid = validated(&restore, &ObservedCluster::default());
-    assert_eq!((valid.errors[0].reason, valid.may_create), ("RestoreUnsupported", false));
 }
 
 #[test]
@@ -178,13 +166,11 @@ fn a_cluster_is_backed_up_only_with_a_recent_recovery_point() {
         };
         ReconcileReport { backup: Some(backup), ..answered(None) }
     };
-    let old = ClusterView { feature_level: 9, ..ClusterView::default() };
     let mut cluster = with_bucket("allTopics: true");
     // The brokers report a dynamic setting of 10 s instead.
     cluster.spec.config.insert("remote.log.snapshot.interval.ms".into(), json!(60_000));
     #[expect(clippy::large_stack_arrays, reason = "a few reports fit on the stack of a test")]
     for (report, expected) in [
-        (ReconcileReport { view: Some(Ok(old)), ..report(false, 0, 0) }, "False/FeatureLevelTooLow"),
         (report(false, 0, 30_001), "Unknown/Pending"),
         (report(true, 0, 1), "Unknown/Pending"),
         (report(true, 0, 30_001), "False/Behind"),

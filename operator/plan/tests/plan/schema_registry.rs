@@ -75,15 +75,13 @@ fn admitting_ports(cluster: &Cluster) -> Vec<Value> {
 
 #[test]
 fn a_refused_registry_names_its_field() {
-    for (listener, field, level, expected) in [
-        (MACHINES, "{}", 5, "NoLogin: spec.schemaRegistry.listener"),
-        (TOKENS, "{}", 5, "NoAccount: spec.schemaRegistry.listener"),
-        (SCRAM, "{publicUrl: 'http://s.example'}", 5, "HttpsRequired: spec.schemaRegistry.publicUrl"),
-        (SCRAM, "{pod: {affinity: {node: a}}}", 5, "InvalidPodTemplate: spec.schemaRegistry.pod.affinity.node"),
-        (SCRAM, "{}", 4, "FeatureLevelTooLow: spec.schemaRegistry: needs feature level 5"),
+    for (listener, field, expected) in [
+        (MACHINES, "{}", "NoLogin: spec.schemaRegistry.listener"),
+        (TOKENS, "{}", "NoAccount: spec.schemaRegistry.listener"),
+        (SCRAM, "{publicUrl: 'http://s.example'}", "HttpsRequired: spec.schemaRegistry.publicUrl"),
+        (SCRAM, "{pod: {affinity: {node: a}}}", "InvalidPodTemplate: spec.schemaRegistry.pod.affinity.node"),
     ] {
-        let mut cluster = running(&[listener], &format!("schemaRegistry: {field}"));
-        cluster.status.as_mut().unwrap().feature_level = Some(level);
+        let cluster = running(&[listener], &format!("schemaRegistry: {field}"));
         let found = step(SchemaRegistry, &cluster, &created(&cluster));
         assert!(found.starts_with(&format!("False/{expected}")), "{found}");
     }

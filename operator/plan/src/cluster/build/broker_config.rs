@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::access::SECRET_FILE;
 use super::listener_security::{self, AUTHORITY_FILE, Sasl, Tls};
 use super::owned_metadata;
+use crate::cluster::backup;
 use crate::cluster::external::to_text;
 use crate::cluster::pod_layout::{
     BUCKET_CA_FOLDER, BUCKET_CREDENTIALS_FOLDER, CONFIG_FOLDER, DATA_FOLDER, FILE, RESTORE_CREDENTIALS_FOLDER,
@@ -165,12 +166,7 @@ pub(super) fn client_listeners<'a>(
 }
 
 /// Builds the ConfigMap. It names no other broker, so that a new broker restarts none.
-pub(super) fn config_map(
-    valid: &ValidatedCluster,
-    broker: &Broker,
-    has_backup: bool,
-    restore: Option<&RestoreSource>,
-) -> ConfigMap {
+pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker, restore: Option<&RestoreSource>) -> ConfigMap {
     let listener = |name: &str, port: i32, advertised, (tls, sasl): (Option<Tls>, Option<Sasl>)| BrokerListener {
         name: name.to_owned(),
         bind: format!("0.0.0.0:{port}"),
@@ -184,7 +180,7 @@ pub(super) fn config_map(
     let mut config = listener_security::with_authorization(&broker.config, valid);
     // A rejected `spec.config` may have kept the value of the present file.
     config.remove(BACKUP_ENABLE);
-    config.extend(has_backup.then(|| (BACKUP_ENABLE.to_owned(), "true".to_owned())));
+    config.extend(backup::is_enabled(valid).then(|| (BACKUP_ENABLE.to_owned(), "true".to_owned())));
     let file = BrokerConfig {
         cluster_id: &valid.cluster_id,
         broker_id: broker.id,

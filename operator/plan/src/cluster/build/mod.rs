@@ -39,7 +39,6 @@ use super::http_service::ServiceKind;
 use super::metadata::{labels, owned_metadata};
 use super::resolved::{Broker, RestoreSource};
 use super::validated::ValidatedCluster;
-use super::{backup, version};
 
 /// The objects of the whole Cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -106,12 +105,7 @@ pub fn broker(valid: &ValidatedCluster, broker: &Broker) -> BrokerObjects {
 
 fn workload(valid: &ValidatedCluster, broker: &Broker, restore: Option<&RestoreSource>) -> Option<Workload> {
     let (image, additions) = (broker.image.as_ref()?, valid.pod_additions.of(broker.id)?);
-    let supports_backups = version::supports_backups(version_of(image, &valid.version));
-    if restore.is_some() && !supports_backups {
-        // Without the field, the broker could start an empty cluster.
-        return None;
-    }
-    let config_map = broker_config::config_map(valid, broker, supports_backups && backup::is_enabled(valid), restore);
+    let config_map = broker_config::config_map(valid, broker, restore);
     let stateful_set = stateful_set::stateful_set(valid, broker, image, additions, &config_map, restore);
     Some(Workload { config_map, stateful_set })
 }
