@@ -64,9 +64,7 @@ pub(crate) fn backup_text(backup: Option<&Backup>) -> String {
         return "\nBackup: unknown, since the active controller has not reported it\n".to_owned();
     };
     let state = match backup.recovery_point_ms.zip(backup.recovery_point_age_ms) {
-        _ if !backup.enabled => {
-            "only tiered topics; allTopics protects the others, from feature level 10 on".to_owned()
-        }
+        _ if !backup.enabled => "only tiered topics; allTopics protects the others".to_owned(),
         Some((time_ms, age_ms)) => {
             format!("the recovery point is {} ({} ago)", output::time(time_ms), output::duration(age_ms / 1000))
         }

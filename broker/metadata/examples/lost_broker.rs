@@ -8,8 +8,8 @@ use std::time::Instant;
 use odradek_metadata::{
     ActiveController, AlterPartition, BrokerState, ChangeBrokerState, ControllerCommand, ControllerEvent,
     ControllerSettings, CreateTopics, Decision, Endpoint, Heartbeat, Image, MayStop, NewTopic, PartitionHealth,
-    ProposedPartition, ProposedReplica, Record, RegisterBroker, SESSION_TIMEOUT_MS, SUPPORTED_FEATURE_LEVEL,
-    UpdateFeatureLevel, bootstrap, decide, may_stop,
+    ProposedPartition, ProposedReplica, Record, RegisterBroker, SESSION_TIMEOUT_MS, SUPPORTED_FEATURE_LEVEL, bootstrap,
+    decide, may_stop,
 };
 use odradek_model::{BrokerId, ClusterId, DirectoryId, LogPosition, TopicId, TopicIdPartition};
 use uuid::Uuid;
@@ -45,11 +45,10 @@ fn measure(topics: i32, partitions: i32) {
         drop(before);
         (decision, decided, applied)
     };
-    run(ControllerCommand::UpdateFeatureLevel(UpdateFeatureLevel { level: 2, validate_only: false }));
     for id in 0..BROKERS {
         run(ControllerCommand::RegisterBroker(registration(id, &cluster_id)));
         // The broker epoch is the offset of the registration record.
-        run(ControllerCommand::ChangeBrokerState(state(id, i64::from(3 + 2 * id), BrokerState::Unfenced)));
+        run(ControllerCommand::ChangeBrokerState(state(id, i64::from(2 + 2 * id), BrokerState::Unfenced)));
     }
     let (mut decided, mut applied) = (0.0, 0.0);
     for number in 0..topics {

@@ -103,12 +103,11 @@ pub use register_broker::{RegisterBroker, RegisterBrokerError};
 pub use sessions::{
     BrokerSessions, BrokerStateChange, HeartbeatOutcome, HeartbeatReply, Probe, SESSION_TIMEOUT_MS, StaleHeartbeat,
 };
-pub use topic_settings::is_topic_setting_supported;
 pub use transition::BrokerStateReason;
-pub use typed_command::{FeatureLevelTooLow, TypedCommand, typed_reply};
+pub use typed_command::{TypedCommand, typed_reply};
 pub use unclean_recovery::{RecoveredPartition, UNCLEAN_RECOVERY_TIMEOUT_MS};
 
-use crate::{Feature, Image, Record, SUPPORTED_FEATURE_LEVEL};
+use crate::{Image, Record, SUPPORTED_FEATURE_LEVEL};
 
 /// Monotonic time in milliseconds, with an arbitrary origin.
 pub type MonotonicMs = i64;
@@ -227,34 +226,6 @@ impl ControllerCommand {
     fn without_account(&self) -> &Self {
         if let Self::ForAccount(_, command) = self { command } else { self }
     }
-
-    /// The feature level below which the command is refused: it may write records that older versions do not know.
-    fn needed_feature_level(&self) -> u32 {
-        match self {
-            Self::ForAccount(_, command) => command.needed_feature_level(),
-            Self::RegisterBroker(_)
-            | Self::CreateTopics(_)
-            | Self::DeleteTopics(_)
-            | Self::AllocateProducerIds(_)
-            | Self::UpdateFeatureLevel(_)
-            | Self::MayStop(_) => 0,
-            Self::ChangeBrokerState(_)
-            | Self::UnregisterBroker(_)
-            | Self::AlterPartition(_)
-            | Self::ElectLeaders(_)
-            | Self::CreatePartitions(_)
-            | Self::AlterSettings(_)
-            | Self::AlterReassignments(_)
-            | Self::ElectLeaderless
-            | Self::BalanceLeaders
-            | Self::ResizeInternalTopics { .. } => Feature::Replication.level(),
-            Self::AlterScramCredentials(_) | Self::AlterClientQuotas(_) | Self::CreateAcls(_) | Self::DeleteAcls(_) => {
-                Feature::Security.level()
-            }
-            Self::AlterTiered(_) | Self::AlterBucket(_) => Feature::TieredStorage.level(),
-            Self::AlterBackup(_) => Feature::Backup.level(),
-        }
-    }
 }
 
 /// Whether a decision covered the whole command.
@@ -310,13 +281,6 @@ pub enum ControllerReply {
     /// Reply to [`ControllerCommand::ElectLeaderless`], [`ControllerCommand::BalanceLeaders`] and
     /// [`ControllerCommand::ResizeInternalTopics`].
     Progress(CommandProgress),
-    /// The cluster's feature level does not support the command yet (`UNSUPPORTED_VERSION`, 35).
-    FeatureLevelTooLow {
-        /// The level that the command needs.
-        needed: u32,
-        /// The cluster's level.
-        present: u32,
-    },
 }
 
 /// The outcome of a command: records to append as one batch, and the reply to send once they are committed. Without
@@ -351,10 +315,6 @@ fn decide_for(
     command: &ControllerCommand,
     now_ms: Timestamp,
 ) -> Decision<ControllerReply> {
-    let (needed, present) = (command.needed_feature_level(), image.feature_level());
-    if present < needed {
-        return Decision { records: Vec::new(), reply: ControllerReply::FeatureLevelTooLow { needed, present } };
-    }
     let configured = settings;
     let topic_defaults = image.topic_defaults(&configured.topic_defaults, None);
     let settings = &ControllerSettings { topic_defaults, ..configured.clone() };
@@ -434,9 +394,6 @@ fn decide_for(
 /// header.
 const MAX_RECORDS_BYTES: usize = crate::MAX_BATCH_BYTES - 1024;
 
-/// The feature level of a new cluster.
-pub const INITIAL_FEATURE_LEVEL: u32 = SUPPORTED_FEATURE_LEVEL;
-
 /// The records that follow the first epoch record in a new log.
 pub fn bootstrap(image: &Image, cluster_id: &ClusterId) -> Vec<Record> {
     use crate::records::{ClusterRecord, FeatureLevelRecord};
@@ -445,17 +402,7 @@ pub fn bootstrap(image: &Image, cluster_id: &ClusterId) -> Vec<Record> {
     }
     vec![
         ClusterRecord { cluster_id: cluster_id.as_str().to_owned(), ..ClusterRecord::default() }.into(),
-        FeatureLevelRecord { level: INITIAL_FEATURE_LEVEL }.into(),
-    ]
-}
-
-/// The records that [`bootstrap`] returned in a version that supported level 1 only.
-#[cfg(test)]
-fn bootstrap_at_level_1(cluster_id: &ClusterId) -> [Record; 2] {
-    use crate::records::{ClusterRecord, FeatureLevelRecord};
-    [
-        ClusterRecord { cluster_id: cluster_id.as_str().to_owned(), ..ClusterRecord::default() }.into(),
-        FeatureLevelRecord { level: 1 }.into(),
+        FeatureLevelRecord { level: SUPPORTED_FEATURE_LEVEL }.into(),
     ]
 }
 

@@ -57,7 +57,6 @@ pub use tiered_topics::DeletedTieredTopic;
 pub(crate) use tiered_topics::{first_tiered_state, switched_state};
 use uuid::Uuid;
 
-use crate::Feature;
 use crate::records::BrokerSettingRecord;
 
 /// An advertised address of a broker.
@@ -105,7 +104,7 @@ pub struct BrokerImage {
     pub shutting_down_at: Option<Offset>,
     /// No new replicas are placed on this broker.
     pub cordoned: bool,
-    /// The highest feature level that the broker's version supports; 0 stands for 1.
+    /// The highest feature level that the broker's version supports.
     pub supported_feature_level: u32,
     /// The version of the broker's software; empty if unknown.
     pub version: String,
@@ -294,10 +293,9 @@ pub enum BrokerSettingsScope {
     ClientMetrics,
 }
 
-/// Begins the names of the operator's settings in records. A version that does not know that scope keeps them as settings
-/// of all brokers that have no effect, so they need no feature level.
+/// Begins the names of the operator's settings in records.
 const OPERATOR_PREFIX: &str = "operator/";
-/// The name prefix of subscriptions in records. They need no feature level for the same reason.
+/// The name prefix of subscriptions in records.
 const CLIENT_METRICS_PREFIX: &str = "client-metrics/";
 
 impl BrokerSettingsScope {
@@ -398,11 +396,6 @@ impl Image {
     /// The finalised feature level; 0 before the first record that sets it.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
-    }
-
-    /// Whether the feature level includes the feature.
-    pub fn has_feature(&self, feature: Feature) -> bool {
-        self.feature_level >= feature.level()
     }
 
     /// The newest controller.

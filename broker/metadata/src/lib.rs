@@ -37,20 +37,19 @@ pub use controller::{
     CommandProgress, ControllerCommand, ControllerEffect, ControllerEvent, ControllerReply, ControllerSettings,
     CorrelationId, CreateAcls, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics, CreatedTopic,
     Decision, DeleteAcls, DeleteTopicError, DeleteTopics, DeletedTopic, DownloadedPartition, ElectLeaders,
-    ElectLeadersError, ElectionKind, FeatureLevelTooLow, Heartbeat, HeartbeatLoad, HeartbeatOutcome, HeartbeatReply,
-    INITIAL_FEATURE_LEVEL, LeaderlessLog, MAX_DOWNLOADED_PARTITIONS, MAX_FORGOTTEN_TOPICS, MAX_METADATA_BYTES,
-    MAX_PARTITIONS_PER_REQUEST, MAX_PENDING_REPLIES, MAX_TIERED_PROPOSALS, MayStop, MonotonicMs, NewPartitions,
-    NewTopic, OngoingReassignment, PRODUCER_ID_BLOCK_SIZE, PartitionHealth, PlacementLoads, PlantedBug, Probe,
-    ProducerIdBlock, ProposedPartition, ProposedReplica, Reassignment, ReassignmentError, RecoveredPartition,
-    RegisterBroker, RegisterBrokerError, ReplicaLog, ReplicaLogEnd, ResourceChanges, RestoreRecords,
-    SESSION_TIMEOUT_MS, ScramCredentialChange, SettingOperation, SettingsResource, StaleHeartbeat, StopReason,
-    StopVerdict, TieredChange, TieredProposal, TopicReference, TypedCommand, UNCLEAN_RECOVERY_TIMEOUT_MS,
-    UnregisterBroker, UpdateFeatureLevel, UpdateFeatureLevelError, bootstrap, decide, default_min_isr,
-    default_min_isr_for_replicas, default_replication_factor, effective_min_isr, is_topic_setting_supported,
-    leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
+    ElectLeadersError, ElectionKind, Heartbeat, HeartbeatLoad, HeartbeatOutcome, HeartbeatReply, LeaderlessLog,
+    MAX_DOWNLOADED_PARTITIONS, MAX_FORGOTTEN_TOPICS, MAX_METADATA_BYTES, MAX_PARTITIONS_PER_REQUEST,
+    MAX_PENDING_REPLIES, MAX_TIERED_PROPOSALS, MayStop, MonotonicMs, NewPartitions, NewTopic, OngoingReassignment,
+    PRODUCER_ID_BLOCK_SIZE, PartitionHealth, PlacementLoads, PlantedBug, Probe, ProducerIdBlock, ProposedPartition,
+    ProposedReplica, Reassignment, ReassignmentError, RecoveredPartition, RegisterBroker, RegisterBrokerError,
+    ReplicaLog, ReplicaLogEnd, ResourceChanges, RestoreRecords, SESSION_TIMEOUT_MS, ScramCredentialChange,
+    SettingOperation, SettingsResource, StaleHeartbeat, StopReason, StopVerdict, TieredChange, TieredProposal,
+    TopicReference, TypedCommand, UNCLEAN_RECOVERY_TIMEOUT_MS, UnregisterBroker, UpdateFeatureLevel,
+    UpdateFeatureLevelError, bootstrap, decide, default_min_isr, default_min_isr_for_replicas,
+    default_replication_factor, effective_min_isr, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
 };
 pub use dead_letter_topic::{ACCEPTS_DEAD_LETTERS, creates_dead_letter_topic, dead_letter_topic, is_compacted};
-pub use feature::{Feature, SUPPORTED_FEATURE_LEVEL};
+pub use feature::SUPPORTED_FEATURE_LEVEL;
 pub use image::{
     ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, BucketConflict, BucketImage, ClusterRestore,
     ConflictReason, ControllerImage, DeletedTieredTopic, Doubt, Endpoint, Image, KeptTopic, LastKnownReplica,

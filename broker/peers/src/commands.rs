@@ -137,7 +137,7 @@ pub(crate) fn decode_register_response(
         4 => RegisterBrokerError::LiveSession(command.broker_id),
         5 => RegisterBrokerError::DirectoryInUse { directory: command.directory_id, owner: BrokerId(number()?) },
         6 => RegisterBrokerError::FeatureLevel {
-            supported: command.supported_feature_level.max(1),
+            supported: command.supported_feature_level,
             present: number()?.unsigned_abs(),
         },
         7 => RegisterBrokerError::TooManyDamagedLogs(command.damaged_logs.len()),

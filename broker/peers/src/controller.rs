@@ -21,8 +21,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use odradek_metadata::{
-    ControllerCommand, ControllerReply, FeatureLevelTooLow, Heartbeat, HeartbeatReply, Probe, StaleHeartbeat,
-    TypedCommand, WrittenSnapshot, typed_reply,
+    ControllerCommand, ControllerReply, Heartbeat, HeartbeatReply, Probe, StaleHeartbeat, TypedCommand,
+    WrittenSnapshot, typed_reply,
 };
 use odradek_model::{Account, BrokerId, ControllerEpoch, Offset, ProbeOutcome};
 use odradek_net::Flow;
@@ -80,14 +80,6 @@ pub enum ControllerError {
     /// No reply within the timeout. The command may still be executed.
     #[error("the controller timed out")]
     TimedOut,
-    /// The cluster's feature level does not support the command yet. It was not executed.
-    #[error("requires feature level {needed}, but the cluster is at {present}")]
-    FeatureLevelTooLow {
-        /// The level that the command needs.
-        needed: u32,
-        /// The cluster's level.
-        present: u32,
-    },
 }
 
 fn newest(controller: Option<BrokerId>, epoch: ControllerEpoch) -> String {
@@ -277,9 +269,8 @@ impl ControllerHandle {
     /// (coordination.md, "Committed reads").
     ///
     /// # Errors
-    /// Fails if this broker is not the active controller, the controller is busy, has stopped or does not reply in
-    /// time, or the cluster's feature level is too low. After a timeout or a change of controller, the command may
-    /// still take effect.
+    /// Fails if this broker is not the active controller, or if the controller is busy, has stopped or does not reply
+    /// in time. After a timeout or a change of controller, the command may still take effect.
     pub async fn execute<C: TypedCommand>(&self, command: C) -> Result<CommittedReply<C::Reply>, ControllerError> {
         self.execute_for(None, command).await
     }
@@ -287,9 +278,8 @@ impl ControllerHandle {
     /// As [`Self::execute`], when it is the turn of this client; `None` stands for a broker.
     ///
     /// # Errors
-    /// Fails if this broker is not the active controller, the controller is busy, has stopped or does not reply in
-    /// time, or the cluster's feature level is too low. After a timeout or a change of controller, the command may
-    /// still take effect.
+    /// Fails if this broker is not the active controller, or if the controller is busy, has stopped or does not reply
+    /// in time. After a timeout or a change of controller, the command may still take effect.
     pub async fn execute_for<C: TypedCommand>(
         &self,
         client: Option<Flow>,
@@ -297,10 +287,7 @@ impl ControllerHandle {
     ) -> Result<CommittedReply<C::Reply>, ControllerError> {
         let CommittedReply { reply, epoch, end } =
             wait_for_reply(self.queue_command(client.as_ref(), command.into())?).await?;
-        match typed_reply::<C>(reply) {
-            Ok(reply) => Ok(CommittedReply { reply, epoch, end }),
-            Err(FeatureLevelTooLow { needed, present }) => Err(ControllerError::FeatureLevelTooLow { needed, present }),
-        }
+        Ok(CommittedReply { reply: typed_reply::<C>(reply), epoch, end })
     }
 
     /// Handles a broker's heartbeat if this broker is the active controller.

@@ -50,14 +50,6 @@ pub enum ControllerClientError {
     /// The request may have been executed.
     #[error("the controller may have executed the request: {0}")]
     Unknown(String),
-    /// The feature level of the cluster is too low (`UNSUPPORTED_VERSION`, 35).
-    #[error("the cluster has feature level {present}, {needed} is needed")]
-    FeatureLevelTooLow {
-        /// The level that the command needs.
-        needed: u32,
-        /// The level of the cluster.
-        present: u32,
-    },
     /// The response is malformed.
     #[error("malformed response of the controller: {0}")]
     Malformed(#[from] MalformedMessage),
@@ -383,10 +375,6 @@ impl ControllerClient {
             }
             Some(ErrorCode::ThrottlingQuotaExceeded) => Attempt::NotExecuted("the controller is busy".to_owned(), None),
             Some(ErrorCode::RequestTimedOut) => Attempt::Unknown("the controller timed out".to_owned()),
-            Some(ErrorCode::UnsupportedVersion) => Attempt::Failed(ControllerClientError::FeatureLevelTooLow {
-                needed: controller.needed_feature_level,
-                present: controller.feature_level,
-            }),
             _ => Attempt::Failed(MalformedMessage("error code").into()),
         }
     }
@@ -409,9 +397,6 @@ fn unavailable<T>(error: &ControllerError) -> Attempt<T> {
         ControllerError::Busy | ControllerError::Stopped => Attempt::NotExecuted(why, None),
         // This broker may have been the controller when it accepted the command.
         ControllerError::NotController { .. } | ControllerError::TimedOut => Attempt::Unknown(why),
-        ControllerError::FeatureLevelTooLow { needed, present } => {
-            Attempt::Failed(ControllerClientError::FeatureLevelTooLow { needed: *needed, present: *present })
-        }
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_coordinator_tasks::AnyCoordinators;
-use odradek_metadata::{BrokerImage, BrokerSettings, Feature, Image};
+use odradek_metadata::{BrokerImage, BrokerSettings, Image};
 use odradek_model::{Account, BrokerId, ClusterId, CoordinatorKind, Planted};
 use odradek_net::budget::Budget;
 use odradek_peers::Peers;
@@ -285,11 +285,6 @@ impl Broker {
     /// The current value of a setting in milliseconds that can change without a restart.
     pub(crate) fn current_duration(&self, name: &str) -> Duration {
         Duration::from_millis(self.settings.current_number(&self.image(), self.id, name).max(0) as u64)
-    }
-
-    /// Whether the cluster's feature level includes the feature.
-    pub(crate) fn has_feature(&self, feature: Feature) -> bool {
-        self.image().has_feature(feature)
     }
 
     /// Starts the fetchers and the tasks that send ISR changes and read barriers to other brokers, until `stopping`.

@@ -103,9 +103,8 @@ impl Cluster {
     /// applied it. `client` is `None` for a command of this broker.
     ///
     /// # Errors
-    /// Fails if this broker is not the active controller, the controller is busy, has stopped or does not reply in
-    /// time, or the cluster's feature level is too low. After a timeout or a change of controller, the command may
-    /// still take effect.
+    /// Fails if this broker is not the active controller, or if the controller is busy, has stopped or does not reply
+    /// in time. After a timeout or a change of controller, the command may still take effect.
     pub async fn execute<C: TypedCommand>(
         &self,
         client: Option<Flow>,

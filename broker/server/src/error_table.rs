@@ -64,12 +64,11 @@ pub(crate) fn group_code(error: Option<GroupError>) -> i16 {
     code.code()
 }
 
-/// The code for a command without a reply of its own. Clients retry all except for UNSUPPORTED_VERSION.
+/// The code for a command without a reply of its own. Clients retry all of them.
 pub(crate) fn controller_code(error: &ControllerError) -> ErrorCode {
     match error {
         ControllerError::NotController { .. } | ControllerError::Stopped => ErrorCode::NotController,
         ControllerError::Busy | ControllerError::TimedOut => ErrorCode::RequestTimedOut,
-        ControllerError::FeatureLevelTooLow { .. } => ErrorCode::UnsupportedVersion,
     }
 }
 
@@ -131,7 +130,6 @@ pub(crate) fn alter_settings_code(resource: &SettingsResource, error: &AlterSett
             | SubscriptionError::InvalidMatch { .. }
             | SubscriptionError::TooLarge => ErrorCode::InvalidConfig,
         },
-        (AlterSettingsError::MissingFeature(_), _) => ErrorCode::UnsupportedVersion,
         (AlterSettingsError::Capacity(_), _) => ErrorCode::PolicyViolation,
     }
 }
@@ -242,7 +240,6 @@ pub(crate) fn produce_code(error: &ProduceError) -> ErrorCode {
         | ProduceError::DecompressedTooLarge { .. } => ErrorCode::MessageTooLarge,
         ProduceError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
         ProduceError::Corrupt(_) | ProduceError::Checksum { .. } => ErrorCode::CorruptMessage,
-        ProduceError::TransactionsUnsupported => ErrorCode::InvalidTxnState,
     }
 }
 

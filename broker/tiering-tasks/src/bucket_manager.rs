@@ -20,7 +20,7 @@ mod snapshots;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_metadata::{BrokerSettings, BucketConflict, Feature, Image};
+use odradek_metadata::{BrokerSettings, BucketConflict};
 use odradek_model::{
     ADOPT_STALL_ID, BACKUP_ENABLE, BrokerId, ControllerEpoch, MonotonicTime, Planted, RESUME_STALL_ID, Timestamp,
 };
@@ -68,7 +68,7 @@ pub struct ManagerParts {
 /// What the active controller knows about the cluster's backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BackupStatus {
-    /// Whether `remote.log.backup.enable` is true, and the feature level allows backups.
+    /// Whether `remote.log.backup.enable` is true.
     pub is_enabled: bool,
     /// The recovery point of the newest snapshot, if this controller has uploaded it and has proven one.
     pub recovery_point_ms: Option<Timestamp>,
@@ -191,7 +191,7 @@ impl BucketManager {
 
     pub(crate) fn backup_status(&self) -> Option<BackupStatus> {
         let is_controller = self.parts.controller.status().borrow().is_controller;
-        let is_enabled = self.is_backup_enabled(&self.parts.metadata.image());
+        let is_enabled = self.is_backup_enabled();
         let progress = self.progress.lock();
         is_controller.then(|| BackupStatus {
             is_enabled,
@@ -202,15 +202,15 @@ impl BucketManager {
         })
     }
 
-    fn is_backup_enabled(&self, image: &Image) -> bool {
-        image.has_feature(Feature::Backup) && self.parts.settings.number(BACKUP_ENABLE) != 0
+    fn is_backup_enabled(&self) -> bool {
+        self.parts.settings.number(BACKUP_ENABLE) != 0
     }
 
     /// The term that should be running now.
     fn term(&self) -> Option<Term> {
         let (image, status) = (self.parts.metadata.image(), self.parts.controller.status());
         let status = status.borrow();
-        let (is_backup_enabled, is_restoring) = (self.is_backup_enabled(&image), image.is_restoring());
+        let (is_backup_enabled, is_restoring) = (self.is_backup_enabled(), image.is_restoring());
         // An image of the controller's own epoch contains everything that earlier controllers have committed.
         let is_active =
             status.is_controller && image.epoch() == status.epoch && (image.uses_tiering() || is_backup_enabled);

@@ -116,20 +116,8 @@ pub fn explain(error: &ClientError) -> String {
     if let ClientError::Security { failure, .. } = error {
         return format!("{error}; {}", failure.next_step());
     }
-    if let ClientError::Unsupported {
-        api: ApiKey::ListTransactions | ApiKey::DescribeTransactions | ApiKey::DescribeProducers,
-    } = error
-    {
-        return format!(
-            "{error}; an Odradek cluster has transactions once its feature level is 5: `kafka-features.sh upgrade --feature \
-             odradek.level=5` raises it"
-        );
-    }
     if let ClientError::Unsupported { api: ApiKey::ShareGroupHeartbeat } = error {
-        return format!(
-            "{error}; queues need Kafka 4.2, or Odradek with feature level 7: `kafka-features.sh upgrade --feature \
-             odradek.level=7` raises it"
-        );
+        return format!("{error}; queues need Odradek, or Kafka 4.2 or later");
     }
     let ClientError::Refused { subject, .. } = error else { return error.to_string() };
     match (subject, error.code()) {

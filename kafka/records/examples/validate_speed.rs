@@ -25,7 +25,6 @@ fn main() {
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: 3_600_000,
         compacted: false,
-        transactions: false,
         decompressed_bytes_max: MAX_DECOMPRESSED_BYTES,
     };
     println!("codec   plain bytes  records  stored bytes  ns/record  CPU s per plain GB");

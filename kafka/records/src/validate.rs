@@ -64,9 +64,6 @@ pub struct ProduceRules {
     pub timestamp_after_max_ms: i64,
     /// Whether the topic is compacted, so that each record needs a key.
     pub compacted: bool,
-    /// Whether the broker supports transactions. Otherwise it rejects transactional batches, whose transactions
-    /// could never end.
-    pub transactions: bool,
     /// Maximum decompressed size of the records.
     pub decompressed_bytes_max: usize,
 }
@@ -84,7 +81,6 @@ impl ProduceRules {
             timestamp_before_max_ms: settings.timestamp_before_max_ms,
             timestamp_after_max_ms: settings.timestamp_after_max_ms,
             compacted: settings.cleanup.compact,
-            transactions: false,
             decompressed_bytes_max: MAX_DECOMPRESSED_BYTES,
         }
     }
@@ -181,9 +177,6 @@ pub enum ProduceError {
     /// INVALID_RECORD (87).
     #[error("transactional batch without a producer id")]
     TransactionalWithoutProducer,
-    /// INVALID_TXN_STATE (48).
-    #[error("transactions are not supported by this broker yet")]
-    TransactionsUnsupported,
     /// INVALID_RECORD (87): a malformed record in a batch with a valid checksum.
     #[error("record {batch_index} is malformed: {error}")]
     Malformed {
@@ -457,13 +450,8 @@ fn check_header(batch: &[u8], rules: &ProduceRules) -> Result<BatchHeader, Produ
         let (producer_id, base_sequence) = (header.producer_id, header.base_sequence);
         return Err(ProduceError::Sequence { producer_id, base_sequence });
     }
-    if header.is_transactional() {
-        if !header.has_producer_id() {
-            return Err(ProduceError::TransactionalWithoutProducer);
-        }
-        if !rules.transactions {
-            return Err(ProduceError::TransactionsUnsupported);
-        }
+    if header.is_transactional() && !header.has_producer_id() {
+        return Err(ProduceError::TransactionalWithoutProducer);
     }
     Ok(header)
 }

@@ -58,7 +58,7 @@ fn rules(input: &mut Unstructured<'_>) -> Result<ProduceRules> {
         settings.set(name, input.choose(values)?).expect("a valid setting");
     }
     let rules = ProduceRules::new(&settings, input.int_in_range(3..=13)?);
-    Ok(ProduceRules { transactions: true, decompressed_bytes_max: 1 << 20, ..rules })
+    Ok(ProduceRules { decompressed_bytes_max: 1 << 20, ..rules })
 }
 
 /// A valid batch that is edited before and after its compression. Its length and its checksum are correct.

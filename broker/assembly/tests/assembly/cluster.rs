@@ -305,8 +305,8 @@ async fn the_view_of_the_cluster_names_brokers_that_are_not_in_sync() {
         };
         let affected = if is_dead { 3 } else { 0 };
         format!(
-            "{{\"clusterId\":\"three\",\"controller\":{{\"id\":{controller},\"epoch\":{epoch}}},\"featureLevel\":11,\
-             \"supportedFeatureLevel\":11,\"voters\":[0,1,2],\"brokers\":[{},{},{}],\"partitions\":{{\"total\":3,\
+            "{{\"clusterId\":\"three\",\"controller\":{{\"id\":{controller},\"epoch\":{epoch}}},\"featureLevel\":1,\
+             \"supportedFeatureLevel\":1,\"voters\":[0,1,2],\"brokers\":[{},{},{}],\"partitions\":{{\"total\":3,\
              \"leaderless\":0,\"underMinInSync\":0,\"atMinInSync\":{affected},\"underReplicated\":{affected}}},\
              \"leaderlessPartitions\":[],\"underMinInSyncPartitions\":[]}}\n",
             broker(0),

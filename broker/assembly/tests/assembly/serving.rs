@@ -117,7 +117,6 @@ async fn topic_settings_are_validated_applied_and_described() {
     };
     let described = client.call(describe).await.unwrap();
     let configs = &described.results[0].configs;
-    // A new log has the newest feature level, so topics have all settings.
     assert_eq!(configs.len(), 37);
     for (name, value) in given {
         let config = configs.iter().find(|c| *c.name == *name).unwrap();

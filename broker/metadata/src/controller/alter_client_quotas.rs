@@ -77,7 +77,6 @@ pub(super) fn decide(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::FeatureLevelRecord;
     use crate::{ControllerCommand, ControllerReply, apply, decide};
 
     fn change(user: &str, rates: &[Option<f64>]) -> QuotaChange {
@@ -103,10 +102,6 @@ mod tests {
         }
     }
 
-    fn at_level(level: u32) -> Image {
-        apply(&Image::empty(), 1, &FeatureLevelRecord { level }.into()).expect("the record is valid")
-    }
-
     fn quotas(image: &Image) -> Vec<(String, Vec<(QuotaKey, f64)>)> {
         let values =
             |values: &BTreeMap<QuotaKey, QuotaValue>| values.iter().map(|(key, value)| (*key, value.get())).collect();
@@ -116,7 +111,7 @@ mod tests {
 
     #[test]
     fn only_changes_are_recorded() {
-        let mut image = at_level(4);
+        let mut image = Image::empty();
         let changes = || vec![change("a", &[Some(1.0), Some(2.0)]), change("b", &[Some(3.0)])];
         assert_eq!(alter(&mut image, changes(), true), (vec![Ok(()), Ok(())], 0));
         assert_eq!(quotas(&image), []);
@@ -129,7 +124,7 @@ mod tests {
 
     #[test]
     fn duplicates_and_too_many_changes_are_refused() {
-        let mut image = at_level(4);
+        let mut image = Image::empty();
         let twice = vec![change("a", &[Some(1.0)]), change("b", &[Some(1.0)]), change("a", &[None, Some(1.0)])];
         let duplicate = || Err(AlterClientQuotasError::Duplicate);
         assert_eq!(alter(&mut image, twice, false), (vec![duplicate(), Ok(()), duplicate()], 1));
@@ -137,13 +132,5 @@ mod tests {
         let many = (0..=MAX_QUOTA_CHANGES).map(|user| change(&user.to_string(), &[Some(1.0)])).collect();
         let (outcomes, records) = alter(&mut image, many, false);
         assert!(records == 0 && outcomes.iter().all(|one| *one == Err(AlterClientQuotasError::TooMany)));
-    }
-
-    #[test]
-    fn older_clusters_have_no_quotas() {
-        let command = AlterClientQuotas { changes: vec![change("a", &[Some(1.0)])], validate_only: false };
-        let command = ControllerCommand::AlterClientQuotas(command);
-        let decision = decide(&at_level(3), &ControllerSettings::default(), &command, 0);
-        assert_eq!(decision.reply, ControllerReply::FeatureLevelTooLow { needed: 4, present: 3 });
     }
 }

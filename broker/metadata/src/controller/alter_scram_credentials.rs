@@ -117,7 +117,6 @@ mod tests {
     use odradek_security::sasl::{MAX_ITERATIONS, MIN_ITERATIONS};
 
     use super::*;
-    use crate::records::FeatureLevelRecord;
     use crate::{ControllerCommand, ControllerReply, apply, decide};
 
     const SHA_256: ScramMechanism = ScramMechanism::Sha256;
@@ -152,13 +151,9 @@ mod tests {
         }
     }
 
-    fn empty() -> Image {
-        apply(&Image::empty(), 1, &FeatureLevelRecord { level: 4 }.into()).expect("the record is valid")
-    }
-
     #[test]
     fn credentials_are_set_replaced_and_deleted() {
-        let mut image = empty();
+        let mut image = Image::empty();
         let ok = |user: &str| (user.to_owned(), Ok(()));
         let changes = vec![set("bob", SHA_256, MIN_ITERATIONS), set("alice", SHA_256, MAX_ITERATIONS)];
         assert_eq!(alter(&mut image, changes), [ok("alice"), ok("bob")]);
@@ -175,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_credential_that_is_set_again_needs_no_record() {
-        let mut image = empty();
+        let mut image = Image::empty();
         alter(&mut image, vec![set("bob", SHA_256, MIN_ITERATIONS)]);
         let records = |change| {
             let command = ControllerCommand::AlterScramCredentials(AlterScramCredentials { changes: vec![change] });
@@ -191,7 +186,7 @@ mod tests {
 
     #[test]
     fn invalid_changes_are_refused_by_user() {
-        let mut image = empty();
+        let mut image = Image::empty();
         alter(&mut image, vec![set("bob", SHA_256, MIN_ITERATIONS), set("eve", SHA_256, MIN_ITERATIONS)]);
         let unknown = ScramCredentialChange { mechanism: None, ..set("mechanism", SHA_256, MIN_ITERATIONS) };
         let changes = vec![
@@ -233,12 +228,8 @@ mod tests {
     }
 
     #[test]
-    fn older_clusters_have_no_credentials() {
-        let image = apply(&Image::empty(), 1, &FeatureLevelRecord { level: 3 }.into()).expect("the record is valid");
+    fn a_command_does_not_print_its_credentials() {
         let command = AlterScramCredentials { changes: vec![set("bob", SHA_256, MIN_ITERATIONS)] };
-        let command = ControllerCommand::AlterScramCredentials(command);
-        let decision = decide(&image, &ControllerSettings::default(), &command, 0);
-        assert_eq!(decision.reply, ControllerReply::FeatureLevelTooLow { needed: 4, present: 3 });
         assert!(!format!("{command:?}").contains("115"), "no bytes of the credential are printed");
     }
 }

@@ -27,12 +27,12 @@ use self::subscriptions::{SubscriptionSlots, alter_subscription};
 use super::capacity::{CapacityError, Headroom};
 use super::internal_topics::{CLEANUP_POLICY, check_cleanup_policy};
 use super::partition_change::leave_elr;
-use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value, validate_topic_settings};
+use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning, tiering_switch};
 use crate::dead_letter_topic::{creates_dead_letter_topic, dead_letter_topic, is_compacted};
 use crate::image::partition_record;
 use crate::records::{GroupSettingRecord, TopicSettingRecord};
-use crate::{BrokerSettingsScope, Feature, Image, PartitionImage, Record, TopicImage};
+use crate::{BrokerSettingsScope, Image, PartitionImage, Record, TopicImage};
 
 /// Maximum number of changes per request. More than all settings of a thousand topics.
 const MAX_SETTING_CHANGES: usize = 20_000;
@@ -116,9 +116,6 @@ pub enum AlterSettingsError {
         "more than {MAX_SETTING_CHANGES} changes, or records of more than {MAX_RECORDS_BYTES} bytes, in one request"
     )]
     TooMany,
-    /// `UNSUPPORTED_VERSION`, 35.
-    #[error("these settings need feature level {}", .0.level())]
-    MissingFeature(Feature),
     /// `POLICY_VIOLATION`, 44.
     #[error(transparent)]
     Capacity(#[from] CapacityError),
@@ -201,7 +198,7 @@ fn alter(
     match &changes.resource {
         SettingsResource::Topic(name) => {
             let topic = image.topic(name).ok_or(AlterSettingsError::UnknownTopic)?;
-            alter_topic(image, settings, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
+            alter_topic(settings, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
         }
         SettingsResource::Broker(of) => alter_broker(image, settings, *of, &with_deletions(image.broker_settings(*of))),
         SettingsResource::ClientMetrics(name) => {
@@ -216,7 +213,6 @@ fn alter(
 }
 
 fn alter_topic(
-    image: &Image,
     settings: &ControllerSettings,
     defaults: &TopicDefaults,
     topic: &TopicImage,
@@ -249,7 +245,7 @@ fn alter_topic(
             records.extend(clear_elrs(topic, &topic_id));
         }
     }
-    let tiering = validate_topic_settings(image, defaults, &overrides)?.tiering;
+    let tiering = TopicSettings::validate(&overrides, defaults)?.tiering;
     records.extend(tiering_switch::switch(settings, topic, &tiering)?);
     Ok(records)
 }
@@ -300,10 +296,6 @@ fn alter_broker(
         if value == present {
             continue;
         }
-        let is_rate = name.ends_with(".replication.throttled.rate");
-        if value.is_some() && !is_rate && !image.has_feature(Feature::Compaction) {
-            return refuse(format!("broker setting {name} needs feature level {}", Feature::Compaction.level()));
-        }
         match &value {
             Some(value) => {
                 if let Err(allowed) = kind.normalize(value) {
@@ -339,7 +331,7 @@ fn alter_broker(
     let for_all = [BrokerSettingsScope::Operator, BrokerSettingsScope::AllBrokers].into_iter().filter_map(layer);
     let layers = for_all.chain(broker.map(|_| &new_settings));
     let defaults = layers.fold(settings.topic_defaults.clone(), TopicDefaults::with_broker_settings);
-    validate_topic_settings(image, &defaults, &TopicOverrides::new())?;
+    TopicSettings::validate(&TopicOverrides::new(), &defaults)?;
     Ok(records)
 }
 
@@ -352,9 +344,6 @@ fn alter_group(
     validate_only: bool,
 ) -> Result<Vec<Record>, AlterSettingsError> {
     use AlterSettingsError::InvalidChange;
-    if !image.has_feature(Feature::ConsumerGroups) {
-        return Err(AlterSettingsError::MissingFeature(Feature::ConsumerGroups));
-    }
     if group_id.len() > MAX_GROUP_ID_BYTES {
         return Err(InvalidChange(format!("the id of a group with settings has at most {MAX_GROUP_ID_BYTES} bytes")));
     }
@@ -369,11 +358,6 @@ fn alter_group(
             None => new_settings.remove(name),
         };
         if value != present {
-            if GroupSetting::find(name).is_some_and(GroupSetting::is_for_share_groups)
-                && !image.has_feature(Feature::ShareGroups)
-            {
-                return Err(AlterSettingsError::MissingFeature(Feature::ShareGroups));
-            }
             // The broker creates a missing topic between the validation and the change.
             if let Some(topic) = value.as_deref().filter(|topic| name == DEAD_LETTER_TOPIC && !topic.is_empty())
                 && !(validate_only && creates_dead_letter_topic(image, &settings.configured, topic))

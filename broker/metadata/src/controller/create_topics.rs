@@ -15,14 +15,14 @@ use super::create_partitions::{first_record, placement_message};
 use super::internal_topics::{self, CLEANUP_POLICY, COMPACT};
 use super::min_isr::default_min_isr_for_replicas;
 use super::placement::{self, Placer};
-use super::topic_settings::{stored_value, validate_topic_settings};
+use super::topic_settings::stored_value;
 use super::{
     ControllerSettings, Decision, MAX_PARTITIONS_PER_REQUEST, MAX_RECORDS_BYTES, PlantedBug, manual_assignment,
     tiering_switch,
 };
 use crate::image::{FLUSH_EACH, FLUSH_MESSAGES, leader_rack};
 use crate::records::{TopicRecord, TopicSettingRecord};
-use crate::{Feature, Image, Record};
+use crate::{Image, Record};
 
 /// Maximum number of settings per topic. More than exist; bounds the batch.
 const MAX_SETTINGS: usize = 200;
@@ -290,11 +290,11 @@ impl Request<'_> {
             };
             overrides.insert(name.clone(), stored_value(name, value)?.to_owned());
         }
-        if topic_name.is_internal() && self.image.has_feature(Feature::Compaction) {
+        if topic_name.is_internal() {
             let policy = overrides.entry(CLEANUP_POLICY.to_owned()).or_insert_with(|| COMPACT.to_owned());
             internal_topics::check_cleanup_policy(topic_name, Some(policy))?;
         }
-        let settings = validate_topic_settings(self.image, &self.settings.topic_defaults, &overrides)?;
+        let settings = TopicSettings::validate(&overrides, &self.settings.topic_defaults)?;
         Ok((overrides, settings))
     }
 

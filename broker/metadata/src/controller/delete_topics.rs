@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::Decision;
 use crate::records::{DeletedTieredTopicRecord, RemoveTopicRecord};
-use crate::{Feature, Image, RestoreStage};
+use crate::{Image, RestoreStage};
 
 /// How the request refers to a topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -83,8 +83,7 @@ pub(super) fn decide(
                 let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
                 if topic.tiered_count() > 0 {
                     let (topic_id, deleted_ms) = (id.clone(), Some(now_ms));
-                    let is_kept = image.has_feature(Feature::Backup)
-                        && topic.tiered_partitions().any(|(_, state)| state.objects.is_some());
+                    let is_kept = topic.tiered_partitions().any(|(_, state)| state.objects.is_some());
                     records
                         .push(DeletedTieredTopicRecord { topic_id, deleted_ms, is_kept, ..Default::default() }.into());
                 }

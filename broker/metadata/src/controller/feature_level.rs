@@ -50,8 +50,8 @@ pub(super) fn decide(image: &Image, command: &UpdateFeatureLevel) -> Decision<Re
     if wanted > SUPPORTED_FEATURE_LEVEL {
         return refuse(UpdateFeatureLevelError::Unsupported(wanted));
     }
-    if let Some(broker) = image.brokers().find(|broker| broker.supported_feature_level.max(1) < wanted) {
-        let supported = broker.supported_feature_level.max(1);
+    if let Some(broker) = image.brokers().find(|broker| broker.supported_feature_level < wanted) {
+        let supported = broker.supported_feature_level;
         return refuse(UpdateFeatureLevelError::BrokerTooOld { broker: broker.id, supported });
     }
     let records = if wanted == present || command.validate_only {

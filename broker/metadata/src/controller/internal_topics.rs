@@ -16,7 +16,7 @@ use super::maintenance::{MAX_ELECTIONS, progress};
 use super::placement::{self, PlaceableBroker};
 use super::{CommandProgress, ControllerSettings, Decision, reassignment};
 use crate::records::TopicSettingRecord;
-use crate::{BrokerImage, Feature, Image, PartitionImage, Record};
+use crate::{BrokerImage, Image, PartitionImage, Record};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 /// The only cleanup policy of an internal topic. Retention would delete the last record of an idle group, queue or
@@ -40,9 +40,6 @@ pub(super) fn check_cleanup_policy(topic: &TopicName, policy: Option<&str>) -> R
 
 /// The records that restore the cleanup policy of internal topics for which an earlier version has accepted another one.
 fn restore_compaction(image: &Image) -> Vec<Record> {
-    if !image.has_feature(Feature::Compaction) {
-        return Vec::new();
-    }
     let topics = MANAGED_TOPICS.into_iter().filter_map(|name| image.topic(name));
     let changed = topics.filter(|topic| !is_only_compacted(topic.overrides.get(CLEANUP_POLICY).map(String::as_str)));
     let records = changed.map(|topic| {

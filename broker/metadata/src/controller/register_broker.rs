@@ -9,8 +9,6 @@
 //! If log recovery finds damaged logs, the broker repeats its registration with a list of those logs before it asks to
 //! be unfenced. A running broker does the same for replicas that went offline.
 //!
-//! At feature level 1, where there is one broker and no sessions, the broker is unfenced at once.
-//!
 //! Before a registration is decided, [`BrokerSessions::check_registration`](super::BrokerSessions::check_registration)
 //! checks that no other process of the broker is alive.
 
@@ -27,7 +25,7 @@ pub(super) use self::stop_proof::logs_after_restart;
 use super::partition_updates::{self, PartitionUpdates, Restart};
 use super::{ControllerSettings, Decision, cordoning};
 use crate::records::{EndpointRecord, RegisterBrokerRecord};
-use crate::{BrokerCapacity, BrokerImage, Endpoint, Feature, Image, PartitionImage};
+use crate::{BrokerCapacity, BrokerImage, Endpoint, Image, PartitionImage};
 
 /// Registers a broker that started.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -136,16 +134,12 @@ pub(super) fn decide(
     }
     let before = image.broker(command.broker_id).map(AsRef::as_ref);
     let same_process = before.filter(|before| before.incarnation == command.incarnation);
-    let several = image.has_feature(Feature::Replication);
     if let Some(registered) = same_process
         && registered.endpoints == command.endpoints
         && registered.rack == command.rack
         && registered.supported_feature_level == command.supported_feature_level
     {
         // A retry after a lost response, or the repeated registration with damaged logs.
-        if !several {
-            return Decision { records: Vec::new(), reply: Ok(registered.epoch) };
-        }
         let is_damaged = newly_damaged(image, command);
         let is_last = |key| image.partition(key).is_some_and(|partition| is_last_leader(image, partition, registered));
         let PartitionUpdates { records, complete } =
@@ -156,7 +150,7 @@ pub(super) fn decide(
         return Decision { records, reply };
     }
     let mut records = Vec::new();
-    if several && same_process.is_none() {
+    if same_process.is_none() {
         let PartitionUpdates { records: changes, complete } = hand_over(image, settings, before, command);
         records = changes;
         if !complete {
@@ -167,8 +161,8 @@ pub(super) fn decide(
     // higher.
     let record_offset = image.end_offset() + records.len() as i64;
     let broker_epoch = match same_process {
-        Some(registered) if several => registered.epoch,
-        _ => record_offset.max(image.highest_broker_epoch() + 1),
+        Some(registered) => registered.epoch,
+        None => record_offset.max(image.highest_broker_epoch() + 1),
     };
     let record = RegisterBrokerRecord {
         broker_id: command.broker_id.0,
@@ -187,7 +181,7 @@ pub(super) fn decide(
             .collect(),
         rack: command.rack.clone(),
         boot_id: command.boot_id.clone(),
-        fenced: several && same_process.is_none_or(|registered| registered.fenced),
+        fenced: same_process.is_none_or(|registered| registered.fenced),
         registered_at: None,
         shutting_down_at: same_process.and_then(|registered| registered.shutting_down_at),
         // Derived from the setting, which outlives registrations.
@@ -221,12 +215,9 @@ fn check(image: &Image, command: &RegisterBroker) -> Result<(), RegisterBrokerEr
     if command.damaged_logs.len() > MAX_DAMAGED_LOGS {
         return Err(RegisterBrokerError::TooManyDamagedLogs(command.damaged_logs.len()));
     }
-    let (supported, present) = (command.supported_feature_level.max(1), image.feature_level());
+    let (supported, present) = (command.supported_feature_level, image.feature_level());
     if supported < present {
         return Err(RegisterBrokerError::FeatureLevel { supported, present });
-    }
-    if present < Feature::Replication.level() {
-        return Ok(());
     }
     if command.is_outdated(image) {
         return Err(RegisterBrokerError::Outdated);

@@ -29,7 +29,7 @@ use uuid::Uuid;
 use super::*;
 use crate::{BrokerCapacity, BrokerSettingsScope, Endpoint, PartitionImage};
 
-/// A cluster at the newest feature level.
+/// The metadata of a cluster, and the settings of its controller.
 pub(in crate::controller) struct Cluster {
     pub(super) image: Image,
     pub(super) settings: ControllerSettings,
@@ -42,11 +42,6 @@ impl Cluster {
         for record in bootstrap(&cluster.image, &cluster_id()) {
             cluster.image.apply_mut(1, &record).expect("record is valid");
         }
-        let upgrade = UpdateFeatureLevel { level: SUPPORTED_FEATURE_LEVEL, validate_only: false };
-        assert_eq!(
-            cluster.decide(&ControllerCommand::UpdateFeatureLevel(upgrade)),
-            ControllerReply::UpdateFeatureLevel(Ok(SUPPORTED_FEATURE_LEVEL))
-        );
         cluster
     }
 

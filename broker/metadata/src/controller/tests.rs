@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decisions at feature level 1. The records of each decision are applied before the next one.
+//! Decisions about registrations, topics and producer ids. The records of each decision are applied before the next one.
 
 use odradek_model::{BrokerId, DirectoryId, LogPosition, SettingError, TopicId};
 use uuid::Uuid;
@@ -13,15 +13,18 @@ struct TestCluster {
 }
 
 impl TestCluster {
-    /// A cluster with these brokers. At level 1 a broker is unfenced by its registration.
+    /// A cluster with these unfenced brokers.
     fn new(brokers: &[i32]) -> Self {
         let mut cluster = Self { image: Image::empty(), settings: ControllerSettings::default() };
         let cluster_id = ClusterId::new("c").expect("valid id");
-        for record in bootstrap_at_level_1(&cluster_id) {
+        for record in bootstrap(&cluster.image, &cluster_id) {
             cluster.image.apply_mut(1, &record).expect("record is valid");
         }
         for broker in brokers {
-            cluster.register(*broker, 1).expect("registers");
+            let (broker_id, broker_epoch) = (BrokerId(*broker), cluster.register(*broker, 1).expect("registers"));
+            let unfence =
+                ChangeBrokerState { broker_id, broker_epoch, state: BrokerState::Unfenced, never_heard: false };
+            cluster.decide(&ControllerCommand::ChangeBrokerState(unfence));
         }
         cluster
     }
@@ -74,7 +77,7 @@ fn registration(id: i32, incarnation: u128) -> RegisterBroker {
         broker_id: BrokerId(id),
         cluster_id: ClusterId::new("c").expect("valid id"),
         incarnation: Uuid::from_u128(incarnation),
-        directory_id: DirectoryId(Uuid::from_u128(5)),
+        directory_id: DirectoryId(Uuid::from_u128(id as u128)),
         endpoints: vec![Endpoint { listener: "PLAIN".into(), host: "h".into(), port: 9092, security_protocol: 0 }],
         rack: None,
         boot_id: String::new(),
@@ -204,12 +207,10 @@ fn each_invalid_topic_is_refused_with_its_own_error() {
 
 #[test]
 fn the_settings_in_a_request_fit_into_one_batch_of_the_log() {
-    let mut cluster = TestCluster::new(&[1]);
+    let cluster = TestCluster::new(&[1]);
     let long = vec!["0:1"; 8_000].join(",");
     let settings = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
     let settings: Vec<_> = settings.iter().map(|name| ((*name).to_owned(), Some(long.clone()))).collect();
-    // The names of the settings need feature level 2.
-    cluster.image.apply_mut(1, &crate::records::FeatureLevelRecord { level: 2 }.into()).expect("valid");
     let topics = (0..300).map(|n| NewTopic { settings: settings.clone(), ..topic(&format!("t{n}"), 1, 1) }).collect();
     let command = CreateTopics { topics, validate_only: false, placement_seed: 0 };
     let decision = decide(&cluster.image, &cluster.settings, &ControllerCommand::CreateTopics(command), 0);

@@ -22,27 +22,12 @@ pub trait TypedCommand: Into<ControllerCommand> {
     fn reply(reply: ControllerReply) -> Option<Self::Reply>;
 }
 
-/// The cluster's feature level does not support a command yet (`UNSUPPORTED_VERSION`, 35).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FeatureLevelTooLow {
-    /// The level that the command needs.
-    pub needed: u32,
-    /// The cluster's level.
-    pub present: u32,
-}
-
 /// Reads the reply to a command of type `C`.
-///
-/// # Errors
-/// Fails if the controller rejected the command because the cluster's feature level is too low.
 ///
 /// # Panics
 /// If the reply belongs to a command of another type.
-pub fn typed_reply<C: TypedCommand>(reply: ControllerReply) -> Result<C::Reply, FeatureLevelTooLow> {
-    match reply {
-        ControllerReply::FeatureLevelTooLow { needed, present } => Err(FeatureLevelTooLow { needed, present }),
-        reply => Ok(C::reply(reply).expect("the controller replies to a command with the reply of its kind")),
-    }
+pub fn typed_reply<C: TypedCommand>(reply: ControllerReply) -> C::Reply {
+    C::reply(reply).expect("the controller replies to a command with the reply of its kind")
 }
 
 macro_rules! typed_commands {

@@ -5,7 +5,7 @@
 use odradek_model::{TopicDefaults, TopicOverrides, TopicSettings};
 
 use super::{BrokerSettingsScope, Image};
-use crate::{Feature, Record};
+use crate::Record;
 
 /// Begins the names of these defaults among the settings of all brokers. Such names have no effect, and exist only in the
 /// bucket's snapshots.
@@ -16,11 +16,9 @@ impl Image {
     #[must_use]
     pub fn with_file_defaults(&self, configured: &TopicDefaults) -> Self {
         let mut image = self.clone();
-        if self.has_feature(Feature::Backup) {
-            for (_, name, value) in retaining_defaults(configured) {
-                let record = BrokerSettingsScope::AllBrokers.record(&format!("{FILE_PREFIX}{name}"), Some(value));
-                image.apply_mut(self.epoch, &record.into()).expect("a setting of all brokers always applies");
-            }
+        for (_, name, value) in retaining_defaults(configured) {
+            let record = BrokerSettingsScope::AllBrokers.record(&format!("{FILE_PREFIX}{name}"), Some(value));
+            image.apply_mut(self.epoch, &record.into()).expect("a setting of all brokers always applies");
         }
         // The added records are not in the metadata log.
         image.end_offset = self.end_offset;
@@ -62,7 +60,6 @@ fn retaining_defaults(defaults: &TopicDefaults) -> Vec<(&'static str, &'static s
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SUPPORTED_FEATURE_LEVEL;
 
     fn defaults(settings: &[(&str, &str)]) -> TopicDefaults {
         let settings = settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
@@ -80,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_default_that_keeps_more_records_is_restored_unless_another_value_is_set() {
-        let mut source = Image { feature_level: SUPPORTED_FEATURE_LEVEL, ..Image::default() };
+        let mut source = Image::default();
         let none = TopicDefaults::default();
         let [long, short] = ["-1", "1"].map(|hours| defaults(&[("log.retention.hours", hours)]));
         let compacted = defaults(&[

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The creation or deletion of an access control list.
 
-/// Kind 13. Level 4. Resource type, pattern type, operation and permission have Kafka's ids.
+/// Kind 13. Resource type, pattern type, operation and permission have Kafka's ids.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AclRecord {
     /// The type of the resource.

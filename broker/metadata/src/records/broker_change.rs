@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A change of a registered broker's state.
 
-/// Kind 11. Absent fields are unchanged. Level 2.
+/// Kind 11. Absent fields are unchanged.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct BrokerChangeRecord {
     /// The broker.

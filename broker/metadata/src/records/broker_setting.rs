@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One dynamic broker setting.
 
-/// Kind 12. Level 2.
+/// Kind 12.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct BrokerSettingRecord {
     /// The broker; -1 for the default of all brokers.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One quota of an entity.
 
-/// Kind 22. Level 4. Sets or removes a quota.
+/// Kind 22. Sets or removes a quota.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ClientQuotaRecord {
     /// The parts of the entity.

@@ -3,7 +3,7 @@
 
 use super::SnapshotNameRecord;
 
-/// Kind 28, level 10. Replaces the previous [`ClusterRestore`](crate::ClusterRestore), whose documentation explains the
+/// Kind 28. Replaces the previous [`ClusterRestore`](crate::ClusterRestore), whose documentation explains the
 /// fields.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ClusterRestoreRecord {

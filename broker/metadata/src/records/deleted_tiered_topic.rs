@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The proof that a topic's objects may be deleted from the bucket. The mere absence of the topic would be no proof.
 
-/// Kind 26, level 9. In the log it precedes the topic's removal, in the same batch. The name and the account are then
+/// Kind 26. In the log it precedes the topic's removal, in the same batch. The name and the account are then
 /// taken from the topic, which keeps the batch small. Only snapshots fill these two fields.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct DeletedTieredTopicRecord {
@@ -17,10 +17,10 @@ pub struct DeletedTieredTopicRecord {
     /// The user whose allowance of the metadata the entry uses. `None` stands for the common account.
     #[prost(string, optional, tag = "4")]
     pub account: Option<String>,
-    /// Level 10. Whether the objects are kept for a restore. A second record without this flag releases them.
+    /// Whether the objects are kept for a restore. A second record without this flag releases them.
     #[prost(bool, tag = "5")]
     pub is_kept: bool,
-    /// Level 10. What a restore needs. Like the name, it is filled only in snapshots.
+    /// What a restore needs. Like the name, it is filled only in snapshots.
     #[prost(message, optional, tag = "6")]
     pub kept: Option<KeptTopicRecord>,
 }

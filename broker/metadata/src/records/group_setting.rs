@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One setting of a group.
 
-/// Kind 23. Level 6.
+/// Kind 23.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct GroupSettingRecord {
     /// The group need not exist.

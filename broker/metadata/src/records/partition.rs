@@ -26,22 +26,22 @@ pub struct PartitionRecord {
     /// Rises with each record of the partition.
     #[prost(int32, tag = "7")]
     pub partition_epoch: i32,
-    /// Broker ids of the eligible leader replicas outside the ISR (KIP-966). Level 2.
+    /// Broker ids of the eligible leader replicas outside the ISR (KIP-966).
     #[prost(int32, repeated, tag = "8")]
     pub elr: Vec<i32>,
-    /// The replicas that a reassignment adds. Level 2.
+    /// The replicas that a reassignment adds.
     #[prost(int32, repeated, tag = "9")]
     pub adding: Vec<i32>,
-    /// The replicas that a reassignment removes when it completes. Level 2.
+    /// The replicas that a reassignment removes when it completes.
     #[prost(int32, repeated, tag = "10")]
     pub removing: Vec<i32>,
-    /// The leader was elected although it may lack committed records, and has not recovered yet. Level 2.
+    /// The leader was elected although it may lack committed records, and has not recovered yet.
     #[prost(bool, tag = "11")]
     pub recovering: bool,
-    /// The replicas whose log was lost or found damaged since they were last in sync. Level 2.
+    /// The replicas whose log was lost or found damaged since they were last in sync.
     #[prost(int32, repeated, tag = "12")]
     pub lost_logs: Vec<i32>,
-    /// The replicas that have left the ISR since its leader last changed it, in the order in which they left. Level 2.
+    /// The replicas that have left the ISR since its leader last changed it, in the order in which they left.
     #[prost(message, repeated, tag = "13")]
     pub last_known_isr: Vec<LastKnownReplicaRecord>,
     /// The replicas whose volume is, or may be, an older copy. Earlier versions ignore the field and drop it.

@@ -41,19 +41,19 @@ pub struct RegisterBrokerRecord {
     /// clean stop").
     #[prost(string, tag = "7")]
     pub boot_id: String,
-    /// Whether the broker starts fenced. Always false at level 1.
+    /// Whether the broker starts fenced.
     #[prost(bool, tag = "8")]
     pub fenced: bool,
     /// The offset of the original registration record; `None` for this record's own offset. Used by snapshots.
     #[prost(int64, optional, tag = "9")]
     pub registered_at: Option<i64>,
-    /// The offset at which the controlled shutdown began. Used by snapshots. Level 2.
+    /// The offset at which the controlled shutdown began. Used by snapshots.
     #[prost(int64, optional, tag = "10")]
     pub shutting_down_at: Option<i64>,
-    /// No new replicas are placed on the broker. Level 2.
+    /// No new replicas are placed on the broker.
     #[prost(bool, tag = "11")]
     pub cordoned: bool,
-    /// The highest feature level that the broker's version supports; 0 stands for 1.
+    /// The highest feature level that the broker's version supports.
     #[prost(uint32, tag = "12")]
     pub supported_feature_level: u32,
     /// The version of the broker's software; empty if unknown.

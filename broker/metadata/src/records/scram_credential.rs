@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-/// Kind 20. Level 4. Sets a credential.
+/// Kind 20. Sets a credential.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 pub struct ScramCredentialRecord {
@@ -40,7 +40,7 @@ impl fmt::Debug for ScramCredentialRecord {
     }
 }
 
-/// Kind 21. Level 4. Removes a credential.
+/// Kind 21. Removes a credential.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RemoveScramCredentialRecord {
     /// The user's name.

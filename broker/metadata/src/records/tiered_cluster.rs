@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the cluster knows about its bucket as a whole: the names of its snapshots, and a conflict with it, if any.
 
-/// Kind 27, level 9. Replaces the previous [`BucketImage`](crate::BucketImage).
+/// Kind 27. Replaces the previous [`BucketImage`](crate::BucketImage).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TieredClusterRecord {
     /// The latest names, oldest first.

@@ -4,7 +4,7 @@
 
 use odradek_model::{LogStart, ObjectEntry, ObjectName, TieredObjects, TieredPhase, TieredState, TopicIdPartition};
 
-/// Kind 24, level 9. Replaces the previous [`TieredState`], whose documentation explains the fields. The partitions of a
+/// Kind 24. Replaces the previous [`TieredState`], whose documentation explains the fields. The partitions of a
 /// topic get their first states in the order of their indexes.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TieredPartitionRecord {
@@ -14,7 +14,7 @@ pub struct TieredPartitionRecord {
     /// The index, from 0.
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    /// 1 starting, 2 active, 3 stopping, 4 disabled. From level 10 on also 5 backup, 6 restoring.
+    /// 1 starting, 2 active, 3 stopping, 4 disabled, 5 backup, 6 restoring.
     #[prost(int32, tag = "3")]
     pub phase: i32,
     #[prost(uint32, tag = "4")]

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The progress of the latest restore of a deleted topic.
 
-/// Kind 29, level 10. Replaces the previous [`TopicRestore`](crate::TopicRestore), whose documentation explains the
+/// Kind 29. Replaces the previous [`TopicRestore`](crate::TopicRestore), whose documentation explains the
 /// fields.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TopicRestoreRecord {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The removal of a broker's registration. The id may be registered again, as a new broker.
 
-/// Kind 5. Level 2.
+/// Kind 5.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct UnregisterBrokerRecord {
     /// The broker.

@@ -3,7 +3,7 @@
 //! feature level.
 use std::sync::Arc;
 
-use odradek_metadata::{Feature, SUPPORTED_FEATURE_LEVEL};
+use odradek_metadata::SUPPORTED_FEATURE_LEVEL;
 use odradek_wire::messages::{ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey};
 use odradek_wire::{ApiKey, ErrorCode, api_versions as table};
 
@@ -12,14 +12,14 @@ use crate::authorization::Authorize;
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
 
-/// Kafka's features that follow from the feature level, with their levels in Kafka.
-pub(super) const KAFKA_FEATURES: [(Feature, &str, i16); 4] = [
+/// Kafka's features that every cluster has, with their levels in Kafka.
+pub(super) const KAFKA_FEATURES: [(&str, i16); 4] = [
     // Each transaction has its own producer epoch. Java clients start to use that at their next transaction (KIP-890).
-    (Feature::Transactions, "transaction.version", 2),
-    (Feature::ConsumerGroups, "group.version", 1),
-    (Feature::ConsumerGroups, "streams.version", 1),
+    ("transaction.version", 2),
+    ("group.version", 1),
+    ("streams.version", 1),
     // Level 2 has dead letters (KIP-1191).
-    (Feature::ShareGroups, "share.version", 2),
+    ("share.version", 2),
 ];
 
 /// Clients send it before they authenticate.
@@ -29,13 +29,12 @@ pub(crate) fn handle(
     broker: &Arc<Broker>,
     context: &RequestContext<'_>,
     request: ApiVersionsRequest,
-    feature_of: fn(ApiKey) -> Option<Feature>,
 ) -> HandlerOutcome<ApiVersionsResponse> {
     let image = broker.image();
     let mut response = table::response(|key| match key {
         // Clients call these APIs periodically as soon as they are advertised.
         ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => broker.clients.wants_metrics(),
-        _ => feature_of(key).is_none_or(|feature| image.has_feature(feature)),
+        _ => true,
     });
     if context.version >= 3 && image.feature_level() > 0 {
         let level = |level: u32| i16::try_from(level).unwrap_or(i16::MAX);
@@ -50,7 +49,7 @@ pub(crate) fn handle(
             max_version_level: level(image.feature_level()),
             min_version_level: level(image.feature_level()),
         }];
-        for (_, name, level) in KAFKA_FEATURES.into_iter().filter(|(feature, ..)| image.has_feature(*feature)) {
+        for (name, level) in KAFKA_FEATURES {
             // Java clients from before version 4 of this request fail on a lowest version of 0 (KAFKA-17011).
             if context.version >= 4 {
                 response.supported_features.push(SupportedFeatureKey {

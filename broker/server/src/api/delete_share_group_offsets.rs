@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_groups::{ChangeShareOffsets, GroupType, MAX_SHARE_PARTITIONS, OffsetsChange};
+use odradek_groups::{ChangeShareOffsets, MAX_SHARE_PARTITIONS, OffsetsChange};
 use odradek_model::{Account, TopicId};
 use odradek_security::acl::Operation;
 use odradek_wire::ErrorCode;
@@ -12,7 +12,7 @@ use odradek_wire::messages::{
 };
 
 use super::handle_group_request;
-use super::modern_groups::{Failure, check_enabled};
+use super::modern_groups::Failure;
 use crate::authorization::{Access, Authorize};
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
@@ -33,7 +33,6 @@ fn start(
     access: &Access,
     request: &DeleteShareGroupOffsetsRequest,
 ) -> Result<HandlerOutcome<DeleteShareGroupOffsetsResponse>, Failure> {
-    check_enabled(broker, GroupType::Share)?;
     if !access.group(Operation::Delete, &request.group_id) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     } else if request.topics.len() > MAX_SHARE_PARTITIONS {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use odradek_client_metrics::SUBSCRIPTION_SETTINGS;
 use odradek_metadata::setting_values::{BrokerLayers, SettingValue, Source, Synonym, is_read_only};
-use odradek_metadata::{TopicImage, default_min_isr, is_topic_setting_supported};
+use odradek_metadata::{TopicImage, default_min_isr};
 use odradek_model::{GROUP_SETTINGS, SettingKind, TopicName, TopicSettings};
 use odradek_security::acl::Operation;
 use odradek_wire::messages::{
@@ -132,8 +132,8 @@ fn topic(broker: &Broker, name: &str) -> Outcome {
     let layers = BrokerLayers::new(&image, broker.id, &broker.settings.configured);
     // The only default that depends on the topic. Tools compare it with the ISR.
     let min_in_sync = default_min_isr(topic).to_string();
-    let supported = TopicSettings::descriptions().iter().filter(|d| is_topic_setting_supported(&image, d.name));
-    let configs = supported.filter(|setting| setting.is_listed(&topic.overrides)).map(|setting| {
+    let listed = TopicSettings::descriptions().iter().filter(|setting| setting.is_listed(&topic.overrides));
+    let configs = listed.map(|setting| {
         let default = if setting.name == "min.insync.replicas" { &*min_in_sync } else { setting.default };
         let value = layers.topic_setting(setting, &topic.overrides, default);
         describe(setting.name, value, setting.kind, setting.documentation(), false)

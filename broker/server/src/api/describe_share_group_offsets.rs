@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_groups::{GroupError, GroupType, MAX_SHARE_PARTITIONS, ShareGroupDescription};
+use odradek_groups::{GroupError, MAX_SHARE_PARTITIONS, ShareGroupDescription};
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_platform::task_set::TaskSet;
 use odradek_security::acl::{Operation, ResourceType};
@@ -19,7 +19,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Text};
 use tokio::time::timeout;
 
-use super::modern_groups::{Failure, check_enabled};
+use super::modern_groups::Failure;
 use crate::authorization::{Access, Authorize};
 use crate::broker::Broker;
 use crate::queues::client;
@@ -71,7 +71,6 @@ fn list_partitions(
     access: &Access,
     requested: &DescribeShareGroupOffsetsRequestGroup,
 ) -> Result<Vec<DescribedTopic>, Failure> {
-    check_enabled(broker, GroupType::Share)?;
     if !access.group(Operation::Describe, &requested.group_id) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     } else if requested.topics.iter().flatten().map(|topic| topic.partitions.len().max(1)).sum::<usize>()

@@ -1,11 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! FindCoordinator (10): returns the broker that coordinates a group or a transactional id. The first request creates
 //! the internal topic of the coordinators.
-//!
-//! If the cluster's feature level is too low for transactions, a request for a transaction coordinator fails with
-//! `CLUSTER_AUTHORIZATION_FAILED` and a message that gives the reason. This is the only error code that is fatal for
-//! both the Java client and librdkafka and does not hide the message. (After `UNSUPPORTED_VERSION`, librdkafka retries
-//! for ever.)
 use std::slice;
 use std::sync::Arc;
 
@@ -49,16 +44,10 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<FindCoordinatorResponse> {
     let version = context.version;
     let keys = if version < 4 { vec![request.key] } else { request.coordinator_keys };
-    let refused =
-        |code, message: Text| HandlerOutcome::ready(respond(version, &keys, |_| Err((code, message.clone()))));
     let Some(kind) = kind_of(request.key_type) else {
-        return refused(ErrorCode::InvalidRequest, "unknown coordinator type".into());
+        let unknown = |_: &str| Err((ErrorCode::InvalidRequest, Text::from_static("unknown coordinator type")));
+        return HandlerOutcome::ready(respond(version, &keys, unknown));
     };
-    let CoordinatorDescription { subject, feature, .. } = CoordinatorDescription::of(kind);
-    if let Some(missing) = feature.filter(|feature| !broker.has_feature(*feature)) {
-        let message = format!("{subject} need feature level {} of the cluster", missing.level());
-        return refused(ErrorCode::ClusterAuthorizationFailed, message.into());
-    }
     let listener = Arc::clone(&context.connection.listener);
     if keys.is_empty() || broker.image().topic(kind.topic()).is_some() {
         return HandlerOutcome::ready(locate(broker, kind, version, &keys, &listener));

@@ -3,7 +3,6 @@
 //! with a transactional id, which fences earlier ones.
 use std::sync::Arc;
 
-use odradek_metadata::Feature;
 use odradek_model::{ProducerId, ProducerIdAndEpoch};
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_transactions::{InitProducerId, TransactionRequest};
@@ -43,10 +42,6 @@ pub(crate) fn handle(
         return HandlerOutcome::ready(failed(ErrorCode::InvalidRequest));
     }
     if let Some(id) = &request.transactional_id {
-        if !broker.has_feature(Feature::Transactions) {
-            // Fatal for clients. Usually they have failed at FindCoordinator already.
-            return HandlerOutcome::ready(failed(ErrorCode::UnsupportedVersion));
-        }
         let has_producer = request.producer_id != -1;
         let current = ProducerIdAndEpoch { id: request.producer_id, epoch: request.producer_epoch };
         let init = InitProducerId {

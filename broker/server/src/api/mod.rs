@@ -143,7 +143,7 @@ fn cluster_authorization_failed() -> ApiError {
 /// Sends a command to the controller.
 ///
 /// # Errors
-/// The request as a whole fails: there is no controller, or the cluster's feature level is too low.
+/// The request as a whole fails: there is no controller, or it does not reply in time.
 async fn execute<C: TypedCommand>(broker: &Broker, client: Flow, command: C) -> Result<C::Reply, ApiError> {
     broker.cluster.execute(Some(client), command).await.map_err(|error| (controller_code(&error), error.to_string()))
 }

@@ -4,14 +4,13 @@
 use std::collections::{HashMap, HashSet};
 
 use odradek_groups::{ConsumerHeartbeatResponse, GroupType, Partitions, Refusal};
-use odradek_metadata::{Feature, Image};
+use odradek_metadata::Image;
 use odradek_model::TopicIdPartition;
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_wire::field::Field;
 use odradek_wire::messages::{DescribedAssignment, DescribedPartitions, GroupAssignment, GroupPartitions};
 use odradek_wire::{ErrorCode, Text};
 
-use super::FEATURE_LEVEL;
 use crate::authorization::{Access, RefusedItems, refuse};
 use crate::broker::Broker;
 use crate::error_table::group_code;
@@ -47,26 +46,16 @@ impl From<Refusal> for Failure {
     }
 }
 
-/// Fails with `UNSUPPORTED_VERSION` and the remedy.
-pub(super) fn check_enabled(broker: &Broker, group_type: GroupType) -> Result<(), Failure> {
+/// Fails with `UNSUPPORTED_VERSION` and the remedy if the protocol is disabled. Share groups cannot be disabled.
+fn check_enabled(broker: &Broker, group_type: GroupType) -> Result<(), Failure> {
     const PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
-    if group_type == GroupType::Share {
-        if broker.has_feature(Feature::ShareGroups) {
-            return Ok(());
-        }
-        let message =
-            format!("this cluster has no share groups: raise {FEATURE_LEVEL} to {}", Feature::ShareGroups.level());
-        return Err(Failure::new(ErrorCode::UnsupportedVersion, message));
-    }
     let name = group_type.name();
-    let remedy = if !broker.has_feature(Feature::ConsumerGroups) {
-        format!("raise {FEATURE_LEVEL} to {}", Feature::ConsumerGroups.level())
-    } else if broker.settings.text(PROTOCOLS).split(',').all(|protocol| protocol != name) {
-        format!("add {name} to {PROTOCOLS}")
-    } else {
+    if group_type == GroupType::Share || broker.settings.text(PROTOCOLS).split(',').any(|protocol| protocol == name) {
         return Ok(());
-    };
-    let message = format!("the {name} protocol is disabled in this cluster: set group.protocol=classic, or {remedy}");
+    }
+    let message = format!(
+        "the {name} protocol is disabled in this cluster: set group.protocol=classic, or add {name} to {PROTOCOLS}"
+    );
     Err(Failure::new(ErrorCode::UnsupportedVersion, message))
 }
 

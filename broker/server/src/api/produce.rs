@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_log::LogAppendInfo;
-use odradek_metadata::Feature;
 use odradek_model::{ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_net::direct_wake::wake_directly;
 use odradek_net::{CloseReason, ConnectionContext};
@@ -133,11 +132,8 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: ProduceRequest,
 ) -> HandlerOutcome<ProduceResponse> {
-    let has_transactions = broker.has_feature(Feature::Transactions);
     let request_error = if !matches!(request.acks, -1..=1) {
         Some(ErrorCode::InvalidRequiredAcks)
-    } else if request.transactional_id.is_some() && !has_transactions {
-        Some(ErrorCode::InvalidTxnState)
     } else if request.transactional_id.is_none() && has_transactional_records(&request) {
         Some(ErrorCode::TransactionalIdAuthorizationFailed)
     } else if names_a_partition_twice(&request) {
@@ -153,7 +149,6 @@ pub(crate) fn handle(
         now_ms: broker.platform.clock.now_ms(),
         may_write_internal: context.client_id() == ADMIN_CLIENT,
         transactional_id: request.transactional_id.as_deref().map(Arc::from),
-        has_transactions,
         request_error,
         batches: Vec::with_capacity(partitions),
         scanned_bytes: 0,

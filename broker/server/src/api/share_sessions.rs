@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_groups::MAX_SHARE_GROUP_ID_BYTES;
-use odradek_metadata::Feature;
 use odradek_model::{ShareGroupConfig, TopicIdPartition};
 use odradek_net::Flow;
 use odradek_replication_tasks::Replica;
@@ -75,9 +74,6 @@ impl Session {
         (group, member, epoch): (Option<&str>, Option<&str>, i32),
         checked: Result<(), ShareError>,
     ) -> Result<Self, Failure> {
-        if !broker.has_feature(Feature::ShareGroups) {
-            return Err(ErrorCode::UnsupportedVersion.into());
-        }
         let (group, member) = (group.unwrap_or_default(), member.unwrap_or_default());
         if !context.access.group(Operation::Read, group) {
             return Err(ErrorCode::GroupAuthorizationFailed.into());

@@ -31,7 +31,7 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<UpdateFeaturesResponse> {
     let level = match &*request.feature_updates {
         [update] if *update.feature == *FEATURE_LEVEL => u32::try_from(update.max_version_level).unwrap_or(0),
-        updates if are_in_effect(broker, updates) => return HandlerOutcome::ready(succeeded(updates)),
+        updates if are_in_effect(updates) => return HandlerOutcome::ready(succeeded(updates)),
         _ => {
             let message = format!(
                 "Only {FEATURE_LEVEL} can be changed, in a request of its own. UpdateFeatures does not support this feature."
@@ -53,9 +53,8 @@ pub(crate) fn handle(
 }
 
 /// Whether each update asks for one of Kafka's features at its present level.
-fn are_in_effect(broker: &Broker, updates: &[FeatureUpdateKey]) -> bool {
-    let enabled = KAFKA_FEATURES.into_iter().filter(|(feature, ..)| broker.has_feature(*feature));
-    let levels: Vec<_> = enabled.map(|(_, name, level)| (name, level)).chain([(ELR_FEATURE, 1)]).collect();
+fn are_in_effect(updates: &[FeatureUpdateKey]) -> bool {
+    let levels: Vec<_> = KAFKA_FEATURES.into_iter().chain([(ELR_FEATURE, 1)]).collect();
     let is_in_effect = |update: &FeatureUpdateKey| {
         levels.iter().any(|&(name, level)| *update.feature == *name && update.max_version_level == level)
     };

@@ -138,9 +138,8 @@ impl Cluster {
     /// so that clients can write at once. Waits for them at most `timeout_ms` and [`MAX_CREATION_WAIT`].
     ///
     /// # Errors
-    /// Fails if this broker is not the active controller, the controller is busy, has stopped or does not reply in
-    /// time, or the cluster's feature level is too low. After a timeout or a change of controller, the command may
-    /// still take effect.
+    /// Fails if this broker is not the active controller, or if the controller is busy, has stopped or does not reply
+    /// in time. After a timeout or a change of controller, the command may still take effect.
     pub(crate) async fn execute_creation<C, T, E>(
         &self,
         client: Option<Flow>,

@@ -31,7 +31,7 @@ impl Cluster {
             return None;
         }
         let health = self.partition_health(&image);
-        let supported = image.brokers().map(|broker| broker.supported_feature_level.max(1)).min();
+        let supported = image.brokers().map(|broker| broker.supported_feature_level).min();
         let member = |broker: &Arc<BrokerImage>| BrokerView {
             id: broker.id.0,
             fenced: broker.fenced,

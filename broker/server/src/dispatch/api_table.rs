@@ -4,12 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_metadata::Feature::{self, Administration, ConsumerGroups, ShareGroups, Transactions};
 use odradek_net::{ConnectionContext, StartedRequest};
 use odradek_wire::ApiKey;
 use odradek_wire::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, StreamsGroupHeartbeatRequest,
+    StreamsGroupHeartbeatResponse,
 };
 
 use super::{Dispatcher, ParsedRequest};
@@ -23,8 +22,6 @@ pub(super) struct Api {
     pub(super) run: fn(&Dispatcher, ParsedRequest, &ConnectionContext) -> StartedRequest,
     pub(super) answered_by: AnsweredBy,
     pub(super) cost: Cost,
-    /// ApiVersions lists the API only in clusters with this feature.
-    feature: Option<Feature>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +33,7 @@ pub(super) enum AnsweredBy {
 }
 
 macro_rules! api_table {
-    ($($key:ident => $handler:path, $answered_by:ident, $cost:ident, $feature:expr;)*) => {
+    ($($key:ident => $handler:path, $answered_by:ident, $cost:ident;)*) => {
         impl Api {
             pub(super) fn of(key: ApiKey) -> Self {
                 match key {
@@ -44,7 +41,6 @@ macro_rules! api_table {
                         run: |dispatcher, request, connection| dispatcher.run($handler, request, connection),
                         answered_by: AnsweredBy::$answered_by,
                         cost: Cost::$cost,
-                        feature: $feature,
                     },)*
                 }
             }
@@ -52,74 +48,73 @@ macro_rules! api_table {
     };
 }
 
-// The heartbeats of all group protocols are always advertised (docs/protocol/client-contract.md, "API versions").
 api_table! {
-    Produce => api::produce::handle, Broker, ByHandler, None;
-    Fetch => api::fetch::handle, Broker, BySize, None;
-    ListOffsets => api::list_offsets::handle, Broker, BySize, None;
-    Metadata => api::metadata::handle, Broker, BySize, None;
-    OffsetCommit => api::offset_commit::handle, Broker, BySize, None;
-    OffsetFetch => api::offset_fetch::handle, Broker, BySize, None;
-    FindCoordinator => api::find_coordinator::handle, Broker, BySize, None;
-    JoinGroup => api::join_group::handle, Broker, BySize, None;
-    Heartbeat => api::heartbeat::handle, Broker, BySize, None;
-    LeaveGroup => api::leave_group::handle, Broker, BySize, None;
-    SyncGroup => api::sync_group::handle, Broker, BySize, None;
-    DescribeGroups => api::describe_groups::handle, Broker, High, None;
-    ListGroups => api::list_groups::handle, Broker, High, None;
-    SaslHandshake => api::sasl::handshake, Broker, BySize, None;
-    ApiVersions => api_versions, Broker, BySize, None;
-    CreateTopics => api::create_topics::handle, Controller, BySize, None;
-    DeleteTopics => api::delete_topics::handle, Controller, BySize, None;
-    DeleteRecords => api::delete_records::handle, Broker, BySize, None;
-    InitProducerId => api::init_producer_id::handle, Broker, BySize, None;
-    OffsetForLeaderEpoch => api::offset_for_leader_epoch::handle, Broker, BySize, None;
-    AddPartitionsToTxn => api::add_partitions_to_txn::handle, Broker, BySize, Some(Transactions);
-    AddOffsetsToTxn => api::add_offsets_to_txn::handle, Broker, BySize, Some(Transactions);
-    EndTxn => api::end_txn::handle, Broker, BySize, Some(Transactions);
-    WriteTxnMarkers => api::write_txn_markers::handle, Broker, BySize, Some(Transactions);
-    TxnOffsetCommit => api::txn_offset_commit::handle, Broker, BySize, Some(Transactions);
-    DescribeAcls => api::describe_acls::handle, Broker, High, None;
-    CreateAcls => api::create_acls::handle, Controller, BySize, None;
-    DeleteAcls => api::delete_acls::handle, Controller, BySize, None;
-    DescribeConfigs => api::describe_configs::handle, Broker, High, None;
-    AlterConfigs => api::alter_configs::handle, Controller, BySize, None;
-    AlterReplicaLogDirs => api::alter_replica_log_dirs::handle, Broker, BySize, None;
-    DescribeLogDirs => api::describe_log_dirs::handle, Broker, BySize, None;
-    SaslAuthenticate => api::sasl::authenticate, Broker, BySize, None;
-    CreatePartitions => api::create_partitions::handle, Controller, BySize, None;
-    DeleteGroups => api::delete_groups::handle, Broker, BySize, None;
-    ElectLeaders => api::elect_leaders::handle, Controller, BySize, None;
-    IncrementalAlterConfigs => incremental_alter_configs, Controller, BySize, None;
-    AlterPartitionReassignments => api::alter_partition_reassignments::handle, Controller, BySize, None;
-    ListPartitionReassignments => api::list_partition_reassignments::handle, Controller, High, None;
-    OffsetDelete => api::offset_delete::handle, Broker, BySize, None;
-    DescribeClientQuotas => api::describe_client_quotas::handle, Broker, High, None;
-    AlterClientQuotas => api::alter_client_quotas::handle, Controller, BySize, None;
-    DescribeUserScramCredentials => api::describe_user_scram_credentials::handle, Broker, High, None;
-    AlterUserScramCredentials => api::alter_user_scram_credentials::handle, Controller, BySize, None;
-    DescribeQuorum => api::describe_quorum::handle, Controller, BySize, Some(Administration);
-    UpdateFeatures => api::update_features::handle, Controller, BySize, None;
-    DescribeCluster => api::describe_cluster::handle, Broker, BySize, None;
-    DescribeProducers => api::describe_producers::handle, Broker, BySize, Some(Transactions);
-    UnregisterBroker => api::unregister_broker::handle, Controller, BySize, None;
-    DescribeTransactions => api::describe_transactions::handle, Broker, High, Some(Transactions);
-    ListTransactions => api::list_transactions::handle, Broker, High, Some(Transactions);
-    ConsumerGroupHeartbeat => api::consumer_group_heartbeat::handle, Broker, BySize, None;
-    ConsumerGroupDescribe => api::consumer_group_describe::handle, Broker, High, Some(ConsumerGroups);
-    GetTelemetrySubscriptions => api::get_telemetry_subscriptions::handle, Broker, BySize, None;
-    PushTelemetry => api::push_telemetry::handle, Broker, BySize, None;
-    ListConfigResources => api::list_config_resources::handle, Broker, High, None;
-    DescribeTopicPartitions => api::describe_topic_partitions::handle, Broker, High, None;
-    ShareGroupHeartbeat => api::share_group_heartbeat::handle, Broker, BySize, None;
-    ShareGroupDescribe => api::share_group_describe::handle, Broker, High, Some(ShareGroups);
-    ShareFetch => api::share_fetch::handle, Broker, BySize, Some(ShareGroups);
-    ShareAcknowledge => api::share_acknowledge::handle, Broker, BySize, Some(ShareGroups);
-    StreamsGroupHeartbeat => streams_group_heartbeat, Broker, BySize, None;
-    StreamsGroupDescribe => api::streams_group_describe::handle, Broker, High, Some(ConsumerGroups);
-    DescribeShareGroupOffsets => api::describe_share_group_offsets::handle, Broker, High, Some(ShareGroups);
-    AlterShareGroupOffsets => api::alter_share_group_offsets::handle, Broker, High, Some(ShareGroups);
-    DeleteShareGroupOffsets => api::delete_share_group_offsets::handle, Broker, High, Some(ShareGroups);
+    Produce => api::produce::handle, Broker, ByHandler;
+    Fetch => api::fetch::handle, Broker, BySize;
+    ListOffsets => api::list_offsets::handle, Broker, BySize;
+    Metadata => api::metadata::handle, Broker, BySize;
+    OffsetCommit => api::offset_commit::handle, Broker, BySize;
+    OffsetFetch => api::offset_fetch::handle, Broker, BySize;
+    FindCoordinator => api::find_coordinator::handle, Broker, BySize;
+    JoinGroup => api::join_group::handle, Broker, BySize;
+    Heartbeat => api::heartbeat::handle, Broker, BySize;
+    LeaveGroup => api::leave_group::handle, Broker, BySize;
+    SyncGroup => api::sync_group::handle, Broker, BySize;
+    DescribeGroups => api::describe_groups::handle, Broker, High;
+    ListGroups => api::list_groups::handle, Broker, High;
+    SaslHandshake => api::sasl::handshake, Broker, BySize;
+    ApiVersions => api::api_versions::handle, Broker, BySize;
+    CreateTopics => api::create_topics::handle, Controller, BySize;
+    DeleteTopics => api::delete_topics::handle, Controller, BySize;
+    DeleteRecords => api::delete_records::handle, Broker, BySize;
+    InitProducerId => api::init_producer_id::handle, Broker, BySize;
+    OffsetForLeaderEpoch => api::offset_for_leader_epoch::handle, Broker, BySize;
+    AddPartitionsToTxn => api::add_partitions_to_txn::handle, Broker, BySize;
+    AddOffsetsToTxn => api::add_offsets_to_txn::handle, Broker, BySize;
+    EndTxn => api::end_txn::handle, Broker, BySize;
+    WriteTxnMarkers => api::write_txn_markers::handle, Broker, BySize;
+    TxnOffsetCommit => api::txn_offset_commit::handle, Broker, BySize;
+    DescribeAcls => api::describe_acls::handle, Broker, High;
+    CreateAcls => api::create_acls::handle, Controller, BySize;
+    DeleteAcls => api::delete_acls::handle, Controller, BySize;
+    DescribeConfigs => api::describe_configs::handle, Broker, High;
+    AlterConfigs => api::alter_configs::handle, Controller, BySize;
+    AlterReplicaLogDirs => api::alter_replica_log_dirs::handle, Broker, BySize;
+    DescribeLogDirs => api::describe_log_dirs::handle, Broker, BySize;
+    SaslAuthenticate => api::sasl::authenticate, Broker, BySize;
+    CreatePartitions => api::create_partitions::handle, Controller, BySize;
+    DeleteGroups => api::delete_groups::handle, Broker, BySize;
+    ElectLeaders => api::elect_leaders::handle, Controller, BySize;
+    IncrementalAlterConfigs => incremental_alter_configs, Controller, BySize;
+    AlterPartitionReassignments => api::alter_partition_reassignments::handle, Controller, BySize;
+    ListPartitionReassignments => api::list_partition_reassignments::handle, Controller, High;
+    OffsetDelete => api::offset_delete::handle, Broker, BySize;
+    DescribeClientQuotas => api::describe_client_quotas::handle, Broker, High;
+    AlterClientQuotas => api::alter_client_quotas::handle, Controller, BySize;
+    DescribeUserScramCredentials => api::describe_user_scram_credentials::handle, Broker, High;
+    AlterUserScramCredentials => api::alter_user_scram_credentials::handle, Controller, BySize;
+    DescribeQuorum => api::describe_quorum::handle, Controller, BySize;
+    UpdateFeatures => api::update_features::handle, Controller, BySize;
+    DescribeCluster => api::describe_cluster::handle, Broker, BySize;
+    DescribeProducers => api::describe_producers::handle, Broker, BySize;
+    UnregisterBroker => api::unregister_broker::handle, Controller, BySize;
+    DescribeTransactions => api::describe_transactions::handle, Broker, High;
+    ListTransactions => api::list_transactions::handle, Broker, High;
+    ConsumerGroupHeartbeat => api::consumer_group_heartbeat::handle, Broker, BySize;
+    ConsumerGroupDescribe => api::consumer_group_describe::handle, Broker, High;
+    GetTelemetrySubscriptions => api::get_telemetry_subscriptions::handle, Broker, BySize;
+    PushTelemetry => api::push_telemetry::handle, Broker, BySize;
+    ListConfigResources => api::list_config_resources::handle, Broker, High;
+    DescribeTopicPartitions => api::describe_topic_partitions::handle, Broker, High;
+    ShareGroupHeartbeat => api::share_group_heartbeat::handle, Broker, BySize;
+    ShareGroupDescribe => api::share_group_describe::handle, Broker, High;
+    ShareFetch => api::share_fetch::handle, Broker, BySize;
+    ShareAcknowledge => api::share_acknowledge::handle, Broker, BySize;
+    StreamsGroupHeartbeat => streams_group_heartbeat, Broker, BySize;
+    StreamsGroupDescribe => api::streams_group_describe::handle, Broker, High;
+    DescribeShareGroupOffsets => api::describe_share_group_offsets::handle, Broker, High;
+    AlterShareGroupOffsets => api::alter_share_group_offsets::handle, Broker, High;
+    DeleteShareGroupOffsets => api::delete_share_group_offsets::handle, Broker, High;
 }
 
 /// Lets the following two handlers start other requests in the name of their clients.
@@ -143,13 +138,4 @@ fn incremental_alter_configs(
     request: IncrementalAlterConfigsRequest,
 ) -> HandlerOutcome<IncrementalAlterConfigsResponse> {
     api::incremental_alter_configs::handle(broker, context, request, start_request)
-}
-
-/// The only handler that needs this table.
-fn api_versions(
-    broker: &Arc<Broker>,
-    context: &RequestContext<'_>,
-    request: ApiVersionsRequest,
-) -> HandlerOutcome<ApiVersionsResponse> {
-    api::api_versions::handle(broker, context, request, |key| Api::of(key).feature)
 }

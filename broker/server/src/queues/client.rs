@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_coordinator_tasks::leader_of;
-use odradek_metadata::Feature;
 use odradek_model::{
     Account, BrokerId, CoordinatorKind, LeaderEpoch, OFFSETS_TOPIC, Offset, SHARE_STATE_TOPIC, TopicId,
     TopicIdPartition,
@@ -74,8 +73,7 @@ async fn execute_once_for(queues: &Queues, account: &Account, key: &ShareKey, op
 /// One attempt for all partitions that need the topic at the same time.
 async fn create_topic(queues: &Queues) {
     let mut attempted = queues.topic_creation.lock().await;
-    let is_needed = queues.replicas.image().has_feature(Feature::ShareGroups)
-        && queues.replicas.image().topic(SHARE_STATE_TOPIC).is_none();
+    let is_needed = queues.replicas.image().topic(SHARE_STATE_TOPIC).is_none();
     if is_needed && attempted.is_none_or(|at| at.elapsed() >= MAX_PAUSE) {
         *attempted = Some(Instant::now());
         create_internal_topic(&queues.topic_creator, CoordinatorKind::Share).await;

@@ -3,11 +3,8 @@
 //! unregistration. Each test compares the response with the resulting metadata.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use std::sync::Arc;
-
 use odradek_metadata::{BrokerState, SUPPORTED_FEATURE_LEVEL};
 use odradek_model::BrokerId;
-use odradek_server::broker::Broker;
 use odradek_wire::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, CreatePartitionsAssignment, CreatePartitionsRequest,
     CreatePartitionsTopic, DescribeQuorumPartition, DescribeQuorumRequest, DescribeQuorumTopic, ElectLeadersRequest,
@@ -106,7 +103,7 @@ async fn the_feature_level_is_a_feature_that_cannot_be_lowered() {
             response.error_code
         };
         assert_eq!(update("odradek.level", LEVEL).await, 0);
-        assert_eq!((update("odradek.level", 2).await, update("odradek.level", LEVEL + 1).await), (96, 96));
+        assert_eq!((update("odradek.level", LEVEL - 1).await, update("odradek.level", LEVEL + 1).await), (96, 96));
         assert_eq!(update("metadata.version", 2).await, 95);
         for (feature, level) in [("share.version", 2), ("eligible.leader.replicas.version", 1)] {
             assert_eq!((update(feature, level).await, update(feature, 0).await), (0, 95), "{feature}");
@@ -121,6 +118,11 @@ async fn the_feature_level_is_a_feature_that_cannot_be_lowered() {
     let supported = &versions.supported_features[0];
     assert_eq!((&*supported.name, supported.min_version, supported.max_version), ("odradek.level", 1, LEVEL));
     assert_eq!(versions.finalized_features[0].max_version_level, LEVEL);
+    let kafka_features = versions.finalized_features[1..].iter().map(|one| (&*one.name, one.max_version_level));
+    assert_eq!(
+        kafka_features.collect::<Vec<_>>(),
+        [("transaction.version", 2), ("group.version", 1), ("streams.version", 1), ("share.version", 2)]
+    );
     // Only clients that know version 4 accept a feature whose lowest version is 0.
     assert!(versions.supported_features.iter().any(|feature| feature.min_version == 0));
     let for_old_clients = cluster.ask(&request, 3).await;
@@ -293,18 +295,9 @@ async fn unregistering_a_broker_removes_it_and_elects_leaders() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_fail_below_the_required_feature_level() {
-    assert_all_fail(&Cluster::at_level(1).broker, 35).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn requests_fail_without_a_controller() {
     let folder = Folder::new();
-    assert_all_fail(&folder.broker(ManualClock::new()), 41).await;
-}
-
-/// Checks that all requests to the controller fail with this code.
-async fn assert_all_fail(broker: &Arc<Broker>, code: i16) {
+    let (broker, code) = (&folder.broker(ManualClock::new()), 41);
     let partitions =
         CreatePartitionsRequest { topics: vec![new_partitions("t", 2, None)], ..CreatePartitionsRequest::default() };
     let settings = IncrementalAlterConfigsRequest {

@@ -118,12 +118,6 @@ async fn quotas_are_altered_and_described() {
     assert_eq!(describe(&cluster, &[("user", 0, Some("alice"))], true).await, (0, vec![]));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn quotas_need_their_feature_level() {
-    let cluster = Cluster::new_at_level(3, 1);
-    assert_eq!(alter(&cluster, vec![change("user=a", &[("producer_byte_rate", Some(1.0))])], false).await, [35]);
-}
-
 /// A listener of the cluster's broker.
 pub(crate) struct Served {
     pub(crate) cluster: Cluster,

@@ -6,16 +6,14 @@ use std::time::Duration;
 
 use odradek_coordinator_tasks::MetadataChange;
 use odradek_harness::TIMEOUT;
-use odradek_metadata::{
-    BrokerState, ControllerCommand, CreateAcls, DeleteTopics, Feature, TopicReference, UpdateFeatureLevel,
-};
+use odradek_metadata::{BrokerState, ControllerCommand, CreateAcls, DeleteTopics, TopicReference};
 use odradek_model::TopicId;
 use odradek_net::StartedRequest;
 use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use odradek_wire::messages::{
-    ApiVersionsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreatePartitionsRequest,
-    CreatePartitionsTopic, DescribeGroupsRequest, DescribedConsumerGroup, FindCoordinatorRequest, ListGroupsRequest,
-    OffsetFetchRequest, OffsetFetchRequestGroup,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreatePartitionsTopic,
+    DescribeGroupsRequest, DescribedConsumerGroup, FindCoordinatorRequest, ListGroupsRequest, OffsetFetchRequest,
+    OffsetFetchRequestGroup,
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -96,31 +94,6 @@ async fn reconcile(cluster: &Cluster, member: &mut ConsumerGroupHeartbeatRequest
 async fn describe(cluster: &Cluster, user: &str, group: &str) -> DescribedConsumerGroup {
     let request = ConsumerGroupDescribeRequest { group_ids: vec![group.into()], include_authorized_operations: true };
     ask_as(cluster, user, request).await.groups.remove(0)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_protocol_and_its_settings_begin_with_the_feature_level() {
-    let level = Feature::ConsumerGroups.level();
-    let cluster = Cluster::new_at_level(level - 1, 1);
-    create_coordinators(&cluster).await;
-    let observe = async || {
-        let (client_software_name, client_software_version) = ("test".into(), "1".into());
-        let request =
-            ApiVersionsRequest { client_software_name, client_software_version, ..ApiVersionsRequest::default() };
-        let versions = cluster.ask(&request, 4).await;
-        let advertised = [68, 69, 88, 89].map(|key| versions.api_keys.iter().any(|api| api.api_key == key));
-        let feature = |name| versions.finalized_features.iter().find(|feature| &*feature.name == name);
-        let levels = ["group.version", "streams.version"].map(|name| Some(feature(name)?.max_version_level));
-        let codes = [
-            cluster.ask(&join(&["t"]), 1).await.error_code,
-            describe(&cluster, "alice", "g").await.error_code,
-            alter_one(&cluster, set("g", "consumer.session.timeout.ms", "50000")).await.0,
-        ];
-        (advertised, levels, codes)
-    };
-    assert_eq!(observe().await, ([true, false, true, false], [None; 2], [35; 3]));
-    cluster.decide(&ControllerCommand::UpdateFeatureLevel(UpdateFeatureLevel { level, validate_only: false }));
-    assert_eq!(observe().await, ([true; 4], [Some(1); 2], [0; 3]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -331,9 +331,6 @@ async fn requests_follow_hints_to_the_controller_and_stale_responses_are_discard
                     ControllerCommand::AlterPartition(command) if command.sequence == 5 => {
                         ControllerReply::AlterPartition(Err(AlterPartitionRefusal::Superseded(5)))
                     }
-                    ControllerCommand::AlterPartition(_) => {
-                        ControllerReply::FeatureLevelTooLow { needed: 2, present: 1 }
-                    }
                     other => panic!("{other:?}"),
                 };
                 let _ = answer.send(Ok(CommittedReply { reply, epoch, end: 9 }));
@@ -369,8 +366,6 @@ async fn requests_follow_hints_to_the_controller_and_stale_responses_are_discard
     };
     let (_, late) = client.alter_partition(&proposals(5), TIMEOUT).await.unwrap();
     assert_eq!(late, Err(AlterPartitionRefusal::Superseded(5)));
-    let low = client.alter_partition(&proposals(6), TIMEOUT).await;
-    assert!(matches!(low, Err(ControllerClientError::FeatureLevelTooLow { needed: 2, present: 1 })), "{low:?}");
     // A response with an epoch below the highest known one.
     epoch.store(3, std::sync::atomic::Ordering::SeqCst);
     let old = client.alter_partition(&proposals(5), TIMEOUT).await;

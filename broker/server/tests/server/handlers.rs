@@ -12,11 +12,10 @@ use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_server::dispatch::Dispatcher;
 use odradek_wire::messages::{
-    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, DescribeClusterRequest, FetchPartition, FetchRequest,
-    FetchResponse, FetchTopic, InitProducerIdRequest, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-    MetadataRequest, MetadataRequestTopic, MetadataResponseTopic, OffsetForLeaderEpochRequest,
-    OffsetForLeaderPartition, OffsetForLeaderTopic, PartitionProduceData, ProduceRequest, ShareGroupHeartbeatRequest,
-    TopicProduceData,
+    DescribeClusterRequest, FetchPartition, FetchRequest, FetchResponse, FetchTopic, InitProducerIdRequest,
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic,
+    MetadataResponseTopic, OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+    PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -77,24 +76,6 @@ async fn refused_requests_are_named_for_the_log() {
         assert!(matches!(started, StartedRequest::Complete(RequestOutcome::Close(_))), "{expected}");
         assert!(peer.refusal().unwrap().starts_with(expected), "{:?}", peer.refusal());
     }
-}
-
-/// ApiVersions has these keys, since clients without them would wait for ever.
-#[tokio::test]
-async fn groups_with_newer_protocols_are_refused() {
-    let broker = Folder::new().broker(ManualClock::new());
-    let advertised = answer(&broker, &ApiVersionsRequest::default(), 0);
-    let versions = |key: i16| {
-        let api = advertised.api_keys.iter().find(|api| api.api_key == key).unwrap();
-        (api.min_version, api.max_version)
-    };
-    assert_eq!((versions(68), versions(76)), ((0, 1), (1, 1)));
-    for version in [0, 1] {
-        let consumer = answer(&broker, &ConsumerGroupHeartbeatRequest::default(), version);
-        assert_eq!(consumer.error_code, 35);
-        assert!(consumer.error_message.unwrap().contains("group.protocol=classic"));
-    }
-    assert_eq!(answer(&broker, &ShareGroupHeartbeatRequest::default(), 1).error_code, 35);
 }
 
 #[tokio::test]
@@ -338,9 +319,7 @@ async fn incomplete_producer_identities_are_invalid() {
         producer_id,
         producer_epoch,
     };
-    for (request, expected) in
-        [(ask(None, 5, -1), 42), (ask(None, -1, 5), 42), (ask(Some(""), -1, -1), 42), (ask(Some("tx"), -1, -1), 35)]
-    {
+    for (request, expected) in [(ask(None, 5, -1), 42), (ask(None, -1, 5), 42), (ask(Some(""), -1, -1), 42)] {
         let answered = answer(&broker, &request, 4);
         assert_eq!((answered.error_code, answered.producer_id, answered.producer_epoch), (expected, -1, -1));
     }

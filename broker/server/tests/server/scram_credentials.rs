@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use odradek_metadata::ScramUsers;
-use odradek_model::{BrokerId, Principal};
+use odradek_model::Principal;
 use odradek_security::sasl::{PasswordChecker, SaslExchange, SaslMechanism, SaslStep, ScramMechanism};
 use odradek_wire::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest, SaslAuthenticateRequest,
@@ -96,14 +96,6 @@ async fn scram_credentials_are_altered_and_described() {
         SaslStep::Authenticated { response: vec![], principal: Principal::user("bob"), expires_at_ms: None };
     assert_eq!(authenticate(b"\0bob\0secret"), authenticated);
     assert!(matches!(authenticate(b"\0bob\0wrong"), SaslStep::Refused { .. }));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn scram_credentials_need_their_feature_level() {
-    let cluster = Cluster::new_at_level(3, 1);
-    assert!(cluster.image().broker(BrokerId(0)).is_some());
-    let results = alter(&cluster, vec![deletion("bob", 1)], vec![upsertion("alice", 1, 4096)]).await;
-    assert_eq!(results, [("alice".to_owned(), 35), ("bob".to_owned(), 35)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

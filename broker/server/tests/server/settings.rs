@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use odradek_metadata::{BrokerSettingsScope, Feature};
+use odradek_metadata::BrokerSettingsScope;
 use odradek_model::{BrokerId, MonotonicTime, TopicSettings};
 use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -379,17 +379,6 @@ async fn flush_ms_limits_the_time_before_an_fsync() {
             assert_eq!(recovery_point(replica), expected, "after {now} ms");
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn new_settings_need_a_feature_level_that_all_brokers_have() {
-    let cluster = Cluster::new_at_level(Feature::Replication.level(), 1);
-    cluster.topic("t", &[&[0]]).await;
-    let (code, message) = alter_one(&cluster, changes(TOPIC, "t", &[("segment.jitter.ms", SET, Some("1"))])).await;
-    assert!(code == 40 && message.contains("feature level 3"), "{code} {message}");
-    let (code, message) = alter_one(&cluster, changes(BROKER, "", &[("log.retention.ms", SET, Some("1"))])).await;
-    assert!(code == 42 && message.contains("feature level 3"), "{code} {message}");
-    assert!(described(&cluster, TOPIC, "t", "segment.jitter.ms").await.is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use odradek_harness::TIMEOUT;
-use odradek_metadata::{ACCEPTS_DEAD_LETTERS, Feature};
+use odradek_metadata::ACCEPTS_DEAD_LETTERS;
 use odradek_model::{DEAD_LETTER_TOPIC, Principal, TopicIdPartition};
 use odradek_net::ConnectionContext;
 use odradek_partition::Isolation;
@@ -111,20 +111,6 @@ async fn delete_offsets(cluster: &Cluster, user: &str) -> i16 {
 async fn set_as_bob(cluster: &Cluster, name: &str, value: &str, validate_only: bool) -> i16 {
     let request = IncrementalAlterConfigsRequest { resources: vec![set("g", name, value)], validate_only };
     ask_as(cluster, "bob", request).await.responses[0].error_code
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn share_groups_and_their_settings_need_the_feature_level() {
-    let cluster = Cluster::new_at_level(Feature::ShareGroups.level() - 1, 1);
-    let codes = [
-        cluster.ask(&heartbeat("open", 0), 1).await.error_code,
-        describe(&cluster, "alice").await.error_code,
-        offsets(&cluster, "alice", None).await.unwrap_err(),
-        reset(&cluster, "alice", "open", 0).await,
-        delete_offsets(&cluster, "alice").await,
-        set_as_bob(&cluster, "share.retry.backoff.ms", "1", false).await,
-    ];
-    assert_eq!(codes, [35; 6]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -45,7 +45,7 @@ impl Random for Platform {
     }
 }
 
-/// The metadata of a new cluster at the highest feature level.
+/// The metadata of a new cluster.
 pub(crate) fn new_image(cluster: &str) -> Image {
     let mut image = Image::empty();
     for record in bootstrap(&Image::empty(), &ClusterId::new(cluster).unwrap()) {

@@ -200,7 +200,7 @@ impl Test {
     }
 
     fn decide(&mut self, command: &ControllerCommand) -> ControllerReply {
-        let has_backups = self.manager.is_backup_enabled(&self.image);
+        let has_backups = self.manager.is_backup_enabled();
         let configured = Arc::new(BTreeMap::from([(BACKUP_ENABLE.to_owned(), has_backups.to_string())]));
         let settings = ControllerSettings { configured, ..ControllerSettings::default() };
         let decision = decide(&self.image, &settings, command, self.manager.parts.clock.now_ms());

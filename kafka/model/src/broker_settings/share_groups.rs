@@ -334,10 +334,3 @@ impl ShareGroupConfig {
 fn find(name: &str) -> &'static GroupSetting {
     SETTINGS.iter().find(|setting| setting.name == name).expect("the table has the name")
 }
-
-impl GroupSetting {
-    /// Whether only share groups use the setting.
-    pub fn is_for_share_groups(&self) -> bool {
-        SETTINGS.iter().any(|setting| setting.name == self.name)
-    }
-}

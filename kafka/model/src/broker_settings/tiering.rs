@@ -59,7 +59,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         SettingKind::Boolean,
         "false",
         "Whether the topics that are not tiered get a backup in the bucket. The active controller's value applies to \
-         the whole cluster. Needs feature level 10. Not in Kafka.",
+         the whole cluster. Not in Kafka.",
     ),
     obeyed(
         "remote.log.block.bytes",
@@ -78,8 +78,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         DELETED_TOPIC_RETENTION,
         SettingKind::Long { min: 0 },
         "86400000",
-        "How long a deleted topic can be restored from its objects in the bucket. Needs feature level 10. Not in \
-         Kafka.",
+        "How long a deleted topic can be restored from its objects in the bucket. Not in Kafka.",
     )
     .dynamic(),
     obeyed(

@@ -24,11 +24,9 @@ Topics get their settings from `kafka-topics`, `kafka-configs`, the `Topic` reso
 setting that a topic does not have is taken from the brokers: first from a dynamic setting of the broker, then from one
 of all brokers, then from `config` in their configuration (`spec.config` of a `Cluster`), then the default.
 
-`kafka-configs --describe --all` shows the values in effect and where they come from. Settings that are newer than
-feature level 2 need [level 3](../guides/operating.md#versions-and-the-feature-level).
-Kafka lacks the settings `confluent.*`, which [validate schemas](../guides/schema-validation.md). They need level 7, and are
-shown only for topics that set them. `max.decompressed.message.bytes` and `internal.segment.bytes` need level 8.
-`remote.storage.enable=true` needs level 9. The settings `placement.*` need level 11, and are also shown only where they are set.
+`kafka-configs --describe --all` shows the values in effect and where they come from.
+Kafka lacks the settings `confluent.*`, which [validate schemas](../guides/schema-validation.md), and the settings `placement.*`.
+These are shown only for topics that set them.
 ";
 
 const BROKERS: &str = "
@@ -53,8 +51,8 @@ of groups.
 const GROUPS: &str = "
 ## Groups
 
-These settings apply to one group with `group.protocol=consumer` or `streams`, and need feature level 6; `share.*` and
-`errors.*` apply to a [share group](../guides/queues.md), and need level 7. Set them with
+These settings apply to one group with `group.protocol=consumer` or `streams`; `share.*` and
+`errors.*` apply to a [share group](../guides/queues.md). Set them with
 `kafka-configs --entity-type groups`. The group need not exist, and its settings stay when it is deleted. The broker settings
 `group.*.min.*` and `group.*.max.*` are their bounds, also for values that were set earlier. At most 10,000 groups
 can have settings, with ids of up to 512 bytes.

@@ -23,7 +23,6 @@ fn rules() -> ProduceRules {
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: HOUR,
         compacted: false,
-        transactions: false,
         decompressed_bytes_max: MAX_DECOMPRESSED_BYTES,
     }
 }
@@ -179,12 +178,11 @@ fn offset_range_control_bit_and_sequence_are_validated() {
 }
 
 #[test]
-fn transactional_batches_need_a_producer_id_and_broker_support() {
+fn transactional_batches_need_a_producer_id() {
     let lost = BatchOptions { transactional: true, ..BatchOptions::default() };
     assert_eq!(refused(&with(lost), &rules()), ProduceError::TransactionalWithoutProducer);
     let good = BatchOptions { producer_id: 1, producer_epoch: 0, base_sequence: 0, ..lost };
-    assert_eq!(refused(&with(good), &rules()), ProduceError::TransactionsUnsupported);
-    assert!(validate_produced(&with(good), &ProduceRules { transactions: true, ..rules() }, NOW, &mut 0).is_ok());
+    assert!(validate_produced(&with(good), &rules(), NOW, &mut 0).is_ok());
 }
 
 #[test]

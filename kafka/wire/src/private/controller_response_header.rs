@@ -7,8 +7,7 @@ use odradek_wire_derive::Wire;
 /// reads").
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ControllerResponseHeader {
-    /// Error code: 0; 41 not the controller; 89 overloaded, not executed; 7 outcome unknown; 35 the feature level
-    /// of the cluster is too low.
+    /// Error code: 0; 41 not the controller; 89 overloaded, not executed; 7 outcome unknown.
     pub error_code: i16,
     /// Epoch of the responding controller. With error 41, of the current controller, if known.
     pub controller_epoch: i64,
@@ -17,8 +16,4 @@ pub struct ControllerResponseHeader {
     pub controller_id: i32,
     /// End offset of the metadata that the response depends on.
     pub end_offset: i64,
-    /// With error 35 the required feature level.
-    pub needed_feature_level: u32,
-    /// With error 35 the feature level of the cluster.
-    pub feature_level: u32,
 }

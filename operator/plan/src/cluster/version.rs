@@ -12,7 +12,7 @@ use super::ObservedCluster;
 use crate::failure::ValidationError;
 
 /// The highest feature level that brokers support, by the first minor version that has it.
-const FEATURE_LEVELS: [([u64; 2], i32); 1] = [([0, 1], 11)];
+const FEATURE_LEVELS: [([u64; 2], i32); 1] = [([0, 1], 1)];
 
 /// The version of a Cluster's brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn all_patches_of_the_last_two_minor_versions_are_supported() {
         for version in ["0.4.0", "0.4.17", "0.3.0", "0.3.2-rc.1"] {
-            assert_eq!(refused(version, "0.3.5", 5, "0.4.1"), None, "{version}");
+            assert_eq!(refused(version, "0.3.5", 1, "0.4.1"), None, "{version}");
         }
         for (version, reason) in [
             ("0.5.0", "UnknownVersion"),
@@ -155,7 +155,7 @@ mod tests {
             ("latest", "UnknownVersion"),
             ("0.2.9", "UnsupportedVersion"),
         ] {
-            assert_eq!(refused(version, "0.3.5", 5, "0.4.1"), Some(reason), "{version}");
+            assert_eq!(refused(version, "0.3.5", 1, "0.4.1"), Some(reason), "{version}");
         }
         let message = refusal("0.2.9", Some("0.2.9"), None, "0.4.1").unwrap().message;
         assert!(message.ends_with("use a version of 0.3"), "{message}");
@@ -163,10 +163,10 @@ mod tests {
 
     #[test]
     fn no_minor_version_is_skipped_and_no_feature_level_is_lowered() {
-        assert_eq!(refused("0.4.0", "0.2.9", 5, "0.4.1"), Some("SkippedVersion"));
-        assert_eq!(refused("0.3.0", "0.2.9", 5, "0.4.1"), None);
-        assert_eq!(refused("0.3.0", "0.4.0", 5, "0.4.1"), None, "a way back");
-        assert_eq!(refused("0.3.0", "0.4.0", 99, "0.4.1"), Some("FeatureLevelTooHigh"));
+        assert_eq!(refused("0.4.0", "0.2.9", 1, "0.4.1"), Some("SkippedVersion"));
+        assert_eq!(refused("0.3.0", "0.2.9", 1, "0.4.1"), None);
+        assert_eq!(refused("0.3.0", "0.4.0", 1, "0.4.1"), None, "a way back");
+        assert_eq!(refused("0.3.0", "0.4.0", 2, "0.4.1"), Some("FeatureLevelTooHigh"));
     }
 
     fn cluster(version: Option<&str>) -> Cluster {

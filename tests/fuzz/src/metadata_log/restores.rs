@@ -120,7 +120,7 @@ fn execute<C: TypedCommand>(image: &mut Image, command: C) -> C::Reply {
     for record in &decision.records {
         image.apply_mut(epoch, record).expect("the controller writes only valid records");
     }
-    typed_reply::<C>(decision.reply).expect("the cluster has the feature level of backups")
+    typed_reply::<C>(decision.reply)
 }
 
 /// The name, the id and the number of partitions of each topic that a restore brings back.

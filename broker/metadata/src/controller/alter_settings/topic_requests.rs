@@ -11,7 +11,7 @@ use super::AlterSettingsError::InvalidChange;
 use super::{AlterSettings, AlterSettingsError, AlterSettingsReply, SettingOperation, SettingsResource};
 use crate::controller::capacity::Headroom;
 use crate::controller::{ControllerSettings, Decision, kept_topics};
-use crate::{BrokerSettingsScope, DeletedTieredTopic, Feature, Image, Record, RestoreStage, TopicRestore};
+use crate::{BrokerSettingsScope, DeletedTieredTopic, Image, Record, RestoreStage, TopicRestore};
 
 /// Returns `None` unless the command consists of exactly one such request.
 pub(super) fn decide(
@@ -26,9 +26,6 @@ pub(super) fn decide(
         return None;
     }
     let outcome = match name.as_str() {
-        RESTORE_TOPIC | PURGE_TOPIC if !image.has_feature(Feature::Backup) => {
-            Err(AlterSettingsError::MissingFeature(Feature::Backup))
-        }
         RESTORE_TOPIC => restore(image, settings, account, value),
         PURGE_TOPIC => purge(image, value.trim()),
         _ => return None,

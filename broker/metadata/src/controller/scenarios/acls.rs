@@ -6,7 +6,6 @@ use odradek_security::acl::{
 };
 
 use super::*;
-use crate::records::FeatureLevelRecord;
 
 fn acl(name: &str, user: &str) -> Acl {
     Acl {
@@ -71,12 +70,4 @@ fn requests_are_bounded() {
     assert_eq!(outcomes, [Err(AclError::TooManyDeleted), Err(AclError::TooManyDeleted)]);
     assert_eq!(cluster.image.end_offset(), end, "all or nothing");
     assert_eq!(delete(&mut cluster, vec![of_user("b")]), [Ok(vec![acl("b", "b")])]);
-}
-
-#[test]
-fn older_feature_levels_have_no_acls() {
-    let mut cluster = Cluster { image: Image::empty(), settings: ControllerSettings::default() };
-    cluster.apply(&[FeatureLevelRecord { level: 3 }.into()]).expect("applies");
-    let reply = cluster.decide(&ControllerCommand::CreateAcls(CreateAcls { acls: vec![acl("t", "a")] }));
-    assert_eq!(reply, ControllerReply::FeatureLevelTooLow { needed: 4, present: 3 });
 }

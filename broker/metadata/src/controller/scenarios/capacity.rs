@@ -38,7 +38,7 @@ fn create_for(cluster: &mut Cluster, account: Account, topics: &[(&str, i32)]) -
     });
     let command = CreateTopics { topics: topics.collect(), validate_only: false, placement_seed: 0 };
     let command = ControllerCommand::CreateTopics(command).for_account(account);
-    let reply = typed_reply::<CreateTopics>(cluster.decide(&command)).expect("supported");
+    let reply = typed_reply::<CreateTopics>(cluster.decide(&command));
     reply.into_iter().map(|(_, outcome)| outcome.map(drop)).collect()
 }
 
@@ -66,7 +66,7 @@ fn a_broker_gets_no_more_replicas_than_it_can_open() {
     let mut grow = |count| {
         let topics = vec![NewPartitions { topic: "c".into(), count, assignments: None }];
         let command = CreatePartitions { topics, validate_only: false, placement_seed: 0 };
-        typed_reply::<CreatePartitions>(cluster.decide(&command.into())).expect("supported").remove(0).1
+        typed_reply::<CreatePartitions>(cluster.decide(&command.into())).remove(0).1
     };
     assert_eq!((grow(51), grow(50)), (Err(full(1, 201, 200).into()), Ok(())));
     let outcomes = create(&mut cluster, &[(TRANSACTIONS_TOPIC, 5000), (OFFSETS_TOPIC, 50)]);
@@ -118,7 +118,7 @@ fn filters_times_acls_are_bounded() {
     cluster.decide(&CreateAcls { acls: (0..1000).map(acl).collect() }.into());
     let mut delete = |count| {
         let filters = vec![AclFilter { host: Some("10.0.0.1".into()), ..AclFilter::ALL }; count];
-        typed_reply::<DeleteAcls>(cluster.decide(&DeleteAcls { filters }.into())).expect("supported").remove(0)
+        typed_reply::<DeleteAcls>(cluster.decide(&DeleteAcls { filters }.into())).remove(0)
     };
     assert_eq!((delete(2000), delete(2001)), (Ok(Vec::new()), Err(AclError::TooManyComparisons)));
 }
@@ -158,7 +158,7 @@ fn an_account_gets_only_its_allowance_of_the_replicas() {
         let topics = vec![NewPartitions { topic: "of-operator".into(), count, assignments: None }];
         let command = CreatePartitions { topics, validate_only: false, placement_seed: 0 };
         let command = ControllerCommand::CreatePartitions(command).for_account(Account::user("tenant"));
-        typed_reply::<CreatePartitions>(cluster.decide(&command)).expect("supported").remove(0).1
+        typed_reply::<CreatePartitions>(cluster.decide(&command)).remove(0).1
     };
     assert_eq!((grow(50), grow(51)), (Ok(()), Err(exceeded(50, 50).into())));
 }
@@ -198,7 +198,7 @@ fn an_account_gets_only_its_allowance_of_the_settings_of_groups() {
         });
         let command = AlterSettings { resources: resources.collect(), validate_only: false };
         let command = ControllerCommand::AlterSettings(command).for_account(Account::user(user));
-        let reply = typed_reply::<AlterSettings>(cluster.decide(&command)).expect("supported");
+        let reply = typed_reply::<AlterSettings>(cluster.decide(&command));
         reply.iter().filter(|(_, outcome)| outcome.is_ok()).count()
     }
     // Each group takes 300 bytes.

@@ -145,7 +145,7 @@ fn create(cluster: &mut Cluster, name: &str, policy: Option<&str>) -> Result<Cre
         settings: policy.map(|policy| ("cleanup.policy".to_owned(), Some(policy.to_owned()))).into_iter().collect(),
     };
     let command = CreateTopics { topics: vec![topic], validate_only: false, placement_seed: 0 };
-    typed_reply::<CreateTopics>(cluster.decide(&command.into())).expect("supported").remove(0).1
+    typed_reply::<CreateTopics>(cluster.decide(&command.into())).remove(0).1
 }
 
 fn cleanup_policy<'a>(cluster: &'a Cluster, topic: &str) -> Option<&'a str> {
@@ -194,7 +194,7 @@ fn no_request_ends_the_compaction_of_an_internal_topic() {
             let resources =
                 vec![ResourceChanges { resource: SettingsResource::Topic(name.into()), changes, replace_all }];
             let reply = cluster.decide(&AlterSettings { resources, validate_only: false }.into());
-            let outcome = typed_reply::<AlterSettings>(reply).expect("supported").remove(0).1;
+            let outcome = typed_reply::<AlterSettings>(reply).remove(0).1;
             assert!(matches!(outcome, Err(AlterSettingsError::InvalidSetting(_))), "{outcome:?}");
         }
         assert_eq!(cluster.alter(name, "segment.ms", Some("60000")), Ok(()));

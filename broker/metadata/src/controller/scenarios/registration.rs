@@ -2,6 +2,7 @@
 //! Tests broker registration, and in particular which ISRs and ELRs a restarted broker stays in.
 
 use super::*;
+use crate::records::{ClusterRecord, FeatureLevelRecord};
 
 /// A topic on brokers 1 and 2 with min ISR 2. Broker 2 was alone in the ISR and 1 in the ELR; then 2 restarted.
 fn restarted(change: impl FnOnce(&mut RegisterBroker, BrokerEpoch)) -> Cluster {
@@ -186,16 +187,13 @@ fn a_new_incarnation_is_fenced_and_has_a_higher_epoch() {
 }
 
 #[test]
-fn a_duplicate_data_folder_and_an_old_version_are_refused() {
+fn a_duplicate_data_folder_is_refused() {
     let mut cluster = Cluster::of(1);
     let duplicate = RegisterBroker { directory_id: start_of(1).directory_id, ..start_of(2) };
     assert!(matches!(
         cluster.register(&duplicate),
         Err(RegisterBrokerError::DirectoryInUse { owner: BrokerId(1), .. })
     ));
-    let old = RegisterBroker { supported_feature_level: 0, ..start_of(2) };
-    let present = SUPPORTED_FEATURE_LEVEL;
-    assert_eq!(cluster.register(&old), Err(RegisterBrokerError::FeatureLevel { supported: 1, present }));
 }
 
 #[test]
@@ -222,31 +220,39 @@ fn the_logs_of_an_unregistered_broker_count_as_lost() {
     assert_eq!(cluster.show("alone"), "1 | none @ 1.2 |  |  | lost 1");
 }
 
+/// The higher of the two levels exists only in these tests.
 #[test]
 fn the_feature_level_can_only_be_raised_and_only_if_all_brokers_support_it() {
-    let mut cluster = Cluster::empty();
-    let level = |level| ControllerCommand::UpdateFeatureLevel(UpdateFeatureLevel { level, validate_only: false });
-    let refused = |error| ControllerReply::UpdateFeatureLevel(Err(error));
-    let (highest, too_high) = (SUPPORTED_FEATURE_LEVEL, SUPPORTED_FEATURE_LEVEL + 1);
-    let downgrade = UpdateFeatureLevelError::Downgrade { present: highest, wanted: 1 };
-    assert_eq!(cluster.decide(&level(1)), refused(downgrade));
-    assert_eq!(cluster.decide(&level(too_high)), refused(UpdateFeatureLevelError::Unsupported(too_high)));
-    assert_eq!(cluster.decide(&level(highest)), ControllerReply::UpdateFeatureLevel(Ok(highest)));
-    // At level 1 a broker registers unfenced, and commands that need level 2 are refused.
-    let mut old = Cluster { image: Image::empty(), settings: ControllerSettings::default() };
-    for record in bootstrap_at_level_1(&cluster_id()) {
-        old.image.apply_mut(1, &record).expect("record is valid");
+    let (old, new) = (SUPPORTED_FEATURE_LEVEL - 1, SUPPORTED_FEATURE_LEVEL);
+    let update = |cluster: &mut Cluster, level, validate_only| {
+        typed_reply::<UpdateFeatureLevel>(cluster.decide(&UpdateFeatureLevel { level, validate_only }.into()))
+    };
+    let old_version = |id| RegisterBroker { supported_feature_level: old, ..start_of(id) };
+    let mut cluster = Cluster { image: Image::empty(), settings: ControllerSettings::default() };
+    let created = ClusterRecord { cluster_id: cluster_id().as_str().to_owned(), ..ClusterRecord::default() };
+    cluster.apply(&[created.into(), FeatureLevelRecord { level: old }.into()]).expect("applies");
+    for id in [1, 2] {
+        cluster.register(&old_version(id)).expect("registers");
     }
-    old.register(&RegisterBroker { supported_feature_level: 1, ..start_of(1) }).expect("registers");
-    assert!(old.image.broker(BrokerId(1)).is_some_and(|broker| broker.is_active()));
-    assert_eq!(
-        old.decide(&ControllerCommand::BalanceLeaders),
-        ControllerReply::FeatureLevelTooLow { needed: 2, present: 1 }
-    );
-    let too_old = UpdateFeatureLevelError::BrokerTooOld { broker: BrokerId(1), supported: 1 };
-    assert_eq!(old.decide(&level(2)), refused(too_old));
-    old.register(&RegisterBroker { incarnation: Uuid::from_u128(77), ..start_of(1) }).expect("upgraded");
-    assert_eq!(old.decide(&level(2)), ControllerReply::UpdateFeatureLevel(Ok(2)));
+
+    // A rolling upgrade, in which broker 1 returns to the old version once.
+    for (id, supported, lagging) in [(1, new, 2), (1, old, 1), (2, new, 1)] {
+        cluster.restart(id, |command| command.supported_feature_level = supported);
+        let too_old = UpdateFeatureLevelError::BrokerTooOld { broker: BrokerId(lagging), supported: old };
+        assert_eq!(update(&mut cluster, new, false), Err(too_old));
+    }
+    cluster.restart(1, |_| {});
+    assert_eq!(update(&mut cluster, new, true), Ok(new));
+    assert_eq!(cluster.image.feature_level(), old, "neither the upgrade nor a validation raises the level");
+    assert_eq!(update(&mut cluster, new + 1, false), Err(UpdateFeatureLevelError::Unsupported(new + 1)));
+    assert_eq!(update(&mut cluster, new, false), Ok(new));
+    assert_eq!(cluster.image.feature_level(), new);
+
+    let downgrade = UpdateFeatureLevelError::Downgrade { present: new, wanted: old };
+    assert_eq!(update(&mut cluster, old, false), Err(downgrade));
+    let refusal = RegisterBrokerError::FeatureLevel { supported: old, present: new };
+    assert_eq!(cluster.register(&old_version(3)), Err(refusal));
+    assert_eq!(Cluster::empty().image.feature_level(), new, "a new cluster begins with the highest level");
 }
 
 #[test]

@@ -36,8 +36,6 @@ pub(super) struct Validation {
     pub(super) may_write_internal: bool,
     /// The transactional id of the producer.
     pub(super) transactional_id: Option<Arc<str>>,
-    /// Whether the cluster has transactions.
-    pub(super) has_transactions: bool,
     /// Why the whole request is refused.
     pub(super) request_error: Option<ErrorCode>,
     /// The results so far, one for each partition in the order of the request.
@@ -144,13 +142,13 @@ impl Validation {
         limit: impl Fn(&ProduceRules) -> u64,
         scanned_bytes: &mut u64,
     ) -> Result<Result<ProducedBatch, PartitionProduceResponse>, Interruption> {
-        let &Self { ref broker, version, now_ms, has_transactions: transactions, .. } = self;
+        let &Self { ref broker, version, now_ms, .. } = self;
         let replica = match replica_of(topic, data.index) {
             Ok(replica) => replica,
             Err(code) => return Ok(Err(failed(data.index, code, None))),
         };
         let settings = replica.settings();
-        let mut rules = ProduceRules { transactions, ..replica.produce_rules(&settings, version) };
+        let mut rules = replica.produce_rules(&settings, version);
         let no_records = Bytes::new();
         let records = data.records.as_ref().unwrap_or(&no_records);
         let left = limit(&rules).saturating_sub(*scanned_bytes);

@@ -203,10 +203,5 @@ fn unavailable(error: &ControllerError) -> ControllerResponseHeader {
         ControllerError::Stopped => failed(ErrorCode::NotController),
         ControllerError::Busy => failed(ErrorCode::ThrottlingQuotaExceeded),
         ControllerError::TimedOut => failed(ErrorCode::RequestTimedOut),
-        ControllerError::FeatureLevelTooLow { needed, present } => ControllerResponseHeader {
-            needed_feature_level: *needed,
-            feature_level: *present,
-            ..failed(ErrorCode::UnsupportedVersion)
-        },
     }
 }

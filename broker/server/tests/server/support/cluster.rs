@@ -4,10 +4,9 @@
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use odradek_metadata::records::{ClusterRecord, FeatureLevelRecord};
 use odradek_metadata::{
     BrokerState, ChangeBrokerState, ControllerCommand, ControllerReply, ControllerSettings, Decision, Endpoint, Image,
-    RegisterBroker, SUPPORTED_FEATURE_LEVEL, decide,
+    RegisterBroker, SUPPORTED_FEATURE_LEVEL, bootstrap, decide,
 };
 use odradek_model::{BrokerId, ClusterId, ControllerEpoch, DirectoryId};
 use odradek_peers::Peers;
@@ -45,17 +44,12 @@ impl Cluster {
 
     /// As [`Self::new`], with connections to the other brokers.
     pub(crate) fn with_peers(brokers: i32, peers: Arc<Peers>) -> Self {
-        Self::of(SUPPORTED_FEATURE_LEVEL, &[], peers).joined(brokers)
+        Self::of(&[], peers).joined(brokers)
     }
 
     /// As [`Self::new`], with settings of broker 0.
     pub(crate) fn with_settings(brokers: i32, settings: &[(&str, &str)]) -> Self {
-        Self::of(SUPPORTED_FEATURE_LEVEL, settings, alone()).joined(brokers)
-    }
-
-    /// As [`Self::new`], at an older feature level.
-    pub(crate) fn new_at_level(level: u32, brokers: i32) -> Self {
-        Self::at_level(level).joined(brokers)
+        Self::of(settings, alone()).joined(brokers)
     }
 
     fn joined(self, brokers: i32) -> Self {
@@ -63,12 +57,7 @@ impl Cluster {
         self
     }
 
-    /// Without brokers.
-    pub(crate) fn at_level(level: u32) -> Self {
-        Self::of(level, &[], alone())
-    }
-
-    fn of(level: u32, settings: &[(&str, &str)], peers: Arc<Peers>) -> Self {
+    fn of(settings: &[(&str, &str)], peers: Arc<Peers>) -> Self {
         let (handle, inbox) = channel();
         inbox.publish_status(ControllerStatus {
             epoch: EPOCH,
@@ -80,8 +69,7 @@ impl Cluster {
         let clock = ManualClock::new();
         let broker = folder.broker_with(0, Arc::clone(&clock), settings, handle, peers);
         let mut image = Image::empty();
-        let cluster_record = ClusterRecord { cluster_id: "test".to_owned(), ..ClusterRecord::default() }.into();
-        for record in [cluster_record, FeatureLevelRecord { level }.into()] {
+        for record in bootstrap(&image, &ClusterId::new("test").unwrap()) {
             image.apply_mut(EPOCH, &record).unwrap();
         }
         broker.publish(Arc::new(image.clone()));

@@ -5,9 +5,7 @@ use odradek_model::TieredPhase::{Backup, Restoring};
 use odradek_model::{OFFSETS_TOPIC, PARTITION_EPOCH_JUMP, PURGE_TOPIC, RESTORE_TOPIC, TRANSACTIONS_TOPIC, TopicName};
 
 use super::*;
-use crate::records::{
-    DeletedTieredTopicRecord, FeatureLevelRecord, KeptTopicRecord, PartitionRecord, RecordBody, TopicRecord,
-};
+use crate::records::{DeletedTieredTopicRecord, KeptTopicRecord, PartitionRecord, RecordBody, TopicRecord};
 use crate::{RestoreOrigin, RestoreStage, begin_restore};
 
 const ON: AlterBackup = AlterBackup::Switch { is_enabled: true };
@@ -46,7 +44,7 @@ fn load_command(source: &Cluster, plan: SnapshotName) -> AlterBackup {
 
 impl Cluster {
     fn alter_backup(&mut self, command: AlterBackup) -> Result<CommandProgress, String> {
-        typed_reply::<AlterBackup>(self.decide(&command.into())).expect("supported")
+        typed_reply::<AlterBackup>(self.decide(&command.into()))
     }
 
     fn unprotected(&self) -> Vec<&str> {
@@ -326,20 +324,6 @@ fn a_kept_topic_stays_in_its_accounts_allowance_and_is_forgotten_only_after_its_
         assert_eq!(cluster.image.account_totals(&account).size, cluster.image.size());
     }
     assert_eq!(cluster.image.size(), 0);
-}
-
-#[test]
-fn nothing_is_kept_or_backed_up_at_level_9() {
-    let mut cluster = with_object();
-    let records = cluster.image.to_records().into_iter().map(|record| match record.body {
-        RecordBody::FeatureLevel(_) => Record::from(FeatureLevelRecord { level: 9 }),
-        _ => record,
-    });
-    cluster.image = Image::from_records(records, cluster.image.end_offset(), 1, 0).expect("loads");
-    let id = cluster.delete_topic();
-    assert!(!cluster.is_kept(id));
-    assert_eq!(cluster.decide(&ON.into()), ControllerReply::FeatureLevelTooLow { needed: 10, present: 9 });
-    assert_eq!(cluster.set_for_all(PURGE_TOPIC, "t"), Err(AlterSettingsError::MissingFeature(Feature::Backup)));
 }
 
 #[test]
