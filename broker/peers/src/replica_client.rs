@@ -15,7 +15,7 @@ use odradek_wire::private::{
     ReadTieredStateRequest, ReadTieredStateResponse,
 };
 
-use crate::{ControllerClient, PeerError, PeerLane, PeerRequest, Peers};
+use crate::{ControllerClient, PeerLane, PeerRequest, Peers};
 
 impl ReplicaClient for Peers {
     fn fetch(
@@ -53,13 +53,10 @@ impl ReplicaClient for Peers {
         of: BrokerId,
         request: ReadReplicaRequest,
         deadline: Duration,
-    ) -> ResponseFuture<'_, Option<ReadReplicaResponse>, ReplicaClientError> {
+    ) -> ResponseFuture<'_, ReadReplicaResponse, ReplicaClientError> {
         Box::pin(async move {
-            match self.call(of, PeerLane::Repair, &request, deadline).await {
-                Ok(response) => Ok(Some(response)),
-                Err(PeerError::UnknownRequest { .. }) => Ok(None),
-                Err(error) => Err(ReplicaClientError(error.to_string())),
-            }
+            let response = self.call(of, PeerLane::Repair, &request, deadline).await;
+            response.map_err(|error| ReplicaClientError(error.to_string()))
         })
     }
 

@@ -84,7 +84,7 @@ async fn is_dispensable(
         MovedStep::Ask(leader, offset) if !silent.contains(&leader) => {
             let request =
                 ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset, verify_only: false };
-            let response = replication.read_replica(leader, request).await.ok().flatten();
+            let response = replication.read_replica(leader, request).await.ok();
             silent.extend(response.is_none().then_some(leader));
             response
         }

@@ -230,7 +230,7 @@ impl RepairTask {
     ) -> Result<ReadReplicaResponse, RepairOutcome> {
         let request = ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset, verify_only };
         match stopping.run_until_cancelled(self.parts.replication.read_replica(source, request)).await {
-            Some(Ok(response)) => response.ok_or(RepairOutcome::SourceTooOld),
+            Some(Ok(response)) => Ok(response),
             Some(Err(error)) => {
                 tracing::info!(broker = %source, %error, "cannot read from another replica for a repair");
                 Err(RepairOutcome::Failed)

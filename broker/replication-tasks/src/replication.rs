@@ -216,7 +216,7 @@ impl Replication {
         &self,
         of: BrokerId,
         request: ReadReplicaRequest,
-    ) -> Result<Option<ReadReplicaResponse>, ReplicaClientError> {
+    ) -> Result<ReadReplicaResponse, ReplicaClientError> {
         let context = self.context.get().ok_or_else(|| ReplicaClientError("replication has not started".to_owned()))?;
         context.client.read_replica(of, request, READ_REPLICA_TIMEOUT).await
     }

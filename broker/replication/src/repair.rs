@@ -170,8 +170,6 @@ pub enum RepairOutcome {
     SourceLacks,
     /// The other replica is intact, but has deleted these offsets, or its batches cannot be proved to equal the lost ones.
     SourceDiffers,
-    /// The other broker has a version that cannot serve repairs.
-    SourceTooOld,
     /// The leader's log is intact below `next_offset`.
     Verified {
         /// Where the next part starts.
@@ -408,7 +406,7 @@ impl ReplicaRepair {
                 match refusal {
                     RepairOutcome::SourceLacks if !is_leader => {}
                     // An intact leader may lack the offsets because this log diverges.
-                    RepairOutcome::SourceLacks | RepairOutcome::SourceDiffers | RepairOutcome::SourceTooOld => {
+                    RepairOutcome::SourceLacks | RepairOutcome::SourceDiffers => {
                         self.attempt.has_other_copy = true;
                     }
                     _ => self.attempt.may_have_copy = true,
@@ -490,8 +488,6 @@ impl ReplicaRepair {
                     self.back_off(RepairState::Waiting, facts, now);
                 }
             }
-            // Waiting would block the upgrade of that broker. The old directory stays until the copy is in sync.
-            RepairOutcome::SourceTooOld => (self.phase, self.state) = (replacing, state),
             RepairOutcome::SourceLacks => self.give_up(facts, now),
             _ => self.back_off(RepairState::Waiting, facts, now),
         }

@@ -32,7 +32,7 @@ pub struct ClusterView {
     pub partitions: PartitionCounts,
     /// Partitions without a leader, as `topic-partition`; at most 10.
     pub leaderless_partitions: Vec<String>,
-    /// Why the first of these partitions has no leader; `None` if there is none, or if the broker has an older version.
+    /// Why the first of these partitions has no leader; `None` if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_leaderless: Option<LeaderlessView>,
     /// Partitions with a leader and fewer in-sync replicas than `min.insync.replicas`; at most 10.
@@ -183,7 +183,7 @@ pub struct StopCheck {
     #[serde(default)]
     pub cordoned: bool,
     /// Number of partitions with a replica on the broker, with those that a reassignment adds or removes; `None` if the
-    /// answering broker has an older version.
+    /// answer lacks it, which must not count as zero.
     #[serde(default)]
     pub replicas: Option<u32>,
     /// Whether the broker is a voter of the metadata log.

@@ -67,7 +67,7 @@ async fn ask(
     offset: Offset,
 ) -> Option<Range<Offset>> {
     let request = ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset, verify_only: true };
-    let response = client.read_replica(broker, request, ANSWER_TIMEOUT).await.ok()??;
+    let response = client.read_replica(broker, request, ANSWER_TIMEOUT).await.ok()?;
     (response.error_code == ErrorCode::None.code()).then_some(response.log_start..response.log_end)
 }
 

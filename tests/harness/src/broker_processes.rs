@@ -193,7 +193,6 @@ impl BrokerProcesses {
             "log": {"format": "text", "level": level},
             "config": settings,
         });
-        // Older versions of the broker reject the key.
         if !self.options.tiered_storage.is_null() {
             config["tieredStorage"] = self.options.tiered_storage.clone();
         }

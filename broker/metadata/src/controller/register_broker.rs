@@ -58,7 +58,7 @@ pub struct RegisterBroker {
     /// The end of the broker's metadata log at the first start after its last registered process, which has applied
     /// nothing above.
     pub metadata_at_start: LogPosition,
-    /// The end of the committed metadata that the process knew when it sent this request. Older versions do not send it.
+    /// The end of the committed metadata that the process knew when it sent this request. `None` if it is unknown.
     pub metadata_seen: Option<Offset>,
 }
 

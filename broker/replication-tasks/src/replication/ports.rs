@@ -61,7 +61,7 @@ pub trait ReplicaClient: Send + Sync + Debug {
         deadline: Duration,
     ) -> ResponseFuture<'_, ConfirmLeadershipResponse, ReplicaClientError>;
 
-    /// Reads batches of a broker's replica, for a repair. `None` if that broker has a version without this request.
+    /// Reads batches of a broker's replica, for a repair.
     ///
     /// # Errors
     /// Fails if the broker cannot be reached, does not respond within `deadline`, or sends an invalid response.
@@ -70,7 +70,7 @@ pub trait ReplicaClient: Send + Sync + Debug {
         of: BrokerId,
         request: ReadReplicaRequest,
         deadline: Duration,
-    ) -> ResponseFuture<'_, Option<ReadReplicaResponse>, ReplicaClientError>;
+    ) -> ResponseFuture<'_, ReadReplicaResponse, ReplicaClientError>;
 
     /// Asks the leader of a tiered partition where a follower has to restart its log, and for the state at that offset.
     ///

@@ -83,7 +83,7 @@ pub(super) fn apply_answers(report: &mut LagReport, answers: &[Answer]) {
         let (request, response) = (&answer.request, &answer.response);
         let led = request.partitions.iter().zip(&response.partitions).filter(|(_, range)| range.high_watermark >= 0);
         ranges.extend(led.map(|(partition, range)| (key_of(partition), (range, answer))));
-        let skipped = response.skipped.iter().copied().chain(std::iter::repeat(0));
+        let skipped = response.skipped.iter().copied();
         for (unread, result) in request.offsets.iter().zip(response.timestamps.iter().copied().zip(skipped)) {
             found.insert((key_of(&request.partitions[unread.position as usize]), unread.offset), result);
         }

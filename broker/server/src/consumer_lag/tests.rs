@@ -77,7 +77,7 @@ impl TestCluster {
         ConsumerLagResponse {
             partitions: vec![self.range.clone(); request.partitions.len()],
             timestamps: request.offsets.iter().take(self.lookups_max).map(timestamp).collect(),
-            skipped: Vec::new(),
+            skipped: vec![0; request.offsets.len().min(self.lookups_max)],
         }
     }
 

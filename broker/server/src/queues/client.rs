@@ -94,7 +94,7 @@ pub async fn load(queues: &Queues, key: ShareKey, leader_epoch: LeaderEpoch) -> 
     .await
 }
 
-/// The state that [`load`] would return, without a write. A coordinator of an earlier version answers [`StateError::Invalid`].
+/// The state that [`load`] would return, without a write.
 pub(crate) async fn preview(queues: &Queues, key: ShareKey, leader_epoch: LeaderEpoch) -> Result<Loaded, StateError> {
     request_state(queues, key, leader_epoch, |leader_epoch, epoch_end, log| Operation::Preview {
         leader_epoch,
@@ -269,8 +269,7 @@ pub(crate) async fn group_topics(queues: &Queues, group: &str) -> Result<Vec<Top
 
 /// As [`counts`], but a share partition without workers is not loaded, so that watching a queue writes nothing.
 pub(crate) async fn measure(queues: &Queues, key: &ShareKey) -> Result<QueueReport, ErrorCode> {
-    let answer = ask_leader(queues, key.partition, call_about(key, ShareCall::MEASURE)).await?;
-    if answer.number == ShareAnswer::NOT_LOADED { counts(queues, key.clone()).await } else { Ok(answer.report) }
+    Ok(ask_leader(queues, key.partition, call_about(key, ShareCall::MEASURE)).await?.report)
 }
 
 /// Appends a batch with acks=all. While the partition is slow, the same bytes are sent again up to four times, and its leader

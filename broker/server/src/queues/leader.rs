@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use odradek_model::TopicIdPartition;
 use odradek_share::ShareError;
-use odradek_share_state::{ShareKey, StateEpoch, StateError};
+use odradek_share_state::{ShareKey, StateEpoch};
 use odradek_wire::ErrorCode;
 use odradek_wire::private::QueueReport;
 use tokio::time::{Instant, timeout_at};
@@ -58,11 +58,7 @@ pub(crate) async fn count_stored(queues: &Arc<Queues>, key: ShareKey) -> Result<
     // The view is older than the state, so a job that is finished and deleted in between does not look unfinished.
     let log = LedLog::new(replica, &config)?;
     let previewed = preview(queues, key.clone(), log.view.leader_epoch()).await;
-    let stored = match previewed {
-        Ok(stored) => stored,
-        Err(StateError::Invalid) => return counts(queues, key).await,
-        Err(error) => return Err(share_code(ShareError::State(error))),
-    };
+    let stored = previewed.map_err(|error| share_code(ShareError::State(error)))?;
     let counted =
         Driver::of(queues, &key.group).call(|leader, now| leader.count_stored(&stored, log.bounds(), config, now));
     report::complete(queues, counted, log, deadline).await

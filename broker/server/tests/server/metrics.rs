@@ -173,7 +173,7 @@ async fn a_leader_answers_only_for_what_it_leads() {
     assert!(response.timestamps[1..].iter().all(|timestamp| *timestamp == ConsumerLagResponse::UNREADABLE));
 }
 
-/// A broker of the version before ConsumerLag.
+/// A broker that lacks the newest private requests, from ConsumerLag on, as during an upgrade to a version with a new one.
 struct OlderBroker(Dispatcher);
 
 impl Service for OlderBroker {
@@ -189,8 +189,8 @@ impl Service for OlderBroker {
             }
             (Some(header), StartedRequest::Complete(outcome)) if header.key == PrivateApiKey::Challenge => {
                 let ChallengeResponse { challenge, broker_id, .. } = decode_private::<ChallengeRequest>(outcome);
-                // A tagged field with its default value is not sent.
-                let response = ChallengeResponse { challenge, broker_id, ..ChallengeResponse::default() };
+                let highest_key = PrivateApiKey::ConsumerLag.code() - 1;
+                let response = ChallengeResponse { challenge, broker_id, highest_key };
                 let parts = header.encode_response(&response).unwrap().into_iter().map(Into::into).collect();
                 StartedRequest::Complete(RequestOutcome::Reply(EncodedResponse { parts, charge: None }))
             }

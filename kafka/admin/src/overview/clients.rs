@@ -133,7 +133,7 @@ impl Survey<'_> {
         for (broker, response) in self.ask(requests).await {
             let list = response.clients;
             if !list.is_supported {
-                self.note("Clients are missing: Apache Kafka and older brokers of Odradek do not list them.".into());
+                self.note("Clients are missing: Apache Kafka does not list them.".into());
             } else if !list.has_subscription {
                 self.note("Clients report no figures until you set client.metrics.enable=true, or spec.clientMetrics in a Cluster.".into());
             }

@@ -175,7 +175,7 @@ impl Survey<'_> {
         if !unsupported.is_empty() {
             let ids = unsupported.join(", ");
             self.note(format!("These brokers do not report traffic: {ids}."));
-            self.note("Apache Kafka and older versions of Odradek do not measure it.".into());
+            self.note("Apache Kafka does not measure it.".into());
         }
         reports
     }

@@ -152,7 +152,7 @@ async fn add_defaults(client: &mut Client, group: &str, settings: &mut BTreeMap<
         let setting = owned(&[(name, value)]);
         match change_settings(client, group, &setting, true).await {
             Ok(()) => settings.extend(setting),
-            // Apache Kafka and earlier versions lack some settings, but each cluster with queues knows the offset reset.
+            // Apache Kafka lacks some settings, but each cluster with queues knows the offset reset.
             Err(error) if name != OFFSET_RESET && is_unknown_setting(&error) => {}
             Err(error) => return Err(error),
         }

@@ -34,7 +34,7 @@ pub struct ConsumerLagResponse {
     /// 1970, or a constant of this type. Shorter than the request's list if the leader ran out of time.
     pub timestamps: Vec<i64>,
     /// For each of `timestamps`, how many offsets up to the high watermark are known to have no record for a
-    /// `read_committed` consumer. Empty in the response of an older broker.
+    /// `read_committed` consumer.
     #[wire(tag = 0, tagged = "0+")]
     pub skipped: Vec<i64>,
 }

@@ -30,7 +30,7 @@ pub struct MayStopResponse {
     pub waived_count: u32,
     /// The first of them.
     pub waived: Vec<AffectedPartitionState>,
-    /// Whether the broker is cordoned. Versions that do not send this field and the next two send false.
+    /// Whether the broker is cordoned.
     #[wire(tag = 0, tagged = "0+")]
     pub cordoned: bool,
     /// Number of partitions with a replica on the broker.

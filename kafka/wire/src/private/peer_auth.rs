@@ -24,8 +24,7 @@ pub struct ChallengeResponse {
     pub challenge: Uuid,
     /// The broker that responds. Not authenticated.
     pub broker_id: i32,
-    /// The highest private API key that it knows. Versions that do not send it know at most FindTransactions.
-    #[wire(tag = 0, tagged = "0+", default = 10_011)]
+    /// The highest private API key that it knows.
     pub highest_key: i16,
 }
 

@@ -48,7 +48,7 @@ pub struct RegisterBrokerRequest {
     /// Maximum size of the metadata that the broker can hold; 0 if unknown.
     #[wire(tag = 4, tagged = "0+")]
     pub max_metadata_bytes: u32,
-    /// End offset of the committed metadata that the process knew when it sent this request; -1 from older versions.
+    /// End offset of the committed metadata that the process knew when it sent this request; -1 if unknown.
     #[wire(tag = 5, tagged = "0+", default = -1)]
     pub metadata_seen: i64,
 }

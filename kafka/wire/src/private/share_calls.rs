@@ -33,11 +33,11 @@ pub struct ShareCall {
     pub offset_epoch: i32,
     pub change: ShareChange,
     pub batch: Bytes,
-    /// The leader's log, for an initialisation or a load. Earlier versions neither send nor use it.
+    /// The leader's log, for an initialisation or a load.
     #[wire(tag = 10, tagged = "0+", nullable = "0+", default = None)]
     pub log: Option<ShareLog>,
     /// In `INITIALIZE` and `DELETE`, the user whose allowance of the coordinator's memory the state uses. Null for the
-    /// common account, and from an older broker. In `FIND_TIME`, the user who is charged for a search of tiered storage.
+    /// common account. In `FIND_TIME`, the user who is charged for a search of tiered storage.
     #[wire(nullable = "0+", tag = 30, tagged = "0+", default = None)]
     pub group_account: Option<Text>,
 }
@@ -67,7 +67,7 @@ impl ShareCall {
     pub const GROUP_TOPICS: i8 = 10;
     /// To the leader: count the jobs without loading the share partition.
     pub const MEASURE: i8 = 11;
-    /// To the coordinator: as `LOAD`, but without any change. Earlier versions reject it as invalid.
+    /// To the coordinator: as `LOAD`, but without any change.
     pub const PREVIEW: i8 = 12;
 }
 
@@ -104,7 +104,7 @@ pub struct ShareChange {
     /// Jobs that the log deleted while they were unfinished.
     #[wire(tag = 10, tagged = "0+")]
     pub removed: i64,
-    /// The user that is charged for the share partition. Empty for the common account, and from an older broker.
+    /// The user that is charged for the share partition. Empty for the common account.
     #[wire(tag = 20, tagged = "0+")]
     pub payer_user: Text,
     #[wire(tag = 21, tagged = "0+")]
@@ -145,15 +145,9 @@ pub struct ShareAnswer {
     pub report: QueueReport,
     /// The result of `GROUP_TOPICS`.
     pub topic_ids: Vec<Uuid>,
-    /// The log in which an offset was looked up. Earlier versions do not send it.
+    /// The log in which an offset was looked up.
     #[wire(tag = 10, tagged = "0+", nullable = "0+", default = None)]
     pub log: Option<ShareLog>,
-}
-
-impl ShareAnswer {
-    /// The `number` with which an earlier version answers `MEASURE` for a share partition that is not loaded. The report is
-    /// then incomplete.
-    pub const NOT_LOADED: i64 = -1;
 }
 
 /// What a leader knows about a share partition.

@@ -61,7 +61,7 @@ pub(crate) fn decode_operation(call: &ShareCall) -> Option<Operation> {
 
 /// Each error with its code and these epochs. The codes only tell the errors apart; no client sees them.
 fn errors(epochs: &ShareWriter) -> [(StateError, ErrorCode); 9] {
-    // The two share their code, so that a leader of an earlier version loads again.
+    // The two share their code, and the load id tells them apart.
     let fenced_writer =
         if epochs.load_id > 0 { StateError::UnusedLoad { load_id: epochs.load_id } } else { StateError::FencedWriter };
     [

@@ -158,8 +158,8 @@ impl ReplicaClient for Network {
         of: BrokerId,
         request: ReadReplicaRequest,
         _: Duration,
-    ) -> ResponseFuture<'_, Option<ReadReplicaResponse>, ReplicaClientError> {
-        Box::pin(async move { Ok(Some(self.shared.reach(self.from, of)?.replica_manager.read_replica(request).await)) })
+    ) -> ResponseFuture<'_, ReadReplicaResponse, ReplicaClientError> {
+        Box::pin(async move { Ok(self.shared.reach(self.from, of)?.replica_manager.read_replica(request).await) })
     }
 
     fn read_tiered_state(
