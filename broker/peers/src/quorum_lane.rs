@@ -31,8 +31,7 @@ const MAX_QUEUED_MESSAGES: usize = 16;
 /// has 1 MiB (`QuorumSettings::max_response_bytes`), and a fetch is repeated after 1.5 s: no member awaits more than
 /// four responses.
 const MAX_QUEUED_BYTES: usize = 4 << 20;
-/// Timeout for writing one message. A fetch asks for what its link delivers within a second; only an older broker
-/// gets the largest batch (16 MiB) whole, which takes 5 s at 3.4 MB/s.
+/// Timeout for writing one message. A fetch asks for what its link delivers within a second.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The queued messages to one broker.

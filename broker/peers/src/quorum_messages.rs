@@ -216,12 +216,14 @@ fn length(wire: i64) -> Decoded<u64> {
 }
 
 fn max_bytes(flow: FlowControl) -> i64 {
-    flow.max_bytes.map_or(0, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX))
+    i64::try_from(flow.max_bytes).unwrap_or(i64::MAX)
 }
 
 fn decode_flow(max_bytes: i64, is_retry: bool) -> Decoded<FlowControl> {
-    let max_bytes = usize::try_from(max_bytes).or(invalid("length"))?;
-    Ok(FlowControl { max_bytes: (max_bytes > 0).then_some(max_bytes), is_retry })
+    match usize::try_from(max_bytes) {
+        Ok(max_bytes @ 1..) => Ok(FlowControl { max_bytes, is_retry }),
+        _ => invalid("length"),
+    }
 }
 
 fn batch(batch: &LogBatch) -> QuorumBatch {
@@ -379,7 +381,7 @@ mod tests {
                 position: end,
                 commit_end: 98,
                 at: 3,
-                flow: FlowControl { max_bytes: Some(7), is_retry: true },
+                flow: FlowControl { max_bytes: 7, is_retry: true },
             }),
             answer(FetchOutcome::Batches(vec![batch.clone(), batch.clone()])),
             answer(FetchOutcome::BatchPart { part: batch, at: 3, batch_bytes: 20 }),
@@ -394,7 +396,7 @@ mod tests {
                 accepted: Promise::default(),
                 position: end,
                 at: 5,
-                flow: FlowControl::default(),
+                flow: FlowControl { max_bytes: 1, is_retry: false },
             }),
             MessageBody::SnapshotResponse(SnapshotResponse {
                 controller: given.clone(),
@@ -453,10 +455,11 @@ mod tests {
         assert_eq!(decode(none), Err(QuorumMessageError::Unknown));
         let two = QuorumMessage { begin_epoch: Some(QuorumEpoch { epoch: 1 }), ..first.clone() };
         assert_eq!(decode(two), Err(QuorumMessageError::Invalid("second body")));
-        let changes: [(&str, Change); 4] = [
+        let changes: [(&str, Change); 5] = [
             ("holder", |wire| wire.sender.broker_id = -1),
             ("holder", |wire| wire.sender.incarnation = "with space".into()),
             ("purpose", |wire| wire.fetch_request.as_mut().unwrap().purpose = 2),
+            ("length", |wire| wire.fetch_request.as_mut().unwrap().max_bytes = 0),
             ("offset", |wire| wire.fetch_request.as_mut().unwrap().commit_end = -1),
         ];
         for (what, change) in changes {

@@ -48,8 +48,8 @@
 //! # Bounds
 //!
 //! A member keeps at most one fetch in flight, and the controller delays at most one fetch for each broker. A response
-//! carries at most [`QuorumSettings::max_response_bytes`], except that a broker of an older version gets a larger batch
-//! whole. A member assembles one batch at a time from its parts, and caches a few batches that it is sending in parts.
+//! carries at most [`QuorumSettings::max_response_bytes`].
+//! A member assembles one batch at a time from its parts, and caches a few batches that it is sending in parts.
 //! The number of known brokers bounds the pre-votes, promises and contacts that a member tracks, and the number of
 //! voters bounds the recovery responses. There are no queues.
 

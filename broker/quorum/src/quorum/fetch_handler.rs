@@ -65,10 +65,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         if position.end == self.storage.position().end {
             return FetchOutcome::Batches(Vec::new());
         }
-        let outcome = match fetch.flow.max_bytes {
-            Some(max_bytes) => self.read_batches_or_part(position.end, fetch.at, max_bytes),
-            None => self.storage.read(position.end, self.settings.max_response_bytes).map(FetchOutcome::Batches),
-        };
+        let outcome = self.read_batches_or_part(position.end, fetch.at, fetch.flow.max_bytes);
         if let Some(outcome) = self.storage_result(outcome) {
             return outcome;
         }
@@ -106,7 +103,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             if fetch.purpose == FetchPurpose::Follow {
                 self.record_snapshot_fetch(voter, fetch);
             }
-            let max_bytes = self.settings.max_response_bytes.min(fetch.flow.max_bytes.unwrap_or(usize::MAX));
+            let max_bytes = self.settings.max_response_bytes.min(fetch.flow.max_bytes);
             let outcome = self.storage.read_snapshot(fetch.at, max_bytes);
             let Some(bytes) = self.storage_result(outcome) else { return };
             let controller = self.known_controller.clone();

@@ -104,8 +104,8 @@ impl<S: QuorumStorage> QuorumMember<S> {
         }
         let accepted = self.storage.promised().clone();
         let position = self.storage.position();
-        let max_bytes = Some(self.response_bytes());
-        let max_bytes = if self.planted.has(PlantedBug::LateResponseDropped) { None } else { max_bytes };
+        let max_bytes = self.response_bytes();
+        let max_bytes = if self.planted.has(PlantedBug::LateResponseDropped) { usize::MAX } else { max_bytes };
         let flow = FlowControl { max_bytes, is_retry: std::mem::replace(&mut self.fetcher.is_unanswered, true) };
         let body = match &self.fetcher.download {
             Some(download) if download.from == from => {

@@ -78,10 +78,10 @@ pub enum FetchPurpose {
 }
 
 /// How the link from the source of a fetch behaves, as the fetching broker sees it (coordination.md, "Slow links").
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FlowControl {
-    /// Bytes that the sender wants in the response. `None` from a broker of an older version, which needs whole batches.
-    pub max_bytes: Option<usize>,
+    /// Bytes that the sender wants in the response; at least 1.
+    pub max_bytes: usize,
     /// Whether the sender's previous request got no response.
     pub is_retry: bool,
 }

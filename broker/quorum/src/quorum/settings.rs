@@ -37,8 +37,7 @@ pub struct QuorumSettings {
     pub lease_read_backoff_max_ms: u64,
     /// Bytes that a fetch asks for at first, and on a slow link. 64 KiB arrive within a request timeout at 350 kbit/s.
     pub min_response_bytes: usize,
-    /// Bytes of batches or of a snapshot in one response on a fast link. Only brokers of older versions send or get a
-    /// larger batch in one response.
+    /// Bytes of batches or of a snapshot in one response on a fast link.
     pub max_response_bytes: usize,
     /// Largest snapshot that is fetched; a larger one is an error of the sender. 100 bytes for each of 10 million
     /// partitions, the metadata log's own limit.

@@ -181,7 +181,7 @@ impl Harness {
             position,
             commit_end: 0,
             at: 0,
-            flow: FlowControl::default(),
+            flow: FlowControl { max_bytes: usize::MAX, is_retry: false },
         };
         self.receive(from, 9, MessageBody::FetchRequest(fetch))
     }
@@ -265,7 +265,7 @@ fn only_matching_acknowledgements_of_its_own_epoch_commit() {
         position: at(4, 4),
         commit_end: 0,
         at: 0,
-        flow: FlowControl::default(),
+        flow: FlowControl { max_bytes: usize::MAX, is_retry: false },
     };
     let directory_id = voter(9).directory_id;
     let message = Message { sender: holder(3), directory_id, request: 1, body: MessageBody::FetchRequest(fetch) };

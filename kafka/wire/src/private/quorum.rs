@@ -119,7 +119,7 @@ pub struct QuorumFetchRequest {
     pub position: QuorumPosition,
     /// End of the committed records that the sender knows.
     pub commit_end: i64,
-    /// Bytes that the sender wants in the response. 0 from an older broker, which needs whole batches.
+    /// Bytes that the sender wants in the response; at least 1.
     #[wire(tag = 0, tagged = "0+")]
     pub max_bytes: i64,
     /// Whether the sender's previous request got no response.
@@ -138,7 +138,7 @@ pub struct QuorumFetchResponse {
     /// End of the committed records that the responder knows.
     pub commit_end: i64,
     /// 0 batches, 1 diverging, 2 snapshot required, 3 promise required, 4 not controller yet, 5 not controller,
-    /// 6 a part of a batch (only for a request with `max_bytes`).
+    /// 6 a part of a batch.
     pub outcome: i8,
     /// With outcome 0 the batches after the position; with 6 the next batch, with a part of its bytes.
     pub batches: Vec<QuorumBatch>,

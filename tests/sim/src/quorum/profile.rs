@@ -37,8 +37,6 @@ pub struct Profile {
     pub replace_voter_after_ms: u64,
     /// `min_response_bytes` of the members. Larger batches are sent in parts.
     pub min_response_bytes: usize,
-    /// Whether broker 0 has an older version, which neither sends nor gets batches in parts.
-    pub has_older_broker: bool,
     /// Whether the run begins with slow links alone, and some batches take longer than all timeouts on a slow link.
     pub large_batches: bool,
     /// `max_response_bytes` of the members.
@@ -77,7 +75,6 @@ impl Profile {
             replace_voter_after_ms: 10_000,
             // A batch in memory has at most 48 bytes.
             min_response_bytes: 48,
-            has_older_broker: false,
             large_batches: false,
             max_response_bytes: random.pick(&[1, 64, 256]),
             targeted: random.pick(&[0, 0, 500, 900]),
@@ -137,6 +134,6 @@ impl Profile {
             };
         }
         let min_response_bytes = if max_response_bytes > 1 { random.pick(&[20, 48]) } else { 48 };
-        Self { min_response_bytes, has_older_broker: random.per_mille(200), ..profile }
+        Self { min_response_bytes, ..profile }
     }
 }

@@ -5,8 +5,8 @@
 use odradek_disk::Outage;
 use odradek_model::{BrokerId, BrokerIncarnation, Offset, Voter};
 use odradek_quorum::quorum::{
-    AppendError, FlowControl, KnownBroker, MemberRole, MemberStatus, Message, MessageBody, QuorumEffect, QuorumInput,
-    QuorumMember, QuorumSettings, QuorumStorage, VoterSets,
+    AppendError, KnownBroker, MemberRole, MemberStatus, QuorumEffect, QuorumInput, QuorumMember, QuorumSettings,
+    QuorumStorage, VoterSets,
 };
 use odradek_quorum::{LeaseChange, LeaseView};
 
@@ -320,7 +320,7 @@ impl World {
 
     fn apply_effect(&mut self, id: usize, effect: QuorumEffect) {
         match effect {
-            QuorumEffect::Send(to, message) => self.send(id, to, message),
+            QuorumEffect::Send(to, message) => self.sim.send(id, to, message),
             QuorumEffect::Probe(to) => {
                 let (after, outcome) = self.sim.probe(id, to);
                 self.sim.schedule_input(after, self.sim.process(id), QuorumInput::Probed(to, outcome));
@@ -362,18 +362,6 @@ impl World {
                 self.sim.violate(ViolationKind::UnexpectedFailure, format!("broker {id} stopped: {reason}"));
             }
         }
-    }
-
-    /// A broker of an older version neither writes nor reads the newer fields of a request.
-    fn send(&mut self, id: usize, to: BrokerId, mut message: Message) {
-        if self.profile.has_older_broker && (id == 0 || to.0 == 0) {
-            match &mut message.body {
-                MessageBody::FetchRequest(fetch) => (fetch.at, fetch.flow) = (0, FlowControl::default()),
-                MessageBody::SnapshotRequest(fetch) => fetch.flow = FlowControl::default(),
-                _ => {}
-            }
-        }
-        self.sim.send(id, to, message);
     }
 
     /// The bytes that a broker with this log end has to fetch from the broker `id`.

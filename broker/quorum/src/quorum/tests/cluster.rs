@@ -54,7 +54,7 @@ pub(super) struct Cluster {
     pub(super) bytes_per_ms: u64,
     /// When each link has delivered the messages that were sent so far.
     busy_until: BTreeMap<(i32, i32), u64>,
-    /// Whether fetches are handled as by an older version, which knows no parts of batches.
+    /// Whether fetches ask for any number of bytes, so that no batch is sent in parts.
     pub(super) sends_whole_batches: bool,
     /// The brokers that a controller has reported as silent.
     pub(super) silent: BTreeSet<i32>,
@@ -169,7 +169,7 @@ impl Cluster {
         if self.sends_whole_batches
             && let MessageBody::FetchRequest(fetch) = &mut message.body
         {
-            fetch.flow.max_bytes = None;
+            fetch.flow.max_bytes = usize::MAX;
         }
         let busy_until = self.busy_until.entry((message.sender.broker_id.0, to)).or_default();
         *busy_until = self.now.max(*busy_until) + record_bytes(&message) / self.bytes_per_ms;

@@ -35,7 +35,7 @@ fn fetch_from_replacement(harness: &mut Harness) {
         position: at(4, 4),
         commit_end: 0,
         at: 0,
-        flow: FlowControl::default(),
+        flow: FlowControl { max_bytes: usize::MAX, is_retry: false },
     };
     let (sender, directory_id) = (holder(3), REPLACEMENT.directory_id);
     harness.input(QuorumInput::Received(Message {
