@@ -12,11 +12,10 @@ use odradek_wire::messages::{
     OffsetFetchRequestGroup, ProduceRequest,
 };
 use odradek_wire::{ErrorCode, Message as _, Request};
-use tokio_util::sync::CancellationToken;
 
 use crate::support::cluster::Cluster;
 use crate::support::replicated_cluster::{answered, produce};
-use crate::support::{Folder, ManualClock, decode, start, start_from};
+use crate::support::{Folder, ManualClock, connection_from, decode, start, start_from};
 
 pub(crate) const SETTINGS: [(&str, &str); 2] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -45,7 +44,7 @@ async fn cluster() -> Cluster {
 }
 
 pub(crate) fn client(user: &str) -> ConnectionContext {
-    let client = ConnectionContext::new("test".into(), "10.0.0.1:1".parse().unwrap(), CancellationToken::new());
+    let client = connection_from("10.0.0.1:1");
     assert!(client.authenticate(Principal::user(user)));
     assert!(!client.authenticate(Principal::user("mallory")), "a connection keeps its principal");
     client

@@ -23,7 +23,7 @@ use crate::authorization::{SETTINGS, client};
 use crate::settings::{DELETE, SET, alter, alter_one, changes, described};
 use crate::support::cluster::Cluster;
 use crate::support::replicated_cluster::answered;
-use crate::support::start_from;
+use crate::support::{connection_from, start_from};
 
 const SUBSCRIPTION: i8 = ConfigResourceType::ClientMetrics as i8;
 const ENABLED: (&str, &str) = ("client.metrics.enable", "true");
@@ -179,7 +179,7 @@ async fn the_list_shows_other_accounts_only_with_a_permission() {
 async fn an_anonymous_client_does_not_see_its_neighbours_in_an_ipv6_network() {
     let cluster = Cluster::with_settings(1, &[SETTINGS[0]]);
     for (address, host) in [("[fd00::1]:1", "fd00::1"), ("[fd00::2]:1", "fd00::2")] {
-        let connection = ConnectionContext::new("test".into(), address.parse().unwrap(), CancellationToken::new());
+        let connection = connection_from(address);
         let listed = list(&cluster, &connection, 10, "").await.listed;
         assert_eq!(listed.iter().map(|one| one.host.as_str()).collect::<Vec<_>>(), [host]);
     }

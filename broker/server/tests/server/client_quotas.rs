@@ -8,23 +8,20 @@ use std::time::{Duration, Instant};
 
 use odradek_harness::TIMEOUT;
 use odradek_net::budget::Budget;
-use odradek_net::connection::ConnectionLimits;
-use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
-use odradek_net::listener::{Listener, ListenerSecurity};
-use odradek_server::dispatch::Dispatcher;
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::messages::{
-    AlterClientQuotasRequest, AlteredEntity, ComponentData, CreatableTopic, CreatePartitionsRequest,
-    CreatePartitionsTopic, CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeClientQuotasRequest,
-    EntityData, FetchRequest, FetchResponse, OpData, ProduceRequest,
+    AlterClientQuotasRequest, AlteredEntity, ComponentData, CreatePartitionsRequest, CreatePartitionsTopic,
+    DeleteTopicState, DeleteTopicsRequest, DescribeClientQuotasRequest, EntityData, FetchRequest, FetchResponse,
+    OpData, ProduceRequest,
 };
-use odradek_wire::{ErrorCode, Records};
+use odradek_wire::{ErrorCode, Records, requests};
 use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::support::cluster::Cluster;
+use crate::support::listeners::{broker_listener, serve};
 use crate::support::replicated_cluster::{fetch, produce};
 use crate::support::scrape;
 use crate::support::test_brokers::connect;
@@ -135,22 +132,10 @@ impl Served {
 
     pub(crate) async fn of(cluster: Cluster) -> Self {
         cluster.topic("t", &[&[0]]).await;
-        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = socket.local_addr().unwrap();
-        let (requests, stopping, tasks) = (Budget::new(8 << 20), CancellationToken::new(), TaskTracker::new());
-        let listener = Listener {
-            name: "test".into(),
-            security: ListenerSecurity::default(),
-            service: Arc::new(Dispatcher::new(Arc::clone(&cluster.broker))),
-            limits: Arc::new(ConnectionLimits::new(Arc::clone(&requests))),
-            connections: ConnectionQuota::new(ConnectionMaxima::of(100)),
-            limit_warnings: Arc::default(),
-            observer: Arc::clone(&cluster.broker.metrics) as _,
-            tasks: tasks.clone(),
-            stopping: stopping.clone(),
-        };
-        tasks.spawn(listener.run(socket));
-        Self { cluster, address, requests, stopping, tasks }
+        let requests = Budget::new(8 << 20);
+        let listener = broker_listener(&cluster.broker, &requests);
+        let (stopping, tasks) = (listener.stopping.clone(), listener.tasks.clone());
+        Self { cluster, address: serve(listener).await, requests, stopping, tasks }
     }
 
     pub(crate) async fn client(&self, client_id: &str) -> Connection {
@@ -285,15 +270,7 @@ async fn a_consumer_above_its_quota_gets_no_records() {
 async fn partitions_above_the_quota_are_refused() {
     let cluster = Cluster::with_settings(1, &[("controller.quota.window.num", "2")]);
     set(&cluster, "user=*", "controller_mutation_rate", 1.0).await;
-    let create = |name: &str| CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: name.into(),
-            num_partitions: 4,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        }],
-        ..CreateTopicsRequest::default()
-    };
+    let create = |name: &str| requests::create_topic(name, Some(4), Some(1), [], 60_000);
     // The controller refuses this topic, which uses up nothing.
     let mut endless = create("endless");
     endless.topics[0].num_partitions = i32::MAX;

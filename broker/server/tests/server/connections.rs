@@ -11,17 +11,17 @@ use bytes::Bytes;
 use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_net::budget::Budget;
 use odradek_net::connection::{ConnectionLimits, IN_FLIGHT_REQUESTS};
-use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
 use odradek_net::direct_wake::wake_directly;
 use odradek_net::frame::{FIRST_BUFFER, KNOWN_BUFFER};
-use odradek_net::listener::{ConnectionObserver, Listener, ListenerSecurity};
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, Flow, RequestOutcome, Service, StartedRequest};
 use odradek_wire::RequestEffect;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+use crate::support::listeners::{Seen, listener, serve};
 
 /// Responds according to the first byte of a request: `e` echoes it, `w` echoes it after 300 ms, `b` responds with 64
 /// MiB, `h` never responds, `x` panics, `t` echoes it and throttles the connection for its second byte in tenths of a
@@ -129,16 +129,6 @@ impl Service for ByFirstByte {
     }
 }
 
-#[derive(Default)]
-struct Seen(Mutex<Vec<CloseReason>>);
-
-impl ConnectionObserver for Seen {
-    fn opened(&self, _listener: &str) {}
-    fn closed(&self, _listener: &str, reason: CloseReason) {
-        self.0.lock().unwrap().push(reason);
-    }
-}
-
 struct Server {
     address: SocketAddr,
     service: Arc<ByFirstByte>,
@@ -154,22 +144,9 @@ impl Server {
         let mut limits = ConnectionLimits::new(Arc::clone(&requests));
         change(&mut limits);
         let (service, seen) = (Arc::new(ByFirstByte::default()), Arc::new(Seen::default()));
-        let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
-        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = socket.local_addr().unwrap();
-        let listener = Listener {
-            name: "test".into(),
-            security: ListenerSecurity::default(),
-            service: Arc::clone(&service),
-            limits: Arc::new(limits),
-            connections: ConnectionQuota::new(ConnectionMaxima::of(connections)),
-            limit_warnings: Arc::default(),
-            observer: Arc::clone(&seen) as _,
-            tasks: tasks.clone(),
-            stopping: stopping.clone(),
-        };
-        tasks.spawn(listener.run(socket));
-        Self { address, service, seen, requests, tasks, stopping }
+        let listener = listener(Arc::clone(&service), limits, connections, Arc::clone(&seen) as _);
+        let (tasks, stopping) = (listener.tasks.clone(), listener.stopping.clone());
+        Self { address: serve(listener).await, service, seen, requests, tasks, stopping }
     }
 
     async fn connect(&self) -> TcpStream {

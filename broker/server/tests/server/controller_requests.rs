@@ -15,8 +15,8 @@ use odradek_model::{BrokerId, ClusterId, DirectoryId, TopicId};
 use odradek_peers::ControllerClientError;
 use odradek_peers::controller::{CommittedReply, ControllerError, ControllerStatus, NodeEvent};
 use odradek_security::quota::{EntityName, QuotaEntity, QuotaIndex, QuotaKey, QuotaValue};
-use odradek_wire::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest, MetadataRequestTopic};
-use odradek_wire::{ErrorCode, Message as _};
+use odradek_wire::messages::{CreateTopicsRequest, MetadataRequest, MetadataRequestTopic};
+use odradek_wire::{ErrorCode, Message as _, requests};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -110,10 +110,7 @@ async fn a_forwarded_request_takes_effect_before_its_response() {
         let _ = answer.send(Ok(CommittedReply { reply: created(&name), epoch: 3, end }));
     });
     let mut client = connect(one.plain).await;
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic { name: "orders".into(), num_partitions: 1, ..CreatableTopic::default() }],
-        ..CreateTopicsRequest::default()
-    };
+    let request = requests::create_topic("orders", Some(1), None, [], 60_000);
     // The response has the version of the request.
     for version in CreateTopicsRequest::MIN_VERSION..=CreateTopicsRequest::MAX_VERSION {
         let response = client.call_version(&request, version).await.unwrap();
@@ -141,10 +138,7 @@ async fn a_request_reaches_the_successor_of_a_controller_that_steps_down() {
             let NodeEvent::Command(_, answer) = ask else { return };
             let _ = answer.send(Ok(CommittedReply { reply: created("orders"), epoch: 2, end: 0 }));
         });
-        let request = CreateTopicsRequest {
-            topics: vec![CreatableTopic { name: "orders".into(), num_partitions: 1, ..CreatableTopic::default() }],
-            ..CreateTopicsRequest::default()
-        };
+        let request = requests::create_topic("orders", Some(1), None, [], 60_000);
         let response = connect(if is_forwarded { one.plain } else { two.plain }).await.call(request).await.unwrap();
         assert_eq!(response.topics[0].error_code, 0, "forwarded: {is_forwarded}: {response:?}");
     }
@@ -161,10 +155,7 @@ async fn a_request_is_not_repeated_at_a_controller_that_rejects_it_and_stays() {
         attempt.send(()).unwrap();
         let _ = answer.send(Err(ControllerError::NotController { controller: Some(BrokerId(2)), epoch: 1 }));
     });
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic { name: "orders".into(), num_partitions: 1, ..CreatableTopic::default() }],
-        ..CreateTopicsRequest::default()
-    };
+    let request = requests::create_topic("orders", Some(1), None, [], 60_000);
     let response = connect(one.plain).await.call(request).await.unwrap();
     assert_eq!((response.topics[0].error_code, attempts.try_iter().count()), (ErrorCode::NotController.code(), 1));
 }
@@ -184,10 +175,7 @@ async fn the_quota_of_the_controller_throttles_the_connection_to_another_broker(
     quotas.set(QuotaEntity::User(EntityName::Default), QuotaKey::ControllerMutationRate, QuotaValue::new(1.0));
     two.broker.client_quotas.set_quotas(&quotas);
     let mut client = connect(one.plain).await;
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic { name: "orders".into(), num_partitions: 12, ..CreatableTopic::default() }],
-        ..CreateTopicsRequest::default()
-    };
+    let request = requests::create_topic("orders", Some(12), None, [], 60_000);
     // 11 partitions are allowed at once.
     let first = client.call(request.clone()).await.unwrap();
     assert_eq!((first.topics[0].error_code, first.throttle_time_ms), (0, 0));
@@ -247,10 +235,7 @@ async fn forwarded_requests_keep_their_order_only_within_a_connection() {
             let _ = answer.send(Ok(CommittedReply { reply: created(&name), epoch: 3, end: 0 }));
         });
     });
-    let request = |name: &str| CreateTopicsRequest {
-        topics: vec![CreatableTopic { name: name.into(), num_partitions: 1, ..CreatableTopic::default() }],
-        ..CreateTopicsRequest::default()
-    };
+    let request = |name: &str| requests::create_topic(name, Some(1), None, [], 60_000);
     let frame = |name: &str, correlation_id| {
         let header = odradek_wire::RequestHeader {
             key: odradek_wire::ApiKey::CreateTopics,

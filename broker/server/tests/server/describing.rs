@@ -18,13 +18,14 @@ use odradek_wire::messages::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest, Cursor, DescribableLogDirTopic,
     DescribeGroupsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse, DescribedGroup, HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol,
-    JoinGroupResponse, LeaveGroupRequest, ListGroupsRequest, ListedGroup, MemberIdentity, OffsetCommitRequest,
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic, SyncGroupRequest, SyncGroupRequestAssignment, TopicRequest,
+    JoinGroupResponse, LeaveGroupRequest, ListGroupsRequest, ListedGroup, MemberIdentity, SyncGroupRequest,
+    SyncGroupRequestAssignment, TopicRequest,
 };
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::support::cluster::Cluster;
+use crate::support::requests::commit_request;
 use crate::support::{Folder, ManualClock, add_topic, answer, decode, later, publish, start};
 
 async fn page(
@@ -247,18 +248,7 @@ impl Groups {
 
     /// Commits an offset of a group without members.
     pub(crate) async fn commit(&self, group: &str) {
-        let partition = OffsetCommitRequestPartition { committed_offset: 1, ..OffsetCommitRequestPartition::default() };
-        let request = OffsetCommitRequest {
-            group_id: group.into(),
-            generation_id_or_member_epoch: -1,
-            topics: vec![OffsetCommitRequestTopic {
-                name: "t".into(),
-                partitions: vec![partition],
-                ..OffsetCommitRequestTopic::default()
-            }],
-            ..OffsetCommitRequest::default()
-        };
-        let committed = later(&self.broker, &request, 8).await;
+        let committed = later(&self.broker, &commit_request(group, "t", 1, ""), 8).await;
         assert_eq!(committed.topics[0].partitions[0].error_code, 0);
     }
 

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,8 +11,6 @@ use odradek_disk::{Disk, DiskFile, FileRegion, OpenMode, SimulatedDisk};
 use odradek_harness::wait_until_async;
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
-use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
-use odradek_net::listener::{ConnectionObserver, Listener, ListenerSecurity};
 use odradek_net::tls::{ClientAuth, TlsFiles, TlsServer};
 use odradek_net::{
     CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, ResponsePart, Service, StartedRequest,
@@ -24,13 +22,12 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, HandshakeKind, RootCertStore, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::support::certificates::Authority;
+use crate::support::listeners::{Seen, listener, serve};
 
 /// Responds with the client's principal, and a file after it. A request that begins with `a` appends and is echoed.
 struct Identify(Arc<dyn DiskFile>);
@@ -69,16 +66,6 @@ impl Service for Identify {
     }
 }
 
-#[derive(Default)]
-struct Seen(Mutex<Vec<CloseReason>>);
-
-impl ConnectionObserver for Seen {
-    fn opened(&self, _listener: &str) {}
-    fn closed(&self, _listener: &str, reason: CloseReason) {
-        self.0.lock().unwrap().push(reason);
-    }
-}
-
 struct Server {
     address: SocketAddr,
     tls: Arc<TlsServer>,
@@ -96,21 +83,10 @@ impl Server {
         let file = disk.open(Path::new("/d/f"), OpenMode::CreateNew).unwrap();
         file.write_at(&file_bytes(), 0).unwrap();
         let (tls, seen) = (Arc::new(TlsServer::new(files, client_auth, mapping).unwrap()), Arc::new(Seen::default()));
-        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = socket.local_addr().unwrap();
-        let listener = Listener {
-            name: "test".into(),
-            security: ListenerSecurity { tls: Some(Arc::clone(&tls)), ..ListenerSecurity::default() },
-            service: Arc::new(Identify(file)),
-            limits: Arc::new(ConnectionLimits::new(Budget::new(32 << 20))),
-            connections: ConnectionQuota::new(ConnectionMaxima::of(1000)),
-            limit_warnings: Arc::default(),
-            observer: Arc::clone(&seen) as _,
-            tasks: TaskTracker::new(),
-            stopping: CancellationToken::new(),
-        };
-        tokio::spawn(listener.run(socket));
-        Self { address, tls, seen }
+        let limits = ConnectionLimits::new(Budget::new(32 << 20));
+        let mut listener = listener(Arc::new(Identify(file)), limits, 1000, Arc::clone(&seen) as _);
+        listener.security.tls = Some(Arc::clone(&tls));
+        Self { address: serve(listener).await, tls, seen }
     }
 
     async fn wait_for(&self, reason: CloseReason) {

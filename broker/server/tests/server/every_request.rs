@@ -28,7 +28,7 @@ use uuid::Uuid;
 
 use crate::support::cluster::Cluster;
 use crate::support::replicated_cluster::produce;
-use crate::support::{bytes_of, start};
+use crate::support::{bytes_of, connection_from, start};
 
 const SETTINGS: [(&str, &str); 5] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -215,7 +215,7 @@ async fn exchange(
 }
 
 fn client(user: &str) -> ConnectionContext {
-    let client = ConnectionContext::new("test".into(), "10.0.0.1:1".parse().unwrap(), CancellationToken::new());
+    let client = connection_from("10.0.0.1:1");
     client.authenticate(if user == "ANONYMOUS" { Principal::anonymous() } else { Principal::user(user) });
     client
 }

@@ -10,15 +10,13 @@ use bytes::Bytes;
 use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
-use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
 use odradek_net::fair_queue::{FairQueue, QUANTUM, REQUEST_BYTES};
-use odradek_net::listener::{ConnectionObserver, Listener, ListenerSecurity};
-use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, Service, StartedRequest};
+use odradek_net::{ConnectionContext, EncodedResponse, RequestOutcome, Service, StartedRequest};
 use odradek_wire::RequestEffect;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+
+use crate::support::listeners::{Seen, listener};
 
 const BUSY_CLIENTS: u8 = 60;
 const QUIET_CLIENT: u8 = u8::MAX;
@@ -68,11 +66,6 @@ impl Service for Recorder {
     }
 }
 
-impl ConnectionObserver for Recorder {
-    fn opened(&self, _listener: &str) {}
-    fn closed(&self, _listener: &str, _reason: CloseReason) {}
-}
-
 async fn check_fairness(load: Load) {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
@@ -102,18 +95,8 @@ async fn check_fairness(load: Load) {
     }
     let recorder = Arc::new(Recorder { load, quiet, started: Mutex::default() });
     let fair_queue = FairQueue::new(1).with_stall_time(TIMEOUT);
-    let listener = Listener {
-        name: "test".into(),
-        security: ListenerSecurity::default(),
-        service: Arc::clone(&recorder),
-        limits: Arc::new(ConnectionLimits { fair_queue, ..ConnectionLimits::new(Budget::new(128 << 20)) }),
-        connections: ConnectionQuota::new(ConnectionMaxima::of(1000)),
-        limit_warnings: Arc::default(),
-        observer: Arc::clone(&recorder) as _,
-        tasks: TaskTracker::new(),
-        stopping: CancellationToken::new(),
-    };
-    tokio::spawn(listener.run(socket));
+    let limits = ConnectionLimits { fair_queue, ..ConnectionLimits::new(Budget::new(128 << 20)) };
+    tokio::spawn(listener(Arc::clone(&recorder), limits, 1000, Arc::new(Seen::default())).run(socket));
     let in_a_round = in_a_turn * usize::from(BUSY_CLIENTS);
     let busy = || recorder.started.lock().unwrap().iter().filter(|client| **client != QUIET_CLIENT).count();
     wait_until_async("all requests have started", || busy() == ROUNDS * in_a_round).await;

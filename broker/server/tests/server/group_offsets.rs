@@ -12,8 +12,7 @@ use odradek_model::{OFFSETS_TOPIC, TopicId};
 use odradek_net::{Service, StartedRequest};
 use odradek_server::dispatch::Dispatcher;
 use odradek_wire::messages::{
-    AlterClientQuotasRequest, AlteredEntity, DeleteTopicsRequest, EntityData, OffsetCommitRequest,
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetFetchRequest,
+    AlterClientQuotasRequest, AlteredEntity, DeleteTopicsRequest, EntityData, OffsetCommitResponse, OffsetFetchRequest,
     OffsetFetchRequestTopic, OpData,
 };
 use odradek_wire::{ApiKey, RequestEffect};
@@ -21,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use crate::support::cluster::Cluster;
+use crate::support::requests::commit_request;
 use crate::support::start;
 
 const PARTITIONS: i32 = 100;
@@ -36,20 +36,7 @@ async fn with_topics(names: &[&str]) -> Cluster {
 }
 
 async fn commit(cluster: &Cluster, group: &str, topic: &str, metadata: &str) -> OffsetCommitResponse {
-    let partitions = (0..PARTITIONS).map(|partition_index| OffsetCommitRequestPartition {
-        partition_index,
-        committed_offset: 1,
-        committed_metadata: Some(metadata.into()),
-        ..OffsetCommitRequestPartition::default()
-    });
-    let (name, partitions) = (topic.into(), partitions.collect());
-    let request = OffsetCommitRequest {
-        group_id: group.into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![OffsetCommitRequestTopic { name, partitions, ..OffsetCommitRequestTopic::default() }],
-        ..OffsetCommitRequest::default()
-    };
-    let response = cluster.ask(&request, 8).await;
+    let response = cluster.ask(&commit_request(group, topic, PARTITIONS, metadata), 8).await;
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
     response
 }

@@ -7,20 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_harness::TIMEOUT;
-use odradek_net::{ConnectionContext, Flow, RequestOutcome, Service as _, StartedRequest};
+use odradek_net::{Flow, RequestOutcome, Service as _, StartedRequest};
 use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_server::dispatch::Dispatcher;
 use odradek_wire::messages::{
     DescribeClusterRequest, FetchPartition, FetchRequest, FetchResponse, FetchTopic, InitProducerIdRequest,
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic,
-    MetadataResponseTopic, OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
-    PartitionProduceData, ProduceRequest, TopicProduceData,
+    MetadataResponseTopic, OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic, ProduceRequest,
 };
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
-use crate::support::{Folder, ManualClock, TOPIC_ID, add_topic, answer, decode, later, publish, start};
+use crate::support::requests::{batch_of, produce_by_name};
+use crate::support::{
+    Folder, ManualClock, TOPIC_ID, add_topic, answer, connection_from, decode, later, publish, start,
+};
 
 fn list(timestamps: &[(i32, i64)]) -> ListOffsetsRequest {
     let partition = |(index, timestamp): &(i32, i64)| ListOffsetsPartition {
@@ -46,19 +47,7 @@ fn fetch(epoch: i32) -> FetchRequest {
 }
 
 fn produce(value: &[u8]) -> ProduceRequest {
-    let mut batch = BatchBuilder::new(BatchOptions::default());
-    batch.append(1_700_000_000_000, None, Some(value), &[]);
-    let data = PartitionProduceData { index: 0, records: Some(batch.build()) };
-    ProduceRequest {
-        acks: -1,
-        timeout_ms: 60_000,
-        topic_data: vec![TopicProduceData {
-            name: "t".into(),
-            partition_data: vec![data],
-            ..TopicProduceData::default()
-        }],
-        ..ProduceRequest::default()
-    }
+    produce_by_name(batch_of(BatchOptions::default(), value), -1)
 }
 
 #[tokio::test]
@@ -71,7 +60,7 @@ async fn refused_requests_are_named_for_the_log() {
         (i16::MAX, 0, "unknown API (32767) version 0, client id \"old\""),
     ] {
         let frame = [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0; 4], &[0, 3], b"old"].concat();
-        let peer = ConnectionContext::new("test".into(), "127.0.0.1:1".parse().unwrap(), CancellationToken::new());
+        let peer = connection_from("127.0.0.1:1");
         let started = Dispatcher::new(Arc::clone(&broker)).start(frame.into(), &peer);
         assert!(matches!(started, StartedRequest::Complete(RequestOutcome::Close(_))), "{expected}");
         assert!(peer.refusal().unwrap().starts_with(expected), "{:?}", peer.refusal());

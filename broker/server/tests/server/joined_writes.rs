@@ -7,15 +7,15 @@ use std::time::Duration;
 use odradek_disk::{DiskOperation, Fault, SimulatedDisk};
 use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_net::{ConnectionContext, StartedRequest};
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::BatchOptions;
 use odradek_replication_tasks::Replica;
 use odradek_server::broker::Broker;
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use odradek_wire::messages::ProduceRequest;
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
-use crate::support::{Folder, ManualClock, add_topic, decode, start_from};
+use crate::support::requests::{batch_of, produce_by_name};
+use crate::support::{Folder, ManualClock, add_topic, connection_from, decode, start_from};
 
 const VERSION: i16 = 9;
 const LARGE_VOLUME: u64 = 10 << 30;
@@ -35,8 +35,7 @@ impl Producer {
         let folder = Folder::open(disk);
         let (broker, replica) = (folder.broker(ManualClock::new()), folder.replica("t", settings));
         add_topic(&broker, "t", vec![Some(Arc::clone(&replica))]);
-        let connection =
-            ConnectionContext::new("test".into(), "127.0.0.1:1".parse().unwrap(), CancellationToken::new());
+        let connection = connection_from("127.0.0.1:1");
         let producer = Self { folder, broker, replica, connection };
         for sequence in 0..2 {
             assert_eq!(results([producer.start(sequence, -1).0]).await, [Ok(i64::from(sequence))]);
@@ -47,11 +46,7 @@ impl Producer {
     /// Starts a request as if another one were arriving. Also returns whether the request has deferred its write.
     fn start(&self, base_sequence: i32, acks: i16) -> (StartedRequest, bool) {
         let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
-        let mut batch = BatchBuilder::new(options);
-        batch.append(1_700_000_000_000, None, Some(b"value"), &[]);
-        let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.build()) }];
-        let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..TopicProduceData::default() }];
-        let request = ProduceRequest { acks, timeout_ms: 60_000, topic_data, ..ProduceRequest::default() };
+        let request = produce_by_name(batch_of(options, b"value"), acks);
         self.connection.writes.start_request(true, || start_from(&self.broker, &request, VERSION, &self.connection))
     }
 

@@ -8,13 +8,13 @@ use odradek_harness::TIMEOUT;
 use odradek_model::OFFSETS_TOPIC;
 use odradek_wire::messages::{
     CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    DescribeConfigsResponse, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    OffsetFetchRequest, OffsetFetchRequestGroup,
+    DescribeConfigsResponse, OffsetFetchRequest, OffsetFetchRequestGroup,
 };
 use odradek_wire::{ErrorCode, Message as _};
 use tokio::time::timeout;
 
 use crate::support::cluster::Cluster;
+use crate::support::requests::commit_request;
 
 /// Half of the budget for reads in these tests.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
@@ -76,24 +76,8 @@ async fn offsets_beyond_the_maximum_are_fetched_by_the_next_request() {
     let cluster = Cluster::new(2);
     cluster.topic("t", &vec![&[1][..]; PARTITIONS]).await;
     cluster.topic(OFFSETS_TOPIC, &[&[0]]).await;
-    let partitions = (0..PARTITIONS as i32).map(|partition_index| OffsetCommitRequestPartition {
-        partition_index,
-        committed_offset: 1,
-        committed_metadata: Some("m".repeat(4096).into()),
-        ..OffsetCommitRequestPartition::default()
-    });
-    let topic = OffsetCommitRequestTopic {
-        name: "t".into(),
-        partitions: partitions.collect(),
-        ..OffsetCommitRequestTopic::default()
-    };
     for group in GROUPS {
-        let request = OffsetCommitRequest {
-            group_id: group.into(),
-            generation_id_or_member_epoch: -1,
-            topics: vec![topic.clone()],
-            ..OffsetCommitRequest::default()
-        };
+        let request = commit_request(group, "t", PARTITIONS as i32, &"m".repeat(4096));
         // Until the coordinator is loaded.
         let committed = async {
             while cluster.ask(&request, 8).await.topics[0].partitions[0].error_code != 0 {

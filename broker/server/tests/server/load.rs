@@ -9,7 +9,6 @@ use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
 use odradek_metadata::BrokerState;
 use odradek_metadata::records::{RemoveTopicRecord, UnregisterBrokerRecord};
 use odradek_model::{CoordinatorKind, LEADER_RACK, PINNED, Planted, TopicId};
-use odradek_net::ConnectionContext;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_server::broker::Broker;
 use odradek_server::planted::PlantedBug;
@@ -17,13 +16,12 @@ use odradek_wire::messages::{
     AclCreation, CreateAclsRequest, DescribeLogDirsRequest, LoadAverages, LoadReport, ProduceRequest, TopicLoadReport,
     TrafficRates,
 };
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::authorization::{SETTINGS, ask_as};
 use crate::dead_letters::{reject, wait_for_start, with_dead_letters};
 use crate::support::replicated_cluster::{Cluster, TOPIC, code, fetch, produce};
-use crate::support::{self, later};
+use crate::support::{self, connection_from, later};
 
 fn request(load_detail: i8) -> DescribeLogDirsRequest {
     DescribeLogDirsRequest { topics: Some(Vec::new()), load_detail }
@@ -274,7 +272,7 @@ async fn reads_follow_the_leader_if_the_cluster_has_only_one_rack() {
 async fn a_deferred_batch_counts_unless_it_is_a_duplicate() {
     let cluster = cluster(&[0]);
     let leader = cluster.broker(0);
-    let connection = ConnectionContext::new("test".into(), "127.0.0.1:1".parse().unwrap(), CancellationToken::new());
+    let connection = connection_from("127.0.0.1:1");
     // Returns whether the write was deferred, and whether it was counted.
     let send = async |base_sequence: i32| {
         let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };

@@ -11,18 +11,16 @@ use bytes::Bytes;
 use odradek_harness::TIMEOUT;
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
-use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
-use odradek_net::listener::{Listener, ListenerSecurity};
 use odradek_net::{ConnectionContext, Service, StartedRequest};
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::BatchOptions;
 use odradek_server::dispatch::Dispatcher;
-use odradek_wire::messages::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
+use odradek_wire::messages::ProduceResponse;
 use odradek_wire::{ApiKey, RequestEffect, RequestHeader, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio::net::TcpStream;
 
+use crate::support::listeners::{listener, serve};
+use crate::support::requests::{batch_of, produce_by_name};
 use crate::support::{Folder, ManualClock, add_topic};
 
 const BUDGET: usize = 1 << 20;
@@ -51,18 +49,7 @@ impl Service for Measured {
 }
 
 fn produce_frame() -> Vec<u8> {
-    let mut batch = BatchBuilder::new(BatchOptions::default());
-    batch.append(1_700_000_000_000, None, Some(&vec![7; RECORD_BYTES]), &[]);
-    let request = ProduceRequest {
-        acks: -1,
-        timeout_ms: 60_000,
-        topic_data: vec![TopicProduceData {
-            name: "t".into(),
-            partition_data: vec![PartitionProduceData { index: 0, records: Some(batch.build()) }],
-            ..TopicProduceData::default()
-        }],
-        ..ProduceRequest::default()
-    };
+    let request = produce_by_name(batch_of(BatchOptions::default(), &vec![7; RECORD_BYTES]), -1);
     let header = RequestHeader { key: ApiKey::Produce, version: BY_NAME, correlation_id: 1, client_id: None };
     frame::encode_request(&header, &request).unwrap().concat()
 }
@@ -75,20 +62,8 @@ async fn produces_of_many_clients_stay_within_the_memory_for_requests() {
     let requests = Budget::new(BUDGET);
     let dispatcher = Dispatcher::new(Arc::clone(&broker));
     let service = Arc::new(Measured { dispatcher, requests: Arc::clone(&requests), most: AtomicUsize::new(0) });
-    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = socket.local_addr().unwrap();
-    let listener = Listener {
-        name: "test".into(),
-        security: ListenerSecurity::default(),
-        service: Arc::clone(&service),
-        limits: Arc::new(ConnectionLimits::new(Arc::clone(&requests))),
-        connections: ConnectionQuota::new(ConnectionMaxima::of(CLIENTS)),
-        limit_warnings: Arc::default(),
-        observer: Arc::clone(&broker.metrics) as _,
-        tasks: TaskTracker::new(),
-        stopping: CancellationToken::new(),
-    };
-    tokio::spawn(listener.run(socket));
+    let limits = ConnectionLimits::new(Arc::clone(&requests));
+    let address = serve(listener(Arc::clone(&service), limits, CLIENTS, Arc::clone(&broker.metrics) as _)).await;
 
     // No record is committed while the fsync is blocked.
     folder.gate.set(false);

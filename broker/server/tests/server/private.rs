@@ -14,12 +14,10 @@ use odradek_model::{BrokerId, DirectoryId, ProbeOutcome, TopicId, TopicIdPartiti
 use odradek_peers::controller::{ControllerStatus, NodeEvent, QuorumNetwork as _};
 use odradek_peers::{PeerError, PeerIdentity, PeerLane, Peers};
 use odradek_quorum::quorum::{Message, MessageBody, QuorumInput};
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::BatchOptions;
 use odradek_wire::ErrorCode;
 use odradek_wire::client::Connection;
-use odradek_wire::messages::{
-    FetchRequest, MetadataRequest, PartitionProduceData, ProduceRequest, ReplicaState, TopicProduceData,
-};
+use odradek_wire::messages::{FetchRequest, MetadataRequest, ReplicaState};
 use odradek_wire::private::{
     AuthenticatePeerRequest, BrokerHeartbeatRequest, ChallengeRequest, PrivateApiKey, PrivateHeader,
 };
@@ -27,6 +25,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use uuid::Uuid;
 
+use crate::support::requests::{batch_of, produce_by_id};
 use crate::support::test_brokers::{SECRET, TestBroker, connect, identity, peers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -339,18 +338,7 @@ async fn a_follower_fetches_over_an_authenticated_connection() {
     }
     let mut connection = connect(leader.plain).await;
     for number in 1..=3 {
-        let mut batch = BatchBuilder::new(BatchOptions::default());
-        batch.append(1_700_000_000_000, None, Some(b"x"), &[]);
-        let request = ProduceRequest {
-            acks: -1,
-            timeout_ms: 30_000,
-            topic_data: vec![TopicProduceData {
-                topic_id: id,
-                partition_data: vec![PartitionProduceData { index: 0, records: Some(batch.build()) }],
-                ..TopicProduceData::default()
-            }],
-            ..ProduceRequest::default()
-        };
+        let request = produce_by_id(id, batch_of(BatchOptions::default(), b"x"), -1);
         let response = connection.call(request).await.unwrap();
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         assert_eq!(follower.broker.replicas.replica(key).unwrap().log_end(), number, "before the acknowledgement");

@@ -6,11 +6,13 @@ use std::sync::Arc;
 
 use odradek_disk::{Disk, SimulatedDisk};
 use odradek_log::{PartitionOffsets, RECOVERY_POINT_CHECKPOINT, write_offset_checkpoint};
-use odradek_model::{MonotonicTime, TopicId, TopicName, TopicPartition, TopicSettings};
-use odradek_partition::{Acks, Leadership, LocalBroker};
+use odradek_model::{MonotonicTime, TopicName, TopicPartition, TopicSettings};
+use odradek_partition::{Acks, Leadership};
 use odradek_platform::health::Health;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_replication_tasks::folder::{ReplicaFolder, ReplicaSpec};
+use odradek_replication_tasks::folder::ReplicaFolder;
+
+use crate::support::replica_spec;
 
 const MIB: u64 = 1 << 20;
 
@@ -22,15 +24,7 @@ fn bytes_move_within_one_log() {
     let disk: Arc<dyn Disk> = Arc::new(simulated);
     let topic = TopicName::new("t").unwrap();
     let settings = TopicSettings::default();
-    let wanted = |is_new| ReplicaSpec {
-        topic: &topic,
-        topic_id: TopicId(uuid::Uuid::from_u128(7)),
-        index: 0,
-        settings: &settings,
-        producer_id_expiration_ms: 86_400_000,
-        local: LocalBroker::alone(odradek_model::BrokerId(0)),
-        is_new,
-    };
+    let wanted = |is_new| replica_spec(&topic, &settings, is_new);
 
     let folder = ReplicaFolder::open(Arc::clone(&disk), path.clone()).unwrap();
     let health = Health::default();
@@ -90,15 +84,7 @@ fn an_empty_log_without_a_topic_id_is_damaged_only_if_it_had_records() {
         let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new(1));
         disk.create_dir_all(&path).unwrap();
         let open = |is_new| {
-            let spec = ReplicaSpec {
-                topic: &topic,
-                topic_id: TopicId(uuid::Uuid::from_u128(7)),
-                index: 0,
-                settings: &settings,
-                producer_id_expiration_ms: 86_400_000,
-                local: LocalBroker::alone(odradek_model::BrokerId(0)),
-                is_new,
-            };
+            let spec = replica_spec(&topic, &settings, is_new);
             let folder = ReplicaFolder::open(Arc::clone(&disk), path.clone()).unwrap();
             folder.open_partition(&spec, 0, &mut Health::default().recovery(0)).unwrap().report.damage
         };

@@ -13,7 +13,7 @@ use odradek_metadata::records::{PartitionRecord, TopicRecord};
 use odradek_metadata::{AlterReassignments, BrokerState, ControllerCommand, Reassignment, Record};
 use odradek_model::{BrokerId, MonotonicTime, TopicId, TopicIdPartition};
 use odradek_partition::{Followership, RoleChange};
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::BatchOptions;
 use odradek_replication::{ChangeList, Watcher};
 use odradek_wire::messages::{
     FetchRequest, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, ProduceRequest, ReplicaState,
@@ -22,6 +22,7 @@ use odradek_wire::{ErrorCode, Message as _};
 use uuid::Uuid;
 
 use crate::support::replicated_cluster::{Cluster, KEY, Network, answered, code, fetch, produce};
+use crate::support::requests::{batch_of, produce_by_id};
 use crate::support::start;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -429,11 +430,7 @@ async fn other_clients_with_the_replica_id_of_a_follower_are_consumers() {
 fn numbered(sequence: i32) -> ProduceRequest {
     let options =
         BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: sequence, ..BatchOptions::default() };
-    let mut batch = BatchBuilder::new(options);
-    batch.append(1_700_000_000_000, None, Some(b"v"), &[]);
-    let mut request = produce("", -1);
-    request.topic_data[0].partition_data[0].records = Some(batch.build());
-    request
+    produce_by_id(KEY.topic.0, batch_of(options, b"v"), -1)
 }
 
 #[tokio::test(flavor = "multi_thread")]

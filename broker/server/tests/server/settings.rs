@@ -11,11 +11,11 @@ use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_replication_tasks::Replica;
 use odradek_wire::messages::{
-    AlterConfigOp, AlterConfigsRequest, AlterConfigsResource, AlterableConfig, ConfigResourceType, CreatableTopic,
-    CreatableTopicConfig, CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest,
-    DescribeConfigsResource, DescribeConfigsResourceResult, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    ReplacedConfig, ReplacedConfigs,
+    AlterConfigOp, AlterConfigsRequest, AlterConfigsResource, AlterableConfig, ConfigResourceType, DeleteTopicState,
+    DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
+    IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ReplacedConfig, ReplacedConfigs,
 };
+use odradek_wire::requests;
 
 use crate::support::Folder;
 use crate::support::cluster::Cluster;
@@ -326,15 +326,7 @@ async fn a_default_of_min_insync_replicas_applies_to_elections_and_leaders() {
 async fn create_topics_and_describe_configs_return_the_same_settings() {
     let cluster = Cluster::new(1);
     let configs = [("cleanup.policy", "delete"), ("compression.type", "gzip"), ("preallocate", "TRUE")];
-    let configs = configs.map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        configs: configs.to_vec(),
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
+    let request = requests::create_topic("t", Some(1), Some(1), configs, 60_000);
     let created = cluster.ask(&request, 7).await.topics.remove(0);
     let created: BTreeMap<_, _> =
         created.configs.unwrap().into_iter().map(|c| (c.name, (c.value, c.config_source))).collect();

@@ -7,7 +7,6 @@ use std::time::Duration;
 use odradek_harness::TIMEOUT;
 use odradek_metadata::ACCEPTS_DEAD_LETTERS;
 use odradek_model::{DEAD_LETTER_TOPIC, Principal, TopicIdPartition};
-use odradek_net::ConnectionContext;
 use odradek_partition::Isolation;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_security::acl::{Operation, ResourceType};
@@ -32,7 +31,7 @@ use crate::settings::{SET, alter_one, changes};
 use crate::support::cluster::Cluster;
 use crate::support::replicated_cluster::{answered, code, produce};
 use crate::support::share_worker::Worker;
-use crate::support::start_from;
+use crate::support::{connection_from, start_from};
 
 /// `alice` may read the group `g` and the topic `open`, whose three records are 3, 2 and 1 hours old.
 async fn cluster(more: &[(&str, &str)]) -> (Cluster, ShareKey) {
@@ -280,7 +279,7 @@ async fn the_length_of_a_group_id_is_limited() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_of_the_operator_is_stored_with_an_account_that_has_an_allowance() {
     let (cluster, _) = cluster(&[]).await;
-    let operator = ConnectionContext::new("test".into(), "10.0.0.1:1".parse().unwrap(), CancellationToken::new());
+    let operator = connection_from("10.0.0.1:1");
     assert!(operator.authenticate(Principal { kind: Principal::OPERATOR.to_owned(), name: "operator".to_owned() }));
     let partitions = vec![AlterShareGroupOffsetsRequestPartition::default()];
     let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: "open".into(), partitions }];

@@ -8,7 +8,6 @@ mod many_partitions;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
@@ -22,12 +21,11 @@ use odradek_log::{
     write_offset_checkpoint,
 };
 use odradek_metadata::records::{PartitionRecord, RemoveTopicRecord, TopicRecord, TopicSettingRecord};
-use odradek_metadata::{BrokerSettings, Image, Record, apply};
-use odradek_model::{BrokerId, ClusterId, Offset, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_metadata::{Image, Record, apply};
+use odradek_model::{Offset, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use odradek_net::budget::Budget;
 use odradek_partition::{Acks, ProduceOutcome};
-use odradek_peers::Peers;
-use odradek_platform::clock::{Clock, Random};
+use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::THREADS;
 use odradek_platform::failure::FatalFailure;
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -35,12 +33,11 @@ use odradek_replication_tasks::folder::{FolderReplicas, ReplicaFolder, ReplicaOf
 use odradek_replication_tasks::{AppendFailure, Replica};
 use odradek_server::broker::{Broker, BrokerParts};
 use odradek_server::fetch_limits::FetchLimits;
-use odradek_server::metrics::Metrics;
 use odradek_wire::messages::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::ignored_case::IgnoredCase;
-use crate::support::later;
+use crate::support::{broker_parts, later};
 
 const DATA: &str = "/data";
 const CLEAN_SHUTDOWN_FILE: &str = "/data/.kafka_cleanshutdown";
@@ -123,15 +120,6 @@ impl Clock for FixedClock {
     }
 }
 
-#[derive(Debug, Default)]
-struct SequentialRandom(AtomicU64);
-
-impl Random for SequentialRandom {
-    fn bytes(&self) -> [u8; 16] {
-        u128::from(self.0.fetch_add(1, Ordering::Relaxed)).to_be_bytes()
-    }
-}
-
 struct Rig {
     disk: SimulatedDisk,
     ignores_case: bool,
@@ -179,30 +167,10 @@ impl Rig {
         folder.set_boot_id(boot_id)?;
         let failure = Arc::new(FatalFailure::default());
         let broker = Broker::new(BrokerParts {
-            id: BrokerId(1),
-            cluster_id: ClusterId::new("test").unwrap(),
-            settings: BrokerSettings::parse(BTreeMap::new()).unwrap(),
-            listeners: Vec::new(),
-            clock: Arc::new(FixedClock),
-            random: Arc::new(SequentialRandom::default()),
-            metrics: Arc::new(Metrics::new(std::iter::empty())),
-            controller: odradek_peers::controller::channel().0,
-            peers: Peers::without_others(
-                ClusterId::new("test").unwrap(),
-                BrokerId(1),
-                Arc::new(SequentialRandom::default()),
-                self.runtime.handle().clone(),
-            ),
             reads: Budget::new(1 << 20),
             fetch_limits: FetchLimits::new(1 << 20, 128),
-            coordinator_memory: usize::MAX,
-            fetcher_budget: 1,
-            folder: Arc::new(folder),
-            runtime: self.runtime.handle().clone(),
-            health: Arc::default(),
             failure: Arc::clone(&failure),
-            loggers: Arc::default(),
-            tiering: None,
+            ..broker_parts(1, Arc::new(FixedClock), Arc::new(folder), self.runtime.handle())
         });
         let damaged = broker.recover(Arc::new(image.clone()))?;
         Ok((Started { broker, failure }, damaged))

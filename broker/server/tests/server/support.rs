@@ -4,7 +4,9 @@
 #![allow(clippy::unwrap_used, reason = "a test says what went wrong by failing")]
 pub(crate) mod certificates;
 pub(crate) mod cluster;
+pub(crate) mod listeners;
 pub(crate) mod replicated_cluster;
+pub(crate) mod requests;
 pub(crate) mod share_worker;
 pub(crate) mod test_brokers;
 
@@ -23,8 +25,7 @@ use odradek_net::budget::Budget;
 use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, Service, StartedRequest};
 use odradek_objects::MemoryStore;
 use odradek_partition::{Leadership, LocalBroker};
-use odradek_peers::Peers;
-use odradek_peers::controller::{self, ControllerHandle};
+use odradek_peers::{Peers, controller};
 use odradek_platform::clock::{Clock, Random};
 use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::failure::FatalFailure;
@@ -156,15 +157,8 @@ impl Folder {
         let overrides: TopicOverrides = settings.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
         let settings = TopicSettings::resolve(&overrides, &BrokerSettings::default().topic_defaults).unwrap();
         let topic_id = TopicId(TOPIC_ID);
-        let wanted = ReplicaSpec {
-            topic: &topic,
-            topic_id,
-            index: 0,
-            settings: &settings,
-            local: LocalBroker::alone(BrokerId(0)),
-            producer_id_expiration_ms: 86_400_000,
-            is_new: !self.disk.exists(&self.replicas.path().join(format!("{topic}-0"))).unwrap(),
-        };
+        let is_new = !self.disk.exists(&self.replicas.path().join(format!("{topic}-0"))).unwrap();
+        let wanted = replica_spec(&topic, &settings, is_new);
         let health = Health::default();
         let mut partition = self.replicas.open_partition(&wanted, 0, &mut health.recovery(0)).unwrap().partition;
         let this = vec![BrokerId(0)];
@@ -192,21 +186,11 @@ impl Folder {
 
     /// As [`Self::broker`], with an id and settings.
     pub(crate) fn member(&self, id: i32, clock: Arc<ManualClock>, settings: &[(&str, &str)]) -> Arc<Broker> {
-        let cluster_id = ClusterId::new("test").unwrap();
-        let peers =
-            Peers::without_others(cluster_id, BrokerId(id), Arc::new(SequentialRandom::default()), Handle::current());
-        self.broker_with(id, clock, settings, controller::channel().0, peers)
+        Broker::new(self.parts(id, clock, settings))
     }
 
-    /// A broker without topics.
-    pub(crate) fn broker_with(
-        &self,
-        id: i32,
-        clock: Arc<ManualClock>,
-        settings: &[(&str, &str)],
-        controller: ControllerHandle,
-        peers: Arc<Peers>,
-    ) -> Arc<Broker> {
+    /// The parts of [`Self::member`], for tests that replace some of them.
+    pub(crate) fn parts(&self, id: i32, clock: Arc<ManualClock>, settings: &[(&str, &str)]) -> BrokerParts {
         let tiering = settings.contains(&WITH_STORE).then(|| TieringOptions {
             store: Arc::new(self.store.clone()),
             url: None,
@@ -216,28 +200,46 @@ impl Folder {
             restore: None,
         });
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        Broker::new(BrokerParts {
-            id: BrokerId(id),
-            cluster_id: ClusterId::new("test").unwrap(),
-            settings: BrokerSettings::parse(settings.collect()).unwrap(),
-            listeners: Vec::new(),
-            clock,
-            random: Arc::new(SequentialRandom::default()),
-            metrics: Arc::new(Metrics::new([])),
-            controller,
-            peers,
-            reads: Budget::new(64 << 20),
-            fetch_limits: FetchLimits::new(64 << 20, 128),
-            coordinator_memory: usize::MAX,
-            fetcher_budget: 1,
-            folder: Arc::clone(&self.replicas),
-            runtime: Handle::current(),
-            health: Arc::new(Health::default()),
-            failure: Arc::new(FatalFailure::default()),
-            loggers: Arc::default(),
-            tiering,
-        })
+        let settings = BrokerSettings::parse(settings.collect()).unwrap();
+        BrokerParts { settings, tiering, ..broker_parts(id, clock, Arc::clone(&self.replicas), &Handle::current()) }
     }
+}
+
+/// The parts of a broker with default settings, and without a controller, other brokers or an object store.
+pub(crate) fn broker_parts(
+    id: i32,
+    clock: Arc<dyn Clock>,
+    folder: Arc<ReplicaFolder>,
+    runtime: &Handle,
+) -> BrokerParts {
+    let (id, cluster_id) = (BrokerId(id), ClusterId::new("test").unwrap());
+    BrokerParts {
+        id,
+        peers: Peers::without_others(cluster_id.clone(), id, Arc::new(SequentialRandom::default()), runtime.clone()),
+        cluster_id,
+        settings: BrokerSettings::default(),
+        listeners: Vec::new(),
+        clock,
+        random: Arc::new(SequentialRandom::default()),
+        metrics: Arc::new(Metrics::new([])),
+        controller: controller::channel().0,
+        reads: Budget::new(64 << 20),
+        fetch_limits: FetchLimits::new(64 << 20, 128),
+        coordinator_memory: usize::MAX,
+        fetcher_budget: 1,
+        folder,
+        runtime: runtime.clone(),
+        health: Arc::default(),
+        failure: Arc::default(),
+        loggers: Arc::default(),
+        tiering: None,
+    }
+}
+
+/// Partition 0 of the topic [`TOPIC_ID`] on broker 0.
+pub(crate) fn replica_spec<'a>(topic: &'a TopicName, settings: &'a TopicSettings, is_new: bool) -> ReplicaSpec<'a> {
+    let (topic_id, local) = (TopicId(TOPIC_ID), LocalBroker::alone(BrokerId(0)));
+    ReplicaSpec { topic, topic_id, index: 0, settings, local, producer_id_expiration_ms: 86_400_000, is_new }
 }
 
 /// Adds a topic with these partitions to a broker; `None` is an offline replica.
@@ -296,10 +298,14 @@ pub(crate) fn publish(broker: &Broker, name: &str, led: &[bool]) {
     broker.publish(Arc::new(image));
 }
 
+/// A new connection from this address to the listener `test`.
+pub(crate) fn connection_from(address: &str) -> ConnectionContext {
+    ConnectionContext::new("test".into(), address.parse().unwrap(), CancellationToken::new())
+}
+
 /// Starts a request, as a connection does.
 pub(crate) fn start<R: Request>(broker: &Arc<Broker>, request: &R, version: i16) -> StartedRequest {
-    let peer = ConnectionContext::new("test".into(), "127.0.0.1:1".parse().unwrap(), CancellationToken::new());
-    start_from(broker, request, version, &peer)
+    start_from(broker, request, version, &connection_from("127.0.0.1:1"))
 }
 
 /// As [`start`], on the given connection.

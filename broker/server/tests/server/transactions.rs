@@ -7,15 +7,15 @@ use std::sync::Arc;
 use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_metadata::{ControllerCommand, DeleteTopics, TopicReference};
 use odradek_model::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicId};
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::BatchOptions;
 use odradek_server::broker::Broker;
 use odradek_server::transactions::LateTransactions;
 use odradek_transactions::{InitProducerId, TransactionRequest, TransactionResponse};
 use odradek_wire::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, EndTxnRequest,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-    PartitionProduceData, ProduceRequest, TopicProduceData, TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition,
-    TxnOffsetCommitRequestTopic, WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics, ProduceRequest,
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic, WritableTxnMarker,
+    WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 use odradek_wire::private::FindTransactionsRequest;
 use odradek_wire::{ApiKey, ErrorCode};
@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::support::replicated_cluster::{Cluster, KEY, Network, TOPIC, code};
+use crate::support::requests::{batch_of, produce_by_id};
 use crate::support::{decode_private, later, start_private};
 
 const ID: &str = "billing";
@@ -37,18 +38,7 @@ pub(crate) fn transactional_produce() -> ProduceRequest {
         transactional: true,
         ..BatchOptions::default()
     };
-    let mut batch = BatchBuilder::new(options);
-    batch.append(1_700_000_000_000, None, Some(b"value"), &[]);
-    ProduceRequest {
-        transactional_id: Some(ID.into()),
-        acks: -1,
-        timeout_ms: 30_000,
-        topic_data: vec![TopicProduceData {
-            topic_id: TOPIC.0,
-            partition_data: vec![PartitionProduceData { index: 0, records: Some(batch.build()) }],
-            ..TopicProduceData::default()
-        }],
-    }
+    ProduceRequest { transactional_id: Some(ID.into()), ..produce_by_id(TOPIC.0, batch_of(options, b"value"), -1) }
 }
 
 /// The producers whose transaction includes the topic's partition, according to the coordinator.

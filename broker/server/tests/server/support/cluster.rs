@@ -11,13 +11,12 @@ use odradek_metadata::{
 use odradek_model::{BrokerId, ClusterId, ControllerEpoch, DirectoryId};
 use odradek_peers::Peers;
 use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NextEvent, NodeEvent, channel};
-use odradek_server::broker::Broker;
-use odradek_wire::Request;
-use odradek_wire::messages::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
-use tokio::runtime::Handle;
+use odradek_server::broker::{Broker, BrokerParts};
+use odradek_wire::messages::CreatableReplicaAssignment;
+use odradek_wire::{Request, requests};
 use uuid::Uuid;
 
-use super::{Folder, ManualClock, SequentialRandom, later};
+use super::{Folder, ManualClock, later};
 
 const EPOCH: ControllerEpoch = 1;
 
@@ -30,26 +29,20 @@ pub(crate) struct Cluster {
     pub(crate) folder: Folder,
 }
 
-/// No other brokers.
-fn alone() -> Arc<Peers> {
-    let cluster_id = ClusterId::new("test").unwrap();
-    Peers::without_others(cluster_id, BrokerId(0), Arc::new(SequentialRandom::default()), Handle::current())
-}
-
 impl Cluster {
     /// Brokers 0 to `brokers` - 1, unfenced.
     pub(crate) fn new(brokers: i32) -> Self {
-        Self::with_peers(brokers, alone())
+        Self::with_settings(brokers, &[])
     }
 
     /// As [`Self::new`], with connections to the other brokers.
     pub(crate) fn with_peers(brokers: i32, peers: Arc<Peers>) -> Self {
-        Self::of(&[], peers).joined(brokers)
+        Self::of(&[], Some(peers)).joined(brokers)
     }
 
     /// As [`Self::new`], with settings of broker 0.
     pub(crate) fn with_settings(brokers: i32, settings: &[(&str, &str)]) -> Self {
-        Self::of(settings, alone()).joined(brokers)
+        Self::of(settings, None).joined(brokers)
     }
 
     fn joined(self, brokers: i32) -> Self {
@@ -57,8 +50,8 @@ impl Cluster {
         self
     }
 
-    fn of(settings: &[(&str, &str)], peers: Arc<Peers>) -> Self {
-        let (handle, inbox) = channel();
+    fn of(settings: &[(&str, &str)], peers: Option<Arc<Peers>>) -> Self {
+        let (controller, inbox) = channel();
         inbox.publish_status(ControllerStatus {
             epoch: EPOCH,
             controller: Some(BrokerId(0)),
@@ -67,7 +60,8 @@ impl Cluster {
         });
         let folder = Folder::new();
         let clock = ManualClock::new();
-        let broker = folder.broker_with(0, Arc::clone(&clock), settings, handle, peers);
+        let parts = folder.parts(0, Arc::clone(&clock), settings);
+        let broker = Broker::new(BrokerParts { controller, peers: peers.unwrap_or(parts.peers), ..parts });
         let mut image = Image::empty();
         for record in bootstrap(&image, &ClusterId::new("test").unwrap()) {
             image.apply_mut(EPOCH, &record).unwrap();
@@ -130,16 +124,8 @@ impl Cluster {
             partition_index: index,
             broker_ids: replicas.to_vec(),
         };
-        let request = CreateTopicsRequest {
-            topics: vec![CreatableTopic {
-                name: name.into(),
-                num_partitions: -1,
-                replication_factor: -1,
-                assignments: (0..).zip(replicas).map(assignment).collect(),
-                ..CreatableTopic::default()
-            }],
-            ..CreateTopicsRequest::default()
-        };
+        let mut request = requests::create_topic(name, None, None, [], 60_000);
+        request.topics[0].assignments = (0..).zip(replicas).map(assignment).collect();
         let created = self.ask(&request, 7).await;
         assert_eq!(created.topics[0].error_code, 0, "{:?}", created.topics[0].error_message);
     }

@@ -17,7 +17,7 @@ use odradek_model::{BrokerId, BrokerIncarnation, ControllerEpoch, DirectoryId, T
 use odradek_net::peer_auth::AuthenticatedPeer;
 use odradek_net::{ConnectionContext, StartedRequest};
 use odradek_peers::PRIVATE_LISTENER;
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::BatchOptions;
 use odradek_replication::FetcherId;
 use odradek_replication_tasks::replication::{
     ControllerChannel, ControllerChannelError, ReplicaClient, ReplicaClientError, ResponseFuture,
@@ -26,7 +26,7 @@ use odradek_server::broker::Broker;
 use odradek_wire::Request;
 use odradek_wire::messages::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ListOffsetsRequest, ListOffsetsResponse, PartitionData,
-    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+    ProduceRequest, ProduceResponse,
 };
 use odradek_wire::private::{
     ConfirmLeadershipRequest, ConfirmLeadershipResponse, ReadReplicaRequest, ReadReplicaResponse,
@@ -37,13 +37,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use super::requests::{batch_of, produce_by_id};
 use super::{Folder, ManualClock, decode, decode_private, start, start_from, start_private};
 
 pub(crate) const TOPIC: TopicId = TopicId(Uuid::from_u128(77));
 pub(crate) const KEY: TopicIdPartition = TopicIdPartition { topic: TOPIC, partition: 0 };
 
 /// The metadata, the brokers, and those that are isolated.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Shared {
     pub(crate) image: Mutex<Arc<Image>>,
     pub(crate) brokers: Mutex<BTreeMap<BrokerId, Arc<Broker>>>,
@@ -217,12 +218,7 @@ impl Cluster {
 
     /// As [`Self::new`], with settings of the brokers and of the topic.
     pub(crate) fn with(replicas: &[i32], given: &[(&str, &str)], of_topic: &[(&str, &str)]) -> Self {
-        let shared = Arc::new(Shared {
-            image: Mutex::default(),
-            brokers: Mutex::default(),
-            isolated: Mutex::default(),
-            fetches: Mutex::default(),
-        });
+        let shared = Arc::<Shared>::default();
         let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
         let folders: Vec<_> = (0..3).map(|_| Folder::new()).collect();
         let clocks: Vec<_> = (0..3).map(|_| ManualClock::new()).collect();
@@ -354,19 +350,7 @@ pub(crate) async fn answered<R: Request>(started: StartedRequest) -> R::Response
 }
 
 pub(crate) fn produce(value: &str, acks: i16) -> ProduceRequest {
-    let mut batch = BatchBuilder::new(BatchOptions::default());
-    batch.append(1_700_000_000_000, None, Some(value.as_bytes()), &[]);
-    let data = PartitionProduceData { index: 0, records: Some(batch.build()) };
-    ProduceRequest {
-        acks,
-        timeout_ms: 30_000,
-        topic_data: vec![TopicProduceData {
-            topic_id: TOPIC.0,
-            partition_data: vec![data],
-            ..TopicProduceData::default()
-        }],
-        ..ProduceRequest::default()
-    }
+    produce_by_id(TOPIC.0, batch_of(BatchOptions::default(), value.as_bytes()), acks)
 }
 
 pub(crate) fn code(response: &ProduceResponse) -> i16 {

@@ -12,10 +12,9 @@ use odradek_wire::messages::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgeType, AcknowledgementBatch, ShareAcknowledgeRequest,
     ShareFetchPartition, ShareFetchRequest, ShareFetchResponse, ShareFetchTopic,
 };
-use tokio_util::sync::CancellationToken;
 
 use super::replicated_cluster::answered;
-use super::start_from;
+use super::{connection_from, start_from};
 
 /// A wait that ends only if the broker has missed a wake-up.
 pub(crate) const LONG_WAIT_MS: i32 = TIMEOUT.as_millis() as i32 * 2;
@@ -34,8 +33,7 @@ pub(crate) struct Worker {
 
 impl Worker {
     pub(crate) fn new(broker: &Arc<Broker>, key: &ShareKey, member: &str) -> Self {
-        let connection =
-            ConnectionContext::new("test".into(), "127.0.0.1:1".parse().unwrap(), CancellationToken::new());
+        let connection = connection_from("127.0.0.1:1");
         Self { broker: Arc::clone(broker), key: key.clone(), member: member.to_owned(), connection, epoch: 0 }
     }
 

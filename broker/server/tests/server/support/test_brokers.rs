@@ -7,21 +7,18 @@ use std::sync::{Arc, mpsc};
 use odradek_harness::TIMEOUT;
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId};
 use odradek_net::budget::Budget;
-use odradek_net::connection::ConnectionLimits;
-use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
 use odradek_net::listener::{Listener, ListenerSecurity};
 use odradek_peers::controller::{ControllerInbox, ControllerStatus, NextEvent, NodeEvent, channel};
 use odradek_peers::{ClusterSecret, PRIVATE_LISTENER, PeerIdentity, Peers, PeersSettings};
-use odradek_server::broker::Broker;
-use odradek_server::dispatch::Dispatcher;
+use odradek_server::broker::{Broker, BrokerParts};
 use odradek_wire::client::tls::TlsClient;
 use odradek_wire::client::{ClientOptions, Connection};
-use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use super::listeners::{broker_listener, serve};
 use super::{Folder, ManualClock, SequentialRandom};
 
 pub(crate) const SECRET: &[u8] = b"the secret of this cluster";
@@ -76,28 +73,19 @@ impl TestBroker {
 
     /// Starts a broker whose private listener has these certificates.
     pub(crate) async fn start_with(id: i32, private: ListenerSecurity) -> Self {
-        let (handle, inbox) = channel();
+        let (controller, inbox) = channel();
         let (peers, _) = peers(identity(id, "test", SECRET));
-        let broker = Folder::new().broker_with(id, ManualClock::new(), &[], handle, peers);
+        let broker = Broker::new(BrokerParts { controller, peers, ..Folder::new().parts(id, ManualClock::new(), &[]) });
         let (requests, stopping, tasks) = (Budget::new(8 << 20), CancellationToken::new(), TaskTracker::new());
-        let mut addresses = Vec::new();
-        for (name, security) in [(PRIVATE_LISTENER, private), ("plain", ListenerSecurity::default())] {
-            let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            addresses.push(socket.local_addr().unwrap());
-            let listener = Listener {
-                name: name.into(),
-                security,
-                service: Arc::new(Dispatcher::new(Arc::clone(&broker))),
-                limits: Arc::new(ConnectionLimits::new(Arc::clone(&requests))),
-                connections: ConnectionQuota::new(ConnectionMaxima::of(100)),
-                limit_warnings: Arc::default(),
-                observer: Arc::clone(&broker.metrics) as _,
-                tasks: tasks.clone(),
-                stopping: stopping.clone(),
-            };
-            tasks.spawn(listener.run(socket));
-        }
-        let (private, plain) = (addresses[0], addresses[1]);
+        let listener = |name: &str, security| Listener {
+            name: name.into(),
+            security,
+            tasks: tasks.clone(),
+            stopping: stopping.clone(),
+            ..broker_listener(&broker, &requests)
+        };
+        let private = serve(listener(PRIVATE_LISTENER, private)).await;
+        let plain = serve(listener("plain", ListenerSecurity::default())).await;
         Self { broker, inbox: Some(inbox), private, plain, requests, stopping, tasks }
     }
 
