@@ -7,12 +7,11 @@
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::{Cluster, create, get, metadata};
-use crate::support::{batch, frame_of, now_ms, produce, response_to};
-use odradek_harness::TIMEOUT;
-use odradek_wire::messages::{
-    CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest, FindCoordinatorRequest, OffsetCommitRequest,
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestTopic,
+use crate::support::{
+    batch, commit_request, create_on, frame_of, now_ms, offset_fetch_request, produce, response_to, until_coordinator,
 };
+use odradek_harness::TIMEOUT;
+use odradek_wire::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
@@ -130,36 +129,10 @@ async fn an_offset_fetch_sent_with_an_offset_commit_returns_the_new_offset() {
     let mut cluster = Cluster::start().await;
     let mut client = cluster.client(0).await;
     assert_eq!(create(&mut client, "t").await, 0);
-    let find = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..FindCoordinatorRequest::default() };
     let begun = Instant::now();
-    let coordinator = loop {
-        let found = client.call(find.clone()).await.unwrap().coordinators.remove(0);
-        if found.error_code == 0 {
-            break found.node_id;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{found:?}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    };
-    let fetch = OffsetFetchRequest {
-        group_id: "g".into(),
-        topics: Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]),
-        ..OffsetFetchRequest::default()
-    };
-    let commit = |offset| {
-        let partition =
-            OffsetCommitRequestPartition { committed_offset: offset, ..OffsetCommitRequestPartition::default() };
-        let topic = OffsetCommitRequestTopic {
-            name: "t".into(),
-            partitions: vec![partition],
-            ..OffsetCommitRequestTopic::default()
-        };
-        OffsetCommitRequest {
-            group_id: "g".into(),
-            generation_id_or_member_epoch: -1,
-            topics: vec![topic],
-            ..OffsetCommitRequest::default()
-        }
-    };
+    let coordinator = until_coordinator(&mut client).await;
+    let fetch = offset_fetch_request("g");
+    let commit = |offset| commit_request("g", [(0, offset)], "");
     let address = cluster.brokers[coordinator as usize].as_ref().unwrap().address("plain").unwrap();
     let mut stream = TcpStream::connect(address).await.unwrap();
     let (mut offset, mut fetched) = (0, 0);
@@ -227,15 +200,7 @@ async fn all_brokers_report_whether_a_broker_may_stop() {
     let (asked, dead) = ((controller + 1) % 3, (controller + 2) % 3);
     let mut client = cluster.client(asked).await;
     assert_eq!(create(&mut client, "whole").await, 0);
-    let sole = CreatableTopic {
-        name: "sole".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![dead as i32] }],
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![sole], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
-    assert_eq!(client.call(request).await.unwrap().topics[0].error_code, 0);
+    create_on(&mut client, "sole", &[dead], &[]).await;
 
     let json = |broker: usize, blocking: &[String], waived: &[String]| {
         format!(

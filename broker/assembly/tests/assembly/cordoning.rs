@@ -6,11 +6,10 @@
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::{Cluster, create, get, metadata};
+use crate::support::until_coordinator;
 use odradek_harness::TIMEOUT;
 use odradek_wire::client::Connection;
-use odradek_wire::messages::{
-    ConfigResourceType, CreatableTopic, CreateTopicsRequest, DescribeLogDirsRequest, FindCoordinatorRequest,
-};
+use odradek_wire::messages::{ConfigResourceType, DescribeLogDirsRequest};
 use odradek_wire::requests;
 
 /// Sets `cordoned.log.dirs` of a broker.
@@ -34,12 +33,7 @@ async fn a_cordoned_controller_becomes_an_empty_broker_without_a_vote_until_the_
     cluster.three_voters().await;
     let mut client = cluster.client(first).await;
     // Creates __consumer_offsets.
-    let find = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..FindCoordinatorRequest::default() };
-    let begun = Instant::now();
-    while client.call(find.clone()).await.unwrap().coordinators[0].error_code != 0 {
-        assert!(begun.elapsed() < TIMEOUT);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until_coordinator(&mut client).await;
 
     let (path, is_cordoned) = log_dir(&mut client).await;
     assert!(!is_cordoned);
@@ -69,9 +63,7 @@ async fn a_cordoned_controller_becomes_an_empty_broker_without_a_vote_until_the_
     assert_eq!(log_dir(&mut client).await, (path, true));
 
     assert_eq!(create(&mut client, "three").await, 38, "only two brokers can have replicas");
-    let topic =
-        CreatableTopic { name: "two".into(), num_partitions: 6, replication_factor: 2, ..CreatableTopic::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+    let request = requests::create_topic("two", Some(6), Some(2), [], 30_000);
     assert_eq!(client.call(request).await.unwrap().topics[0].error_code, 0);
     let placed = metadata(&mut client, "two").await.topics.remove(0).partitions;
     assert!(placed.iter().all(|partition| !partition.replica_nodes.contains(&(first as i32))), "{placed:?}");

@@ -6,14 +6,15 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::support::{batch, connect, create, log_start, now_ms, produce, start_with};
+use crate::support::{
+    batch, commit_request, connect, create, log_start, now_ms, offset_fetch_request, produce, start_with,
+};
 use odradek_assembly::RunningBroker;
 use odradek_harness::TIMEOUT;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
     DeleteTopicState, DeleteTopicsRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest,
-    JoinGroupRequestProtocol, JoinGroupResponse, OffsetCommitRequest, OffsetCommitRequestPartition,
-    OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestTopic,
+    JoinGroupRequestProtocol, JoinGroupResponse,
 };
 
 const ONE_JOURNAL: (&str, &str) = ("offsets.topic.num.partitions", "1");
@@ -29,37 +30,14 @@ async fn find_coordinator(client: &mut Connection) -> i16 {
     client.call(find).await.unwrap().coordinators[0].error_code
 }
 
-fn commit_request(partitions: &[i32], offset: i64) -> OffsetCommitRequest {
-    let partition = |index: &i32| OffsetCommitRequestPartition {
-        partition_index: *index,
-        committed_offset: offset,
-        ..OffsetCommitRequestPartition::default()
-    };
-    OffsetCommitRequest {
-        group_id: "g".into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![OffsetCommitRequestTopic {
-            name: "t".into(),
-            partitions: partitions.iter().map(partition).collect(),
-            ..OffsetCommitRequestTopic::default()
-        }],
-        ..OffsetCommitRequest::default()
-    }
-}
-
 async fn commit(client: &mut Connection, offset: i64) -> i16 {
-    let answered = client.call_version(&commit_request(&[0], offset), 8).await.unwrap();
+    let answered = client.call_version(&commit_request("g", [(0, offset)], ""), 8).await.unwrap();
     answered.topics[0].partitions[0].error_code
 }
 
 /// The committed offset, or the error code of the response.
 async fn committed(client: &mut Connection) -> Result<i64, i16> {
-    let request = OffsetFetchRequest {
-        group_id: "g".into(),
-        topics: Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]),
-        ..OffsetFetchRequest::default()
-    };
-    let answered = client.call_version(&request, 7).await.unwrap();
+    let answered = client.call_version(&offset_fetch_request("g"), 7).await.unwrap();
     if answered.error_code == 0 {
         Ok(answered.topics[0].partitions[0].committed_offset)
     } else {
@@ -173,7 +151,7 @@ async fn the_response_to_a_commit_has_each_topic_once() {
     let (broker, mut client) = serve(folder.path(), &[ONE_JOURNAL]).await;
     create(&mut client, "t", 1, &[]).await;
     assert_eq!(find_coordinator(&mut client).await, 0);
-    let answered = client.call_version(&commit_request(&[0, 7], 1), 8).await.unwrap();
+    let answered = client.call_version(&commit_request("g", [(0, 1), (7, 1)], ""), 8).await.unwrap();
     assert_eq!(answered.topics.len(), 1, "{answered:?}");
     let mut codes: Vec<_> = answered.topics[0].partitions.iter().map(|p| (p.partition_index, p.error_code)).collect();
     codes.sort_unstable();

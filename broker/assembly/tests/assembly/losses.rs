@@ -5,15 +5,14 @@
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::{Cluster, create, get};
-use crate::support::{BY_NAME, batch, config, fetch_request, now_ms, produce, try_start};
+use crate::support::{BY_NAME, batch, create_on, fetch_request, now_ms, produce, try_start};
 use odradek_assembly::{HostResources, StartError, VoterExclusionPlan};
 use odradek_harness::TIMEOUT;
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, DeleteTopicState,
-    DeleteTopicsRequest, ElectLeadersRequest, ElectionType, InitProducerIdRequest, MetadataResponsePartition,
-    TopicPartitions,
+    DeleteTopicState, DeleteTopicsRequest, ElectLeadersRequest, ElectionType, InitProducerIdRequest,
+    MetadataResponsePartition, TopicPartitions,
 };
 
 /// Writes a record to partition 0, through its current leader.
@@ -164,18 +163,7 @@ async fn metadata_recovers_without_a_permanently_lost_voter_once_it_is_excluded(
 
 /// Creates a topic with two replicas and min.insync.replicas=2.
 pub(crate) async fn create_pair(client: &mut Connection, topic: &str, replicas: [usize; 2]) {
-    let config = CreatableTopicConfig { name: "min.insync.replicas".into(), value: Some("2".into()) };
-    let assignment =
-        CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.map(|id| id as i32).to_vec() };
-    let topic = CreatableTopic {
-        name: topic.into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![assignment],
-        configs: vec![config],
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
-    assert_eq!(client.call(request).await.unwrap().topics[0].error_code, 0);
+    create_on(client, topic, &replicas, &[("min.insync.replicas", "2")]).await;
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -187,12 +175,8 @@ enum Damage {
 
 /// Kills the follower, then the leader, and restarts the follower alone. It is elected unless its log is damaged.
 async fn restart_follower_alone(damage: Damage) {
-    let mut cluster = Cluster::with_lease_in_memory();
     // For this long the controller waits for the leader, in case the follower's volume is a snapshot.
-    for broker in &mut cluster.configs {
-        broker.settings = config(&broker.data_folder, &[("unclean.recovery.timeout.ms", "2000")]).settings;
-    }
-    cluster.start_all().await;
+    let mut cluster = Cluster::start_with(&[("unclean.recovery.timeout.ms", "2000")]).await;
     let (controller, _) = cluster.controller().await;
     cluster.three_voters().await;
     let (leader, follower) = ((controller + 1) % 3, (controller + 2) % 3);

@@ -10,17 +10,18 @@ use std::time::{Duration, Instant};
 use odradek_assembly::config::settings;
 use odradek_harness::{TIMEOUT, eventually_async, http};
 use odradek_wire::messages::{
-    AlterConfigsResource, AlterPartitionReassignmentsRequest, AlterableConfig, CreatableReplicaAssignment,
-    CreatableTopic, CreateTopicsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest, JoinGroupRequest,
-    JoinGroupRequestProtocol, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    ReassignablePartition, ReassignableTopic, StreamsGroupHeartbeatRequest, StreamsSubtopology, StreamsTopicInfo,
-    StreamsTopology,
+    AlterConfigsResource, AlterPartitionReassignmentsRequest, AlterableConfig, FindCoordinatorRequest,
+    IncrementalAlterConfigsRequest, JoinGroupRequest, JoinGroupRequestProtocol, ReassignablePartition,
+    ReassignableTopic, StreamsGroupHeartbeatRequest, StreamsSubtopology, StreamsTopicInfo, StreamsTopology,
 };
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpSocket;
 
 use crate::support::cluster::{Cluster, create, get};
-use crate::support::{self, BY_NAME, batch, connect, fetch_request, now_ms, produce, produce_request, start_with};
+use crate::support::{
+    self, BY_NAME, batch, commit_request, connect, create_on, fetch_request, now_ms, produce, produce_request,
+    start_with,
+};
 
 const FREQUENT: (&str, &str) = ("metrics.refresh.interval.ms", "100");
 const ONE_JOURNAL: (&str, &str) = ("offsets.topic.num.partitions", "1");
@@ -104,18 +105,7 @@ async fn write(cluster: &Cluster, topic: &str, index: i32, values: &[&[u8]], tim
 
 /// Commits offsets of [`GROUP`] for the partitions of `t`, and returns the coordinator.
 async fn commit(cluster: &Cluster, offsets: [i64; 3]) -> usize {
-    let partition = |(partition_index, committed_offset)| OffsetCommitRequestPartition {
-        partition_index,
-        committed_offset,
-        ..OffsetCommitRequestPartition::default()
-    };
-    let partitions = (0..).zip(offsets).map(partition).collect();
-    let request = OffsetCommitRequest {
-        group_id: GROUP.0.into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..OffsetCommitRequestTopic::default() }],
-        ..OffsetCommitRequest::default()
-    };
+    let request = commit_request(GROUP.0, (0..).zip(offsets), "");
     let find = FindCoordinatorRequest { coordinator_keys: vec![GROUP.0.into()], ..FindCoordinatorRequest::default() };
     let begun = Instant::now();
     loop {
@@ -132,19 +122,6 @@ async fn commit(cluster: &Cluster, offsets: [i64; 3]) -> usize {
     }
 }
 
-/// Creates a topic with one partition on one broker.
-async fn create_on(cluster: &Cluster, topic: &str, broker: usize) {
-    let topic = CreatableTopic {
-        name: topic.into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![broker as i32] }],
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
-    assert_eq!(cluster.client(broker).await.call(request).await.unwrap().topics[0].error_code, 0);
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn each_series_has_one_owner_also_after_the_coordinator_is_killed() {
     let mut cluster = start_cluster(ONE_JOURNAL).await;
@@ -155,7 +132,7 @@ async fn each_series_has_one_owner_also_after_the_coordinator_is_killed() {
         write(&cluster, "t", index, &[b"c"], now_ms() - 600_000).await;
     }
     let coordinator = commit(&cluster, [1, 2, 3]).await;
-    create_on(&cluster, "single", coordinator).await;
+    create_on(&mut cluster.client(coordinator).await, "single", &[coordinator], &[]).await;
     let series = until(&cluster, "the lag, and the sizes of all replicas", |series| {
         let sizes = series.counts("kafka_log_log_size", r#"topic="t""#);
         series.counts("kafka_consumergroup_lag", GROUP.1) == [0, 1, 2]
@@ -245,7 +222,7 @@ async fn a_streams_group_is_reported_and_gets_its_topics_from_a_remote_controlle
 #[tokio::test(flavor = "multi_thread")]
 async fn a_throttled_reassignment_reports_its_remaining_bytes() {
     let mut cluster = start_cluster(ONE_JOURNAL).await;
-    create_on(&cluster, "t", 0).await;
+    create_on(&mut cluster.client(0).await, "t", &[0], &[]).await;
     let value = vec![7; 900_000];
     for _ in 0..4 {
         write(&cluster, "t", 0, &[&value], now_ms()).await;

@@ -8,23 +8,16 @@ use std::time::{Duration, Instant};
 use crate::support::cluster::{Cluster, metadata};
 use crate::support::{BY_NAME, batch, now_ms, produce_request};
 use odradek_wire::client::Connection;
-use odradek_wire::messages::{
-    CreatableTopic, CreatePartitionsRequest, CreatePartitionsTopic, CreateTopicsRequest, MetadataResponse,
-};
+use odradek_wire::messages::MetadataResponse;
+use odradek_wire::requests;
 
 async fn create_topic(client: &mut Connection, topic: &str) {
-    let topic =
-        CreatableTopic { name: topic.into(), num_partitions: 1, replication_factor: 1, ..CreatableTopic::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
-    let response = client.call(request).await.unwrap();
+    let response = client.call(requests::create_topic(topic, Some(1), Some(1), [], 60_000)).await.unwrap();
     assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
 }
 
 async fn add_partition(client: &mut Connection, topic: &str) {
-    let topic = CreatePartitionsTopic { name: topic.into(), count: 2, assignments: None };
-    let request =
-        CreatePartitionsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreatePartitionsRequest::default() };
-    let response = client.call(request).await.unwrap();
+    let response = client.call(requests::create_partitions(topic, 2, 30_000)).await.unwrap();
     assert_eq!(response.results[0].error_code, 0, "{:?}", response.results[0].error_message);
 }
 
@@ -70,9 +63,7 @@ async fn leaders_accept_the_first_record_of_a_new_partition() {
         refused.push(write(&mut leaders, &named, 0).await);
     }
     // Brokers create the logs of a large topic after they have published it.
-    let topic =
-        CreatableTopic { name: "large".into(), num_partitions: 900, replication_factor: 1, ..Default::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+    let request = requests::create_topic("large", Some(900), Some(1), [], 30_000);
     let begun = Instant::now();
     assert_eq!(client.call(request).await.unwrap().topics[0].error_code, 0);
     // The response waits for the leaders at most 5 s.

@@ -6,28 +6,21 @@ use std::time::{Duration, Instant};
 
 use odradek_harness::TIMEOUT;
 use odradek_model::{BALANCE_MIN_LOAD, BALANCE_TIME_DIVISOR};
-use odradek_wire::messages::{CreatableTopic, CreateTopicsRequest};
+use odradek_wire::requests;
 
 use crate::support::cluster::Cluster;
-use crate::support::{batch, config, now_ms, produce};
+use crate::support::{batch, now_ms, produce};
 
 /// Creates a topic with a single replica, and returns the broker that has it.
 async fn place(cluster: &Cluster, name: &str) -> usize {
-    let topic =
-        CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..CreatableTopic::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+    let request = requests::create_topic(name, Some(1), Some(1), [], 30_000);
     assert_eq!(cluster.client(0).await.call(request).await.unwrap().topics[0].error_code, 0);
     cluster.partition(0, name, 0, |_| true).await.replica_nodes[0] as usize
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_topics_avoid_the_busy_broker() {
-    let mut cluster = Cluster::with_lease_in_memory();
-    for broker in &mut cluster.configs {
-        broker.settings =
-            config(&broker.data_folder, &[(BALANCE_MIN_LOAD, "0"), (BALANCE_TIME_DIVISOR, "60")]).settings;
-    }
-    cluster.start_all().await;
+    let mut cluster = Cluster::start_with(&[(BALANCE_MIN_LOAD, "0"), (BALANCE_TIME_DIVISOR, "60")]).await;
     let busy = place(&cluster, "busy").await;
     cluster.partition(busy, "busy", 0, |partition| partition.leader_id >= 0).await;
     let mut producer = cluster.client(busy).await;

@@ -8,11 +8,10 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
-use odradek_wire::Records;
-use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use odradek_wire::{Records, requests};
 
 use crate::support::cluster::{Cluster, get};
-use crate::support::{BY_NAME, config, fetch_request, now_ms, produce};
+use crate::support::{BY_NAME, fetch_request, now_ms, produce};
 
 /// Five of them fill a segment.
 const VALUE_BYTES: usize = 200_000;
@@ -22,24 +21,12 @@ const NO_INTACT_COPY: &str = "odradek_damaged_replicas{state=\"no-intact-copy\"}
 
 /// Three brokers with a fast scrubber, and one partition with four segments.
 async fn start(cleanup_policy: &str) -> Cluster {
-    let mut cluster = Cluster::with_lease_in_memory();
     let settings = [("log.scrubber.bytes.per.second", "1000000000"), ("log.cleaner.backoff.ms", "100")];
-    for broker in &mut cluster.configs {
-        broker.settings = config(&broker.data_folder, &settings).settings;
-    }
-    cluster.start_all().await;
+    let cluster = Cluster::start_with(&settings).await;
     cluster.three_voters().await;
     let configs =
         [("segment.bytes", "1048576"), ("cleanup.policy", cleanup_policy), ("min.cleanable.dirty.ratio", "0")];
-    let configs = configs.map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: 1,
-        replication_factor: 3,
-        configs: configs.into(),
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+    let request = requests::create_topic("t", Some(1), Some(3), configs, 30_000);
     assert_eq!(cluster.client(0).await.call(request).await.unwrap().topics[0].error_code, 0);
     for number in 0..RECORDS {
         write(&cluster, number).await;

@@ -6,16 +6,14 @@
 use std::time::{Duration, Instant};
 
 use crate::support::{
-    BY_NAME, batch, config, connect, create, fetch_request, now_ms, produce, produce_request, start, start_with,
-    try_start,
+    BY_NAME, batch, commit_request, config, connect, create, fetch_request, list_offsets_request, now_ms,
+    offset_fetch_request, produce, produce_request, start, start_with, try_start,
 };
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_records::Batches;
 use odradek_wire::messages::{
     ApiVersionsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    FindCoordinatorRequest, InitProducerIdRequest, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-    MetadataRequest, MetadataRequestTopic, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    OffsetFetchRequest, OffsetFetchRequestTopic,
+    FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest, MetadataRequestTopic,
 };
 use odradek_wire::{ApiKey, Encoder, Records, Request, RequestHeader};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -144,44 +142,18 @@ async fn topic_settings_are_validated_applied_and_described() {
     create(&mut client, "stamped", 1, &[("message.timestamp.type", "LogAppendTime")]).await;
     let stamped = produce(&mut client, "stamped", batch(&[b"x"], 5)).await;
     assert!((now_ms() - stamped.log_append_time_ms).abs() < 60_000, "{stamped:?}");
-    let list = ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![ListOffsetsTopic {
-            name: "stamped".into(),
-            partitions: vec![ListOffsetsPartition { timestamp: -3, ..ListOffsetsPartition::default() }],
-        }],
-        ..ListOffsetsRequest::default()
-    };
-    let listed = client.call(list).await.unwrap();
+    let listed = client.call(list_offsets_request("stamped", -3)).await.unwrap();
     assert_eq!(listed.topics[0].partitions[0].timestamp, stamped.log_append_time_ms);
     broker.shutdown().await;
 }
 
 async fn commit(client: &mut odradek_wire::client::Connection, offset: i64) -> i16 {
-    let request = OffsetCommitRequest {
-        group_id: "g".into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![OffsetCommitRequestTopic {
-            name: "t".into(),
-            partitions: vec![OffsetCommitRequestPartition {
-                committed_offset: offset,
-                committed_metadata: Some("m".into()),
-                ..OffsetCommitRequestPartition::default()
-            }],
-            ..OffsetCommitRequestTopic::default()
-        }],
-        ..OffsetCommitRequest::default()
-    };
+    let request = commit_request("g", [(0, offset)], "m");
     client.call_version(&request, 8).await.unwrap().topics[0].partitions[0].error_code
 }
 
 async fn committed(client: &mut odradek_wire::client::Connection) -> i64 {
-    let request = OffsetFetchRequest {
-        group_id: "g".into(),
-        topics: Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]),
-        ..OffsetFetchRequest::default()
-    };
-    let response = client.call_version(&request, 7).await.unwrap();
+    let response = client.call_version(&offset_fetch_request("g"), 7).await.unwrap();
     assert_eq!(response.error_code, 0);
     response.topics[0].partitions[0].committed_offset
 }

@@ -6,15 +6,17 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::support::{BY_NAME, batch, connect, create, fetch_request, log_start, now_ms, produce, start_with};
+use crate::support::{
+    BY_NAME, batch, commit_request, connect, create, fetch_request, log_start, now_ms, produce, start_with,
+    until_coordinator,
+};
 use odradek_harness::TIMEOUT;
 use odradek_harness::http::get_async;
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression};
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
-    ConfigResourceType, DescribeConfigsRequest, DescribeConfigsResource, FindCoordinatorRequest, OffsetCommitRequest,
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestTopic,
+    ConfigResourceType, DescribeConfigsRequest, DescribeConfigsResource, OffsetFetchRequest, OffsetFetchRequestTopic,
 };
 
 const MIB: u64 = 1 << 20;
@@ -195,22 +197,8 @@ async fn fetches_of_lagging_consumers_run_on_other_threads() {
 const COMMITTED: i32 = 50;
 
 async fn commit(client: &mut Connection, offset: i64) {
-    let partition = |index| OffsetCommitRequestPartition {
-        partition_index: index,
-        committed_offset: offset + i64::from(index),
-        committed_metadata: Some("m".repeat(4000).into()),
-        ..OffsetCommitRequestPartition::default()
-    };
-    let request = OffsetCommitRequest {
-        group_id: "g".into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![OffsetCommitRequestTopic {
-            name: "t".into(),
-            partitions: (0..COMMITTED).map(partition).collect(),
-            ..OffsetCommitRequestTopic::default()
-        }],
-        ..OffsetCommitRequest::default()
-    };
+    let offsets = (0..COMMITTED).map(|index| (index, offset + i64::from(index)));
+    let request = commit_request("g", offsets, &"m".repeat(4000));
     let answer = client.call_version(&request, 8).await.unwrap();
     assert!(answer.topics[0].partitions.iter().all(|partition| partition.error_code == 0), "{answer:?}");
 }
@@ -226,15 +214,7 @@ async fn the_journal_of_groups_is_compacted_and_survives_a_restart() {
     let broker = start_with(folder.path(), &given).await;
     let mut client = connect(broker.address("plain").unwrap()).await;
     create(&mut client, "t", COMMITTED, &[]).await;
-    let begun = Instant::now();
-    loop {
-        let find = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..FindCoordinatorRequest::default() };
-        if client.call(find).await.unwrap().coordinators[0].error_code == 0 {
-            break;
-        }
-        assert!(begun.elapsed() < TIMEOUT);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until_coordinator(&mut client).await;
     let journal = folder.path().join("__consumer_offsets-0");
     let live = COMMITTED as u64 * 4200;
     let mut written = 0;

@@ -9,15 +9,18 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use anyhow::ensure;
 use bytes::Bytes;
 use odradek_assembly::config::{Config, Coordination, KERNEL_BOOT_ID, ListenerConfig, LogConfig, settings};
 use odradek_assembly::{HostResources, RunningBroker, StartError};
+use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::messages::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse, FetchRequest,
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionProduceData, PartitionProduceResponse,
-    ProduceRequest, TopicProduceData,
+    CreatableReplicaAssignment, CreateTopicsResponse, FetchRequest, FindCoordinatorRequest, ListOffsetsPartition,
+    ListOffsetsRequest, ListOffsetsTopic, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    OffsetFetchRequest, OffsetFetchRequestTopic, PartitionProduceData, PartitionProduceResponse, ProduceRequest,
+    TopicProduceData,
 };
 use odradek_wire::{Request, RequestHeader, frame, requests};
 use tokio::io::AsyncReadExt as _;
@@ -79,20 +82,19 @@ pub(crate) async fn create(
     partitions: i32,
     configs: &[(&str, &str)],
 ) -> CreateTopicsResponse {
-    let configs =
-        configs.iter().map(|(name, value)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) });
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: topic.into(),
-            num_partitions: partitions,
-            replication_factor: -1,
-            configs: configs.collect(),
-            ..CreatableTopic::default()
-        }],
-        timeout_ms: 30_000,
-        ..CreateTopicsRequest::default()
-    };
-    connection.call(request).await.unwrap()
+    connection
+        .call(requests::create_topic(topic, Some(partitions), None, configs.iter().copied(), 30_000))
+        .await
+        .unwrap()
+}
+
+/// Creates a topic with one partition on these brokers.
+pub(crate) async fn create_on(client: &mut Connection, topic: &str, replicas: &[usize], configs: &[(&str, &str)]) {
+    let mut request = requests::create_topic(topic, None, None, configs.iter().copied(), 30_000);
+    let broker_ids = replicas.iter().map(|id| *id as i32).collect();
+    request.topics[0].assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids }];
+    let response = client.call(request).await.unwrap();
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
 pub(crate) fn batch(values: &[&[u8]], timestamp_ms: i64) -> Bytes {
@@ -156,15 +158,48 @@ pub(crate) fn usage() -> (u64, u64) {
     (pages * 4096, fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap())
 }
 
+/// Lists the offset of partition 0 for a timestamp, or for one of Kafka's special values.
+pub(crate) fn list_offsets_request(topic: &str, timestamp: i64) -> ListOffsetsRequest {
+    let partitions = vec![ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() }];
+    let topics = vec![ListOffsetsTopic { name: topic.into(), partitions }];
+    ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() }
+}
+
 /// The log start offset of partition 0.
 pub(crate) async fn log_start(client: &mut Connection, topic: &str) -> i64 {
-    let list = ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![ListOffsetsTopic {
-            name: topic.into(),
-            partitions: vec![ListOffsetsPartition { timestamp: -2, ..ListOffsetsPartition::default() }],
-        }],
-        ..ListOffsetsRequest::default()
+    client.call(list_offsets_request(topic, -2)).await.unwrap().topics[0].partitions[0].offset
+}
+
+/// Commits these partitions and offsets of the topic `t`, in a group without members.
+pub(crate) fn commit_request(
+    group: &str,
+    offsets: impl IntoIterator<Item = (i32, i64)>,
+    metadata: &str,
+) -> OffsetCommitRequest {
+    let partition = |(partition_index, committed_offset)| OffsetCommitRequestPartition {
+        partition_index,
+        committed_offset,
+        committed_metadata: Some(metadata.into()),
+        ..OffsetCommitRequestPartition::default()
     };
-    client.call(list).await.unwrap().topics[0].partitions[0].offset
+    let partitions = offsets.into_iter().map(partition).collect();
+    let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..OffsetCommitRequestTopic::default() }];
+    OffsetCommitRequest { group_id: group.into(), topics, ..OffsetCommitRequest::default() }
+}
+
+/// Requests a group's offset for partition 0 of the topic `t`, up to version 7.
+pub(crate) fn offset_fetch_request(group: &str) -> OffsetFetchRequest {
+    let topics = Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
+    OffsetFetchRequest { group_id: group.into(), topics, ..OffsetFetchRequest::default() }
+}
+
+/// Waits until the group `g` has a coordinator, and returns its id. The first request creates `__consumer_offsets`.
+pub(crate) async fn until_coordinator(client: &mut Connection) -> i32 {
+    let find = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..FindCoordinatorRequest::default() };
+    let found = eventually_async(TIMEOUT, async || {
+        let found = client.call(find.clone()).await.unwrap().coordinators.remove(0);
+        ensure!(found.error_code == 0, "{found:?}");
+        Ok(found.node_id)
+    });
+    found.await.unwrap()
 }

@@ -22,14 +22,13 @@ use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_objects::{MemoryStore, StoreErrorKind};
 use odradek_records::Batches;
 use odradek_wire::client::Connection;
-use odradek_wire::messages::{
-    ConfigResourceType, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, ListOffsetsPartition,
-    ListOffsetsRequest, ListOffsetsTopic,
-};
+use odradek_wire::messages::{ConfigResourceType, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use odradek_wire::{Records, requests};
 
 use crate::support::cluster::{Cluster, get};
-use crate::support::{BY_NAME, batch, config, connect, create, fetch_request, log_start, now_ms, produce, try_start};
+use crate::support::{
+    BY_NAME, batch, config, connect, create, fetch_request, list_offsets_request, log_start, now_ms, produce, try_start,
+};
 
 const TOPIC_SETTINGS: [(&str, &str); 2] = [("remote.storage.enable", "true"), ("local.retention.ms", "1")];
 const LOG_START: i64 = -2;
@@ -100,10 +99,7 @@ async fn assert_readable(client: &mut Connection, offsets: Range<i64>) {
 
 async fn until_offset(client: &mut Connection, timestamp: i64, wanted: impl Fn(i64) -> bool) {
     eventually_async(TIMEOUT, async || {
-        let partitions = vec![ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() }];
-        let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
-        let response =
-            client.call(ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() }).await?;
+        let response = client.call(list_offsets_request("t", timestamp)).await?;
         let found = &response.topics[0].partitions[0];
         ensure!(found.error_code == 0 && wanted(found.offset), "for {timestamp}: {found:?}");
         Ok(())

@@ -12,10 +12,8 @@ use odradek_model::ClusterId;
 use odradek_peers::ClusterSecret;
 use odradek_quorum::InProcessLease;
 use odradek_wire::client::Connection;
-use odradek_wire::messages::{
-    CreatableTopic, CreateTopicsRequest, MetadataRequest, MetadataRequestTopic, MetadataResponse,
-    MetadataResponsePartition,
-};
+use odradek_wire::messages::{MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponsePartition};
+use odradek_wire::requests;
 
 use super::proxy::Proxy;
 use super::{config, connect, try_start};
@@ -31,7 +29,15 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts a cluster with the Lease in memory.
     pub(crate) async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    /// Starts a cluster whose brokers have these settings.
+    pub(crate) async fn start_with(settings: &[(&str, &str)]) -> Self {
         let mut cluster = Self::with_lease_in_memory();
+        for broker in &mut cluster.configs {
+            broker.settings = config(&broker.data_folder, settings).settings;
+        }
         cluster.start_all().await;
         cluster
     }
@@ -195,17 +201,7 @@ fn lease_file(folder: &Path) -> PathBuf {
 
 /// Creates a topic of three partitions with three replicas each.
 pub(crate) async fn create(client: &mut Connection, topic: &str) -> i16 {
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: topic.into(),
-            num_partitions: 3,
-            replication_factor: 3,
-            ..CreatableTopic::default()
-        }],
-        timeout_ms: 30_000,
-        ..CreateTopicsRequest::default()
-    };
-    client.call(request).await.unwrap().topics[0].error_code
+    client.call(requests::create_topic(topic, Some(3), Some(3), [], 30_000)).await.unwrap().topics[0].error_code
 }
 
 pub(crate) async fn metadata(client: &mut Connection, topic: &str) -> MetadataResponse {

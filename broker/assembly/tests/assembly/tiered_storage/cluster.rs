@@ -13,17 +13,17 @@ use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
-    AlterPartitionReassignmentsRequest, BackupReport, ConfigResourceType, CreatableReplicaAssignment,
-    DescribeLogDirsRequest, DescribeLogDirsResult, ElectLeadersRequest, ElectionType, EndTxnRequest, FetchRequest,
-    FindCoordinatorRequest, InitProducerIdRequest, PartitionData, ProduceRequest, ReassignablePartition,
-    ReassignableTopic, TieredReplica, TopicPartitions,
+    AlterPartitionReassignmentsRequest, BackupReport, ConfigResourceType, DescribeLogDirsRequest,
+    DescribeLogDirsResult, ElectLeadersRequest, ElectionType, EndTxnRequest, FetchRequest, FindCoordinatorRequest,
+    InitProducerIdRequest, PartitionData, ProduceRequest, ReassignablePartition, ReassignableTopic, TieredReplica,
+    TopicPartitions,
 };
 use odradek_wire::{Records, Request, requests};
 
 use super::store::RecordingStore;
 use super::{quick_settings, value};
 use crate::support::cluster::{Cluster, get};
-use crate::support::{BY_NAME, config, fetch_request, now_ms, produce_request};
+use crate::support::{BY_NAME, config, create_on, fetch_request, now_ms, produce_request};
 
 pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 pub(super) const SHORT_LOCAL_RETENTION: (&str, &str) = ("local.retention.ms", "1");
@@ -172,11 +172,7 @@ impl TieredCluster {
     }
 
     pub(super) async fn create(&self, replicas: &[usize], settings: &[(&str, &str)]) {
-        let mut request = requests::create_topic("t", None, None, settings.iter().copied(), 30_000);
-        let broker_ids = replicas.iter().map(|id| *id as i32).collect();
-        request.topics[0].assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids }];
-        let response = self.client().await.call(request).await.unwrap();
-        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+        create_on(&mut self.client().await, "t", replicas, settings).await;
         self.until_in_sync(replicas).await;
     }
 

@@ -8,14 +8,11 @@ use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_objects::StoreFaults;
 use odradek_records::Batch;
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::{
-    ConfigResourceType, FetchPartition, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    PartitionData, PartitionProduceData,
-};
+use odradek_wire::messages::{ConfigResourceType, FetchPartition, PartitionData, PartitionProduceData};
 
 use super::cluster::{GROUP_KEY, TieredCluster, bytes_of};
 use super::{TOPIC_SETTINGS, fetch};
-use crate::support::{BY_NAME, batch, create, fetch_request, now_ms, produce_request};
+use crate::support::{BY_NAME, batch, commit_request, create, fetch_request, now_ms, produce_request};
 
 const NO_READ_AHEAD: (&str, &str) = ("remote.log.read.ahead.bytes", "0");
 
@@ -198,14 +195,7 @@ async fn the_age_of_an_unread_tiered_record_is_unknown_during_an_outage_and_then
     }
     tiered.until_local_start(0, 3).await;
     tiered.store.fail();
-    let partitions =
-        vec![OffsetCommitRequestPartition { committed_offset: 1, ..OffsetCommitRequestPartition::default() }];
-    let commit = OffsetCommitRequest {
-        group_id: "g".into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..OffsetCommitRequestTopic::default() }],
-        ..OffsetCommitRequest::default()
-    };
+    let commit = commit_request("g", [(0, 1)], "");
     tiered.call_coordinator((GROUP_KEY, "g"), &commit, 8, |response| response.topics[0].partitions[0].error_code).await;
     tiered.until_metric(0, "kafka_consumergroup_lag", |records| records == 2).await;
     assert_eq!(tiered.metric(0, LAG_SECONDS).await, None);

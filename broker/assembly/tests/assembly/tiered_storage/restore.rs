@@ -11,10 +11,7 @@ use odradek_model::{PURGE_TOPIC, RESTORE_TOPIC};
 use odradek_objects::Operation;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::client::Connection;
-use odradek_wire::messages::{
-    ApiVersionsRequest, ConfigResourceType, DeleteTopicState, DeleteTopicsRequest, OffsetCommitRequest,
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestTopic,
-};
+use odradek_wire::messages::{ApiVersionsRequest, ConfigResourceType, DeleteTopicState, DeleteTopicsRequest};
 use odradek_wire::requests;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -23,7 +20,7 @@ use uuid::Uuid;
 use super::cluster::{ALL_TOPICS, GROUP_KEY, TIERED, TieredCluster, bytes_of};
 use super::store::RecordingStore;
 use crate::support::cluster::get;
-use crate::support::{BY_NAME, create, fetch_request, frame_of, now_ms, produce};
+use crate::support::{BY_NAME, commit_request, create, fetch_request, frame_of, now_ms, offset_fetch_request, produce};
 
 /// The topics beside the ordinary topic `t`, each with its setting.
 const OTHER_TOPICS: [(&str, (&str, &str)); 2] = [("tiered", TIERED), ("compacted", ("cleanup.policy", "compact"))];
@@ -65,21 +62,14 @@ async fn read_batches(tiered: &TieredCluster, topic: &str) -> Bytes {
 }
 
 async fn commit(tiered: &TieredCluster, group: &str, committed_offset: i64) {
-    let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..OffsetCommitRequestPartition::default() }];
-    let request = OffsetCommitRequest {
-        group_id: group.into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..OffsetCommitRequestTopic::default() }],
-        ..OffsetCommitRequest::default()
-    };
+    let request = commit_request(group, [(0, committed_offset)], "");
     tiered
         .call_coordinator((GROUP_KEY, group), &request, 8, |response| response.topics[0].partitions[0].error_code)
         .await;
 }
 
 async fn committed(tiered: &TieredCluster, group: &str) -> i64 {
-    let topics = Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
-    let request = OffsetFetchRequest { group_id: group.into(), topics, ..OffsetFetchRequest::default() };
+    let request = offset_fetch_request(group);
     let response = tiered.call_coordinator((GROUP_KEY, group), &request, 7, |response| response.error_code).await;
     response.topics[0].partitions[0].committed_offset
 }
