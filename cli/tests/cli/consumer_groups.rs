@@ -5,11 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use odradek_client_tests::native;
 use odradek_harness::{TIMEOUT, eventually};
-use odradek_wire::Request;
 use odradek_wire::client::{ClientOptions, Connection};
-use odradek_wire::messages::{
-    AlterConfigsResource, AlterableConfig, ConfigResourceType, IncrementalAlterConfigsRequest,
-};
+use odradek_wire::messages::ConfigResourceType;
+use odradek_wire::{Request, requests};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -53,10 +51,7 @@ pub(crate) fn poll_until(dev: &Dev, members: &[&BaseConsumer], expected: &str) -
 }
 
 pub(crate) fn set_group_config(dev: &Dev, name: &str, value: &str) {
-    let configs = vec![AlterableConfig { name: name.into(), value: Some(value.into()), ..AlterableConfig::default() }];
-    let resource =
-        AlterConfigsResource { resource_type: ConfigResourceType::Group.into(), resource_name: "g".into(), configs };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let request = requests::alter_settings(ConfigResourceType::Group, "g", [(name, Some(value))]);
     assert_eq!(call(dev, &request, 1).responses[0].error_code, 0);
 }
 

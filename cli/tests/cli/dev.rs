@@ -20,9 +20,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use odradek_harness::{TIMEOUT, wait_until};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
 use odradek_wire::client::{ClientOptions, Connection};
-use odradek_wire::messages::{
-    CreatableTopic, CreateTopicsRequest, FetchRequest, PartitionProduceData, ProduceRequest, TopicProduceData,
-};
+use odradek_wire::messages::{FetchRequest, PartitionProduceData, ProduceRequest, TopicProduceData};
 use odradek_wire::{Records, requests};
 
 use crate::process::{BINARY, Dev, error_line, run};
@@ -115,9 +113,7 @@ async fn acknowledged_records_survive_kill_9() {
     let data = folder.path().to_str().unwrap();
     let mut dev = Dev::start(&["--data-dir", data]);
     let mut client = Connection::connect(dev.bootstrap(), ClientOptions::default()).await.unwrap();
-    let topic =
-        CreatableTopic { name: "t".into(), num_partitions: 1, replication_factor: 1, ..CreatableTopic::default() };
-    let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+    let create = requests::create_topic("t", Some(1), Some(1), [], 30_000);
     assert_eq!(client.call(create).await.unwrap().topics[0].error_code, 0);
     let mut acknowledged = 0i64;
     let begun = Instant::now();

@@ -8,9 +8,10 @@ use odradek_harness::{TIMEOUT, eventually};
 use odradek_records::{BatchBuilder, BatchOptions, Compression};
 use odradek_wire::Text;
 use odradek_wire::messages::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, EARLIEST_LOCAL_TIMESTAMP, FetchPartition, FetchRequest,
-    FetchTopic, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+    EARLIEST_LOCAL_TIMESTAMP, FetchPartition, FetchRequest, FetchTopic, ListOffsetsPartition, ListOffsetsRequest,
+    ListOffsetsTopic,
 };
+use odradek_wire::requests::create_topic;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -46,12 +47,8 @@ impl TieredTopic {
         connection: &mut Connection,
         produce: impl Fn(&mut Connection, &str, i32, &Bytes) -> Result<()>,
     ) -> Result<()> {
-        let configs =
-            SETTINGS.map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
-        let (name, num_partitions, configs) = (self.name.clone(), self.partitions, configs.to_vec());
-        let topics =
-            vec![CreatableTopic { name, num_partitions, replication_factor: 1, configs, ..Default::default() }];
-        let response = connection.call(&CreateTopicsRequest { topics, ..Default::default() }, 4)?;
+        let response =
+            connection.call(&create_topic(&self.name, Some(self.partitions), Some(1), SETTINGS, 60_000), 4)?;
         ensure!(response.topics.iter().all(|topic| topic.error_code == 0), "a tiered topic: {response:?}");
         let local_starts = self.list_offsets(0..self.partitions, EARLIEST_LOCAL_TIMESTAMP);
         eventually(TIMEOUT, || expect_offset(connection, &local_starts, 0))?;

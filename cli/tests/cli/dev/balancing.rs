@@ -6,11 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use odradek_harness::{TIMEOUT, eventually, wait_until};
-use odradek_wire::Request;
 use odradek_wire::client::{ClientOptions, Connection};
-use odradek_wire::messages::{
-    CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest, ElectLeadersRequest, MetadataRequest,
-};
+use odradek_wire::messages::{CreatableReplicaAssignment, ElectLeadersRequest, MetadataRequest};
+use odradek_wire::{Request, requests};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::{ClientConfig, Message as _, Offset, TopicPartitionList};
@@ -39,14 +37,8 @@ impl Scenario {
         let dev =
             Dev::start(&["--brokers=3", "--rebalance", &divisor, "--set=balance.min.load=0", ONE_OFFSETS_PARTITION]);
         let assignment = |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: vec![0, 1, 2] };
-        let topic = CreatableTopic {
-            name: TOPIC.into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: (0..PARTITIONS as i32).map(assignment).collect(),
-            ..CreatableTopic::default()
-        };
-        let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+        let mut create = requests::create_topic(TOPIC, None, None, [], 30_000);
+        create.topics[0].assignments = (0..PARTITIONS as i32).map(assignment).collect();
         assert_eq!(call(&dev, create).topics[0].error_code, 0);
         let (running, stop) = mpsc::channel();
         let bootstrap = dev.bootstrap().to_owned();

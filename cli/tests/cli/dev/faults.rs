@@ -9,8 +9,7 @@ use odradek_harness::{DevBuilder, TIMEOUT};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::messages::{
-    ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, FetchRequest, PartitionProduceData, ProduceRequest,
-    TopicProduceData,
+    ApiVersionsRequest, FetchRequest, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use odradek_wire::{Records, requests};
 use tokio::time::timeout;
@@ -25,9 +24,7 @@ async fn connect(dev: &Dev) -> Connection {
 }
 
 async fn create(client: &mut Connection, topic: &str) {
-    let topic =
-        CreatableTopic { name: topic.into(), num_partitions: 1, replication_factor: 1, ..CreatableTopic::default() };
-    let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+    let create = requests::create_topic(topic, Some(1), Some(1), [], 30_000);
     assert_eq!(client.call(create).await.unwrap().topics[0].error_code, 0);
 }
 

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use odradek_harness::{TIMEOUT, eventually, wait_until};
 use odradek_wire::client::{ClientOptions, Connection};
-use odradek_wire::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest};
+use odradek_wire::messages::MetadataRequest;
+use odradek_wire::requests;
 use serde_json::Value;
 
 use crate::process::{Dev, error_line, run};
@@ -32,13 +33,7 @@ fn next_controller(dev: &Dev, before: i64) -> i64 {
 
 async fn create(address: &str, topic: &str, replicas: i16) -> i16 {
     let mut client = Connection::connect(address, ClientOptions::default()).await.unwrap();
-    let topic = CreatableTopic {
-        name: topic.into(),
-        num_partitions: 6,
-        replication_factor: replicas,
-        ..CreatableTopic::default()
-    };
-    let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..CreateTopicsRequest::default() };
+    let create = requests::create_topic(topic, Some(6), Some(replicas), [], 20_000);
     client.call(create).await.unwrap().topics[0].error_code
 }
 

@@ -21,9 +21,8 @@ use odradek_plan::kafka::{ClusterKey, Kafka, KafkaError, NewTopic};
 use odradek_plan::user::certificate::Signer;
 use odradek_plan::user::client_files::{self, Login, Proof};
 use odradek_plan::user::{self, validate::validate as validate_user};
-use odradek_wire::ErrorCode;
 use odradek_wire::client::{ClientError, ClientOptions, Connection};
-use odradek_wire::messages::{CreatableTopic, CreateTopicsRequest};
+use odradek_wire::{ErrorCode, requests};
 
 use crate::local_broker::{LocalBroker, files};
 
@@ -63,9 +62,7 @@ async fn until(condition: impl AsyncFn() -> Result<(), String>) {
 async fn create_topic(address: SocketAddr, files: &TlsFiles, name: &str) -> Result<i16, ClientError> {
     let tls = TlsClient::new(files, false).unwrap();
     let mut client = Connection::connect_encrypted(&address.to_string(), &tls, ClientOptions::default()).await?;
-    let topic =
-        CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..CreatableTopic::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+    let request = requests::create_topic(name, Some(1), Some(1), [], 30_000);
     Ok(client.call(request).await?.topics[0].error_code)
 }
 

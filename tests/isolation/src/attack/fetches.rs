@@ -8,10 +8,8 @@ use crate::connection::{Connection, encode};
 use crate::victim::{FETCH_VERSION, batch, now_ms, produce};
 use anyhow::{Context, Result, ensure};
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_wire::messages::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic,
-    FetchableTopicResponse,
-};
+use odradek_wire::messages::{FetchPartition, FetchRequest, FetchTopic, FetchableTopicResponse};
+use odradek_wire::requests::create_topic;
 use serde::{Deserialize, Serialize};
 use std::io::Write;
 use std::net::{Ipv4Addr, TcpStream};
@@ -76,10 +74,7 @@ impl FetchAttack {
 
     /// Creates the topic. For unread responses, each partition gets a sealed segment with one record.
     fn build(self, connection: &mut Connection) -> Result<()> {
-        let configs = vec![CreatableTopicConfig { name: "segment.ms".into(), value: Some("60000".into()) }];
-        let (name, num_partitions) = (OWN_PREFIX.into(), self.partitions());
-        let topic = CreatableTopic { name, num_partitions, replication_factor: 1, configs, ..Default::default() };
-        let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
+        let request = create_topic(OWN_PREFIX, Some(self.partitions()), Some(1), [("segment.ms", "60000")], 60_000);
         ensure!(connection.call(&request, 4)?.topics[0].error_code == 0, "the topic is rejected");
         let deadline = Instant::now() + STEP_TIMEOUT;
         let has_error =
@@ -96,7 +91,7 @@ impl FetchAttack {
         let mut old = BatchBuilder::new(BatchOptions::default());
         old.append(now_ms() - 120_000, None, Some(&vec![0; bytes]), &[]);
         for records in [old.build(), batch(b"rolls the segment")] {
-            (0..num_partitions).try_for_each(|index| produce(connection, OWN_PREFIX, index, &records))?;
+            (0..self.partitions()).try_for_each(|index| produce(connection, OWN_PREFIX, index, &records))?;
         }
         Ok(())
     }

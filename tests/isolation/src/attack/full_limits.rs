@@ -7,7 +7,7 @@ use crate::accounts::Account;
 use crate::connection::Connection;
 use crate::stored_state::{MAX_SIZE, STATE_TOPIC, StoredState};
 use anyhow::ensure;
-use odradek_wire::messages::{CreatableTopic, CreateTopicsRequest};
+use odradek_wire::requests::create_topic;
 use std::net::Ipv4Addr;
 
 /// Several times the number of items that reach any of the limits.
@@ -17,13 +17,7 @@ const MAX_ITEMS: i64 = 20_000;
 pub(super) fn build_and_repeat(sources: Vec<Ipv4Addr>, state: StoredState) -> Start {
     Box::new(move |endpoints, has_effect| {
         let mut connection = Connection::scram(Ipv4Addr::LOCALHOST, endpoints.scram, Account::Member, STEP_TIMEOUT)?;
-        let topic = CreatableTopic {
-            name: STATE_TOPIC.into(),
-            num_partitions: MAX_SIZE,
-            replication_factor: 1,
-            ..Default::default()
-        };
-        let response = connection.call(&CreateTopicsRequest { topics: vec![topic], ..Default::default() }, 7)?;
+        let response = connection.call(&create_topic(STATE_TOPIC, Some(MAX_SIZE), Some(1), [], 60_000), 7)?;
         ensure!(response.topics.iter().all(|topic| topic.error_code == 0), "{response:?}");
         let mut number = 0;
         for size in [MAX_SIZE, 1] {

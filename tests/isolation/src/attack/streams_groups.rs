@@ -11,11 +11,11 @@ use anyhow::{Context, Result, ensure};
 use odradek_harness::eventually;
 use odradek_wire::Text;
 use odradek_wire::messages::{
-    AlterConfigsResource, AlterableConfig, ConfigResourceType, DeleteGroupsRequest, DescribedStreamsGroup,
-    IncrementalAlterConfigsRequest, StreamsEndpoint, StreamsGroupDescribeRequest,
+    ConfigResourceType, DeleteGroupsRequest, DescribedStreamsGroup, StreamsEndpoint, StreamsGroupDescribeRequest,
     StreamsGroupHeartbeatRequest as Heartbeat, StreamsGroupHeartbeatResponse, StreamsStatusCode, StreamsSubtopology,
     StreamsTopicInfo, TaskOffset,
 };
+use odradek_wire::requests::alter_settings;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
@@ -252,11 +252,7 @@ fn describe(connection: &mut Connection, group: &Text) -> Result<DescribedStream
 }
 
 fn set_config(connection: &mut Connection, group: &Text, name: &str, value: &str) -> Result<()> {
-    let configs = vec![AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() }];
-    let resource =
-        AlterConfigsResource { resource_type: ConfigResourceType::Group.into(), resource_name: group.clone(), configs };
-    let response =
-        connection.call(&IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }, 1)?;
+    let response = connection.call(&alter_settings(ConfigResourceType::Group, group, [(name, Some(value))]), 1)?;
     ensure!(response.responses.iter().all(|result| result.error_code == 0), "{response:?}");
     Ok(())
 }
