@@ -67,6 +67,23 @@ fn repository_of(image: &str) -> &str {
 }
 
 #[cfg(test)]
+impl OperatorSettings {
+    /// The settings of the unit tests of this crate.
+    pub(crate) fn for_tests() -> Self {
+        Self {
+            version: env!("CARGO_PKG_VERSION").into(),
+            repository: "r".into(),
+            console_repository: "localhost/odradek".into(),
+            connect_repository: "apache/kafka".into(),
+            pull_policy: None,
+            namespace: "o".into(),
+            assigns_users: false,
+            omitted: OmittedKinds::default(),
+        }
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
@@ -77,10 +94,7 @@ mod tests {
             repository: "mirror:5000/broker@sha256:a".into(),
             console_repository: "mirror:5000/odradek@sha256:b".into(),
             connect_repository: "mirror:5000/kafka".into(),
-            pull_policy: None,
-            namespace: String::new(),
-            assigns_users: false,
-            omitted: OmittedKinds::default(),
+            ..OperatorSettings::for_tests()
         };
         assert_eq!(settings.broker_image("0.2.0"), "mirror:5000/broker:0.2.0@sha256:a");
         assert_eq!(settings.broker_image("0.1.0"), "mirror:5000/broker:0.1.0");

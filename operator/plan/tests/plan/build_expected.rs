@@ -147,14 +147,10 @@ fn another_operator_does_not_restart_brokers() {
     let before = first.workload.clone().unwrap().stateful_set;
     let existing = observed(first);
     let moved = OperatorSettings {
-        version: env!("CARGO_PKG_VERSION").into(),
         repository: "elsewhere/odradek-broker".into(),
-        console_repository: "localhost/odradek".into(),
-        connect_repository: "apache/kafka".into(),
         pull_policy: Some("Always".into()),
         namespace: "elsewhere".into(),
-        assigns_users: false,
-        omitted: OmittedKinds::default(),
+        ..settings()
     };
     let stateful_set = |cluster: &Cluster, observed: &ObservedCluster| {
         let valid = validate::validate(cluster, observed, &moved);

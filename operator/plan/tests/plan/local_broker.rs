@@ -14,13 +14,13 @@ use odradek_assembly::{HostResources, RunningBroker};
 use odradek_crds::{Cluster, names};
 use odradek_plan::certificates::Identity;
 use odradek_plan::cluster::certificates::{self, tls_identity, trusted_certificates};
-use odradek_plan::cluster::omitted::OmittedKinds;
-use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::cluster::validated::ValidatedCluster;
-use odradek_plan::cluster::{ObservedCluster, build, validate};
+use odradek_plan::cluster::{ObservedCluster, build};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles, WireKafka};
 use tempfile::TempDir;
+
+use crate::planned::validated;
 
 pub(crate) struct LocalBroker {
     pub(crate) valid: ValidatedCluster,
@@ -39,17 +39,7 @@ impl LocalBroker {
     /// As [`Self::start`], with a changed configuration.
     pub(crate) async fn start_with(cluster: &str, hosts: &[&str], change: impl FnOnce(&mut Config)) -> Self {
         let cluster: Cluster = serde_yaml::from_str(cluster).unwrap();
-        let settings = OperatorSettings {
-            version: env!("CARGO_PKG_VERSION").into(),
-            repository: "r".into(),
-            console_repository: "localhost/odradek".into(),
-            connect_repository: "apache/kafka".into(),
-            pull_policy: None,
-            namespace: "o".into(),
-            assigns_users: false,
-            omitted: OmittedKinds::default(),
-        };
-        let mut valid = validate::validate(&cluster, &ObservedCluster::default(), &settings);
+        let mut valid = validated(&cluster, &ObservedCluster::default());
         valid.external_hosts = hosts.iter().map(|host| (*host).to_owned()).collect();
         let plan = certificates::plan(&valid, &ObservedCluster::default(), &BTreeMap::new(), Timestamp::now());
         assert_eq!(plan.state.failure, None);

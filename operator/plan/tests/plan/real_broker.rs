@@ -9,14 +9,13 @@ use futures::future::BoxFuture;
 use odradek_assembly::config::Config;
 use odradek_crds::Cluster;
 use odradek_harness::checkout;
-use odradek_plan::cluster::omitted::OmittedKinds;
-use odradek_plan::cluster::operator_settings::OperatorSettings;
-use odradek_plan::cluster::{ObservedCluster, build, validate};
+use odradek_plan::cluster::{ObservedCluster, build};
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles, WireKafka};
 use odradek_plan::kafka::{ClusterKey, Kafka, KafkaError, NewTopic};
 use odradek_plan::placement::Move;
 
 use crate::local_broker::LocalBroker;
+use crate::planned::validated;
 
 fn key() -> ClusterKey {
     ClusterKey { namespace: "shop".into(), name: "events".into() }
@@ -162,17 +161,7 @@ async fn a_request_without_a_response_delays_no_other_one() {
 fn a_broker_accepts_the_configuration_file_of_the_operator() {
     let fixture = checkout().join("operator/plan/tests/fixtures/full.yaml");
     let cluster: Cluster = serde_yaml::from_str(&std::fs::read_to_string(fixture).unwrap()).unwrap();
-    let settings = OperatorSettings {
-        version: env!("CARGO_PKG_VERSION").into(),
-        repository: "odradek-broker".into(),
-        console_repository: "localhost/odradek".into(),
-        connect_repository: "apache/kafka".into(),
-        pull_policy: None,
-        namespace: "odradek-system".into(),
-        assigns_users: false,
-        omitted: OmittedKinds::default(),
-    };
-    let valid = validate::validate(&cluster, &ObservedCluster::default(), &settings);
+    let valid = validated(&cluster, &ObservedCluster::default());
     let workload = build::broker(&valid, &valid.brokers[0]).workload.unwrap();
     Config::parse(&workload.config_map.data.unwrap()["broker.yaml"]).unwrap();
 }

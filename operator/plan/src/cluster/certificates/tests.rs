@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::certificates::{PROPAGATION, public_key};
-use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::cluster::validate;
 
@@ -47,17 +46,7 @@ impl Store {
     }
 
     fn valid(&self) -> ValidatedCluster {
-        let settings = OperatorSettings {
-            version: env!("CARGO_PKG_VERSION").into(),
-            repository: "r".into(),
-            console_repository: "localhost/odradek".into(),
-            connect_repository: "apache/kafka".into(),
-            pull_policy: None,
-            namespace: "o".into(),
-            assigns_users: false,
-            omitted: OmittedKinds::default(),
-        };
-        validate::validate(&self.cluster, &self.observed, &settings)
+        validate::validate(&self.cluster, &self.observed, &OperatorSettings::for_tests())
     }
 
     /// Writes what is planned, and returns the names.

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cluster::build::{self, Workload};
-use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::cluster::status::{ReconcileReport, status};
 use crate::cluster::validate;
@@ -27,17 +26,7 @@ fn cluster(listeners: &Value) -> Cluster {
 }
 
 fn validated(cluster: &Cluster, observed: &ObservedCluster) -> ValidatedCluster {
-    let settings = OperatorSettings {
-        version: env!("CARGO_PKG_VERSION").into(),
-        repository: "r".into(),
-        console_repository: "localhost/odradek".into(),
-        connect_repository: "apache/kafka".into(),
-        pull_policy: None,
-        namespace: "o".into(),
-        assigns_users: false,
-        omitted: OmittedKinds::default(),
-    };
-    validate::validate(cluster, observed, &settings)
+    validate::validate(cluster, observed, &OperatorSettings::for_tests())
 }
 
 /// Creates the Services, with node ports from 31000 on, as the API server does.

@@ -6,7 +6,6 @@ use odradek_crds::Cluster;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::cluster::validate;
 
@@ -21,17 +20,7 @@ fn valid(storage: &str, observed: &ObservedCluster) -> ValidatedCluster {
         },
     }))
     .unwrap();
-    let settings = OperatorSettings {
-        version: env!("CARGO_PKG_VERSION").into(),
-        repository: "r".into(),
-        console_repository: "localhost/odradek".into(),
-        connect_repository: "apache/kafka".into(),
-        pull_policy: None,
-        namespace: "o".into(),
-        assigns_users: false,
-        omitted: OmittedKinds::default(),
-    };
-    validate::validate(&cluster, observed, &settings)
+    validate::validate(&cluster, observed, &OperatorSettings::for_tests())
 }
 
 fn lease(cluster_id: &str, voters: &str) -> Lease {

@@ -5,7 +5,6 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::cluster::{ObservedCluster, validate};
 use crate::placement::{LayoutBroker, LayoutPartition};
@@ -56,17 +55,7 @@ impl Scene {
     }
 
     fn valid(&self) -> ValidatedCluster {
-        let settings = OperatorSettings {
-            version: env!("CARGO_PKG_VERSION").into(),
-            repository: "r".into(),
-            console_repository: "localhost/odradek".into(),
-            connect_repository: "apache/kafka".into(),
-            pull_policy: None,
-            namespace: "o".into(),
-            assigns_users: false,
-            omitted: OmittedKinds::default(),
-        };
-        validate::validate(&self.cluster, &self.observed, &settings)
+        validate::validate(&self.cluster, &self.observed, &OperatorSettings::for_tests())
     }
 
     fn decide(&mut self, has_begun: bool, second: i64) -> Decision {

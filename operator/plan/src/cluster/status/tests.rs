@@ -6,7 +6,6 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::cluster::{build, rollout as planner, validate};
 use crate::kafka::BrokerView;
@@ -40,17 +39,7 @@ fn waiting(reason: &str) -> Value {
 }
 
 fn validated(cluster: &Cluster, observed: &ObservedCluster) -> ValidatedCluster {
-    let settings = OperatorSettings {
-        version: env!("CARGO_PKG_VERSION").into(),
-        repository: "r".into(),
-        console_repository: "localhost/odradek".into(),
-        connect_repository: "apache/kafka".into(),
-        pull_policy: None,
-        namespace: "o".into(),
-        assigns_users: false,
-        omitted: OmittedKinds::default(),
-    };
-    validate::validate(cluster, observed, &settings)
+    validate::validate(cluster, observed, &OperatorSettings::for_tests())
 }
 
 /// All objects have the current spec. Each broker has a pod with this status.
