@@ -28,4 +28,23 @@ impl Random {
         assert!(low < high, "an empty range");
         low + self.next_u64() % (high - low)
     }
+
+    /// A number from `low` to `high`, both included.
+    ///
+    /// # Panics
+    /// The range is empty.
+    pub fn within(&mut self, low: i64, high: i64) -> i64 {
+        assert!(low <= high, "an empty range");
+        low + self.between(0, high.abs_diff(low) + 1).cast_signed()
+    }
+
+    /// True in one of this number of cases.
+    pub fn one_in(&mut self, cases: i64) -> bool {
+        self.within(1, cases) == 1
+    }
+
+    /// One of the choices, of which there must be at least one.
+    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.between(0, choices.len() as u64) as usize]
+    }
 }

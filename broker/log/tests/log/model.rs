@@ -27,7 +27,6 @@ mod expected;
 mod history;
 mod maintenance;
 mod open_files;
-mod random;
 mod readers;
 mod restarts;
 mod volume;

@@ -185,7 +185,7 @@ fn a_truncation_copies_only_what_a_consumer_has_got_and_revokes_the_regions_of_f
     assert_eq!(disk.counts().writes, writes);
     fill(&mut log, b'b', 2);
     assert_eq!(rest(committed), log.reader().read(0, 2_000, 1, true).expect("read").bytes);
-    assert_eq!(rest(uncommitted), []);
+    assert_eq!(rest(uncommitted), b"");
 }
 
 #[test]

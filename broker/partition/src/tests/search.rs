@@ -7,6 +7,8 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 
+use odradek_harness::Random;
+
 use super::cluster::{Action, Cluster, Setup};
 use super::properties::{check_healed, check_step};
 
@@ -96,19 +98,6 @@ impl Search {
     }
 }
 
-/// Pseudo-random numbers from a seed (SplitMix64).
-struct Numbers(u64);
-
-impl Numbers {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
-    }
-}
-
 /// Weight of an action in a random choice: most of the time there are no faults.
 fn weight(action: Action) -> usize {
     match action {
@@ -138,7 +127,7 @@ fn weight(action: Action) -> usize {
 
 /// One random history: `prefix`, then `length` steps by seed. Then all faults end, and the cluster has to recover.
 pub(super) fn walk(setup: &Setup, prefix: &[Action], seed: u64, length: usize) -> SearchResult {
-    let mut numbers = Numbers(seed);
+    let mut random = Random::new(seed);
     let mut cluster = Cluster::new(setup);
     let mut history = prefix.to_vec();
     let mut steps = 0;
@@ -151,7 +140,8 @@ pub(super) fn walk(setup: &Setup, prefix: &[Action], seed: u64, length: usize) -
             break check_healed(&cluster).err();
         }
         let actions = cluster.actions();
-        let mut at = numbers.below(actions.iter().map(|action| weight(*action)).sum());
+        let total: usize = actions.iter().map(|action| weight(*action)).sum();
+        let mut at = random.between(0, total as u64) as usize;
         let chosen = actions.into_iter().find(|action| {
             let chosen = at < weight(*action);
             at = at.saturating_sub(weight(*action));

@@ -43,10 +43,10 @@ impl History<'_> {
     /// A value that differs from others. Some consist of batches that could follow in the log.
     fn new_value(&mut self, offset: i64) -> Option<Vec<u8>> {
         let mut value = Vec::new();
-        match self.random.between(0, 11) {
+        match self.random.within(0, 11) {
             0 | 1 => return None,
             2 => {
-                for at in 1..=self.random.between(1, 3) {
+                for at in 1..=self.random.within(1, 3) {
                     let options = BatchOptions {
                         base_offset: offset + 3 + at,
                         partition_leader_epoch: self.epoch,
@@ -72,7 +72,7 @@ impl History<'_> {
             base,
             next: base + 1,
             leader_epoch,
-            timestamp: self.now_ms + self.random.between(0, 50),
+            timestamp: self.now_ms + self.random.within(0, 50),
             appended_ms: self.now_ms,
             kind: Kind::Plain,
             producer: NO_PRODUCER,
@@ -85,10 +85,10 @@ impl History<'_> {
             self.choose_producer(&mut batch);
         }
         if !batch.is_marker() {
-            batch.next += self.random.between(0, 2);
+            batch.next += self.random.within(0, 2);
         }
         for offset in base..batch.next {
-            let (key, value) = (self.random.between(1, KEYS) as u8, self.new_value(offset));
+            let (key, value) = (self.random.within(1, KEYS) as u8, self.new_value(offset));
             batch.records.push(Record { offset, key, value, presence: Presence::Required });
         }
         let Batch { next, kind, producer, producer_epoch, .. } = batch;
@@ -99,7 +99,7 @@ impl History<'_> {
     fn choose_producer(&mut self, batch: &mut Batch) {
         let is_open = |producer: &i64| self.model.open_transaction(*producer).next().is_some();
         let open: Vec<i64> = self.model.producers().into_iter().filter(is_open).collect();
-        if !open.is_empty() && self.random.between(0, 3) <= open.len() as i64 {
+        if !open.is_empty() && self.random.within(0, 3) <= open.len() as i64 {
             batch.producer = self.random.pick(&open);
             batch.kind = self.random.pick(&[Kind::Commit, Kind::Abort]);
             let (epoch, _) = self.model.producer_state(batch.producer, 0).expect("it has batches");
@@ -107,7 +107,7 @@ impl History<'_> {
             batch.producer_epoch = epoch + i16::from(self.random.one_in(2));
             return;
         }
-        let producer = &mut self.producers[self.random.between(0, 3) as usize];
+        let producer = &mut self.producers[self.random.within(0, 3) as usize];
         while self.model.retired.contains(producer) {
             *producer += 6;
         }
@@ -183,12 +183,12 @@ impl History<'_> {
         }
         self.model.retire_idle_producers(now_ms);
         let (mut bytes, mut gap_end) = (Vec::new(), 0);
-        for at in 0..self.random.between(1, 5) as usize {
+        for at in 0..self.random.within(1, 5) as usize {
             if self.random.one_in(6) {
                 self.epoch += 1;
                 epoch = self.epoch;
             }
-            let gap = if self.has_all_faults && self.random.one_in(6) { self.random.between(1, 4) } else { 0 };
+            let gap = if self.has_all_faults && self.random.one_in(6) { self.random.within(1, 4) } else { 0 };
             self.model.may_lack_snapshot |= gap > 0;
             self.add_batch(epoch, gap);
             encode_stored(&self.model.batches[first + at], &mut bytes);

@@ -46,7 +46,7 @@ fn is_segment(name: &str) -> bool {
 impl History<'_> {
     /// Starts or continues the verification of a segment. Other steps may change the log before it is done.
     pub(crate) fn verify(&mut self) -> Verdict {
-        let from = self.random.between(self.model.start, self.model.end);
+        let from = self.random.within(self.model.start, self.model.end);
         let (up_to, epochs) = (self.model.high_watermark, self.log().state().epochs);
         let started = match self.process().verification.take() {
             Some(running) => Ok(Some(running)),
@@ -136,7 +136,7 @@ impl History<'_> {
         }
         self.verify_all(Offset::MAX)?;
         // The high watermark of a replica may lie within a damaged range.
-        let (known, high_watermark) = (self.log().reader().damage(), self.random.between(0, end));
+        let (known, high_watermark) = (self.log().reader().damage(), self.random.within(0, end));
         self.verify_all(high_watermark)?;
         let kept = self.log().reader().damage();
         ensure!(
@@ -174,7 +174,7 @@ impl History<'_> {
 
     fn apply(&mut self, harm: Harm, name: &str, content: &[u8]) {
         let mut bytes = content.to_vec();
-        let mut at = self.random.between(0, bytes.len().max(1) as i64 - 1) as usize;
+        let mut at = self.random.within(0, bytes.len().max(1) as i64 - 1) as usize;
         if is_segment(name) {
             // No checksum covers the base offset of a batch. `corrupt_offsets.rs` has the limits of its check.
             let sizes = Batches::new(content).map(|batch| batch.expect("a batch").bytes.len());
@@ -189,7 +189,7 @@ impl History<'_> {
             Harm::Empty => bytes.clear(),
             Harm::Shorten => bytes.truncate(at),
             Harm::ZeroBlock => bytes.iter_mut().skip(at).take(200).for_each(|byte| *byte = 0),
-            Harm::FlipBit => bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1 << self.random.between(0, 7)),
+            Harm::FlipBit => bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1 << self.random.within(0, 7)),
             // A lack of resources can cost the seals that tell the versions of a compacted segment apart.
             Harm::OlderCopy if is_segment(name) && self.disk.counts().shortages > 0 => {}
             Harm::OlderCopy => bytes = self.backup.remove(name).unwrap_or(bytes),

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use odradek_disk::{Disk, Resource, Shortage, SimulatedDisk};
+use odradek_harness::Random;
 use odradek_log::{
     CleaningPass, CompactionSettings, FlushHandle, Log, LogError, LogOptions, LogRecoveryReport, LogSettings,
     SegmentCache, SegmentVerification,
@@ -16,7 +17,6 @@ use odradek_model::Offset;
 use crate::harness::{DIR, NOW_MS, new_disk};
 use crate::model::expected::{ExpectedLog, PRODUCER_EXPIRATION_MS};
 use crate::model::open_files::Neighbours;
-use crate::model::random::Random;
 use crate::model::readers::HeldRead;
 use crate::model::restarts::Start;
 use crate::model::{Events, Verdict};
@@ -139,7 +139,7 @@ pub(crate) struct History<'a> {
 
 impl<'a> History<'a> {
     pub(crate) fn new(seed: u64, open: Opener<'a>) -> Self {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let compaction =
             CompactionSettings { delete_retention_ms: random.pick(&[0, 1000]), ..CompactionSettings::default() };
         let settings = LogSettings {
@@ -188,9 +188,9 @@ impl<'a> History<'a> {
             choices.retain(|(step, _)| !matches!(step, Step::StartAgain | Step::Checkpoint));
         }
         let fault_interval = self.random.pick(&[3, 6, 20]);
-        for _ in 0..self.random.between(20, 90) {
+        for _ in 0..self.random.within(20, 90) {
             let (step, calls) = self.random.pick(&choices);
-            self.now_ms += self.random.between(1, 20);
+            self.now_ms += self.random.within(1, 20);
             self.disk.set_now_ms(self.now_ms);
             self.compete_for_files()?;
             self.note(format_args!("\n{step:?}"));
@@ -244,7 +244,7 @@ impl<'a> History<'a> {
     /// happens after the step at the latest.
     pub(crate) fn arm_fault(&mut self, calls: i64) -> bool {
         let calls = self.random.pick(&[1, calls / 2, calls, calls]);
-        let after = self.random.between(0, calls - 1) as u64;
+        let after = self.random.within(0, calls - 1) as u64;
         if !self.has_all_faults || self.random.one_in(2) {
             self.note(format_args!("[crash at call {after}]"));
             self.disk.crash_at(Some(after));

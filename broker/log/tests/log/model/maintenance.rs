@@ -56,7 +56,7 @@ impl History<'_> {
         let (retention_ms, retention_bytes) = if self.random.one_in(2) {
             (Some(self.random.pick(&[0, 100, 300, 3000])), None)
         } else {
-            (None, Some(self.random.between(0, 3000) as u64))
+            (None, Some(self.random.within(0, 3000) as u64))
         };
         let log = self.log();
         log.set_settings(LogSettings { retention_ms, retention_bytes, ..settings.clone() });
@@ -77,7 +77,7 @@ impl History<'_> {
     }
 
     pub(crate) fn delete_records(&mut self) -> Verdict {
-        let offset = self.random.between(self.model.start, self.model.high_watermark);
+        let offset = self.random.within(self.model.start, self.model.high_watermark);
         self.note(offset);
         if self.model.visible().any(|batch| batch.base < offset && offset < batch.next) {
             self.count("log start in a batch");
@@ -132,7 +132,7 @@ impl History<'_> {
             self.note("group");
         }
         // The next group may be copied before the log changes, and committed afterwards.
-        for _ in 0..self.random.between(0, 8) {
+        for _ in 0..self.random.within(0, 8) {
             if self.tolerate(pass.run_step())?.is_none() {
                 return Ok(());
             }
@@ -159,7 +159,7 @@ impl History<'_> {
         if lowest == self.model.end {
             return Ok(());
         }
-        let (offset, now_ms) = (self.random.between(lowest, self.model.end - 1), self.now_ms);
+        let (offset, now_ms) = (self.random.within(lowest, self.model.end - 1), self.now_ms);
         self.note(offset);
         // The model does not know which batches compaction has left below the log start.
         let exact = self.model.visible().rfind(|batch| batch.next <= offset).map(|last| last.next);
@@ -178,7 +178,7 @@ impl History<'_> {
 
     /// Deletes all records and starts again, usually at a later offset.
     pub(crate) fn start_again(&mut self) -> Verdict {
-        let (offset, now_ms) = ((self.model.end + self.random.between(-2, 9)).max(0), self.now_ms);
+        let (offset, now_ms) = ((self.model.end + self.random.within(-2, 9)).max(0), self.now_ms);
         self.note(offset);
         self.plan_truncation(0);
         let truncated = self.log().truncate_fully(offset, now_ms);

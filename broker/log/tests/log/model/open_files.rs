@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use odradek_disk::{Disk, Outage, SimulatedDisk};
+use odradek_harness::Random;
 use odradek_log::{Log, LogSettings, SegmentCache};
 
 use crate::harness::{DIR, NOW_MS, batch, new_disk, open_numbered};
 use crate::model::Verdict;
 use crate::model::history::History;
-use crate::model::random::Random;
 use crate::model::restarts::Start;
 
 /// The other logs of the process. They have their own disk, which has no faults.
@@ -45,7 +45,7 @@ impl History<'_> {
     /// May close files of the log between two steps.
     pub(crate) fn compete_for_files(&mut self) -> Verdict {
         let open = self.disk.open_handles();
-        let event = match self.random.between(0, 7) {
+        let event = match self.random.within(0, 7) {
             0 | 1 => self.process().neighbours.append().map(|()| "active file evicted")?,
             2 => self.close_idle_files().map(|()| "idle files closed")?,
             _ => return Ok(()),

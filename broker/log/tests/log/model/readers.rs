@@ -21,8 +21,8 @@ pub(crate) struct HeldRead {
 impl History<'_> {
     pub(crate) fn read(&mut self) -> Verdict {
         let (start, end) = (self.model.start, self.model.end);
-        let (from, max_bytes) = (self.random.between(start - 1, end + 1), self.random.between(0, 1000) as usize);
-        let (up_to, min_one_batch) = (self.random.between(from, end + 1), self.random.one_in(2));
+        let (from, max_bytes) = (self.random.within(start - 1, end + 1), self.random.within(0, 1000) as usize);
+        let (up_to, min_one_batch) = (self.random.within(from, end + 1), self.random.one_in(2));
         self.note(format_args!("{from}..{up_to}"));
         let reader = self.log().reader();
         let slice = reader.read(from, max_bytes, up_to, min_one_batch);
@@ -61,7 +61,7 @@ impl History<'_> {
     }
 
     fn look_up_time(&mut self) -> Verdict {
-        let (timestamp, end) = (self.now_ms - self.random.between(0, 500), self.model.end);
+        let (timestamp, end) = (self.now_ms - self.random.within(0, 500), self.model.end);
         let found = self.log().reader().offset_for_time(timestamp, end);
         let Some(found) = self.tolerate(found)? else { return Ok(()) };
         let records =

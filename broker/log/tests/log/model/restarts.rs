@@ -35,7 +35,7 @@ impl History<'_> {
     /// Each offset has a file of its own, so they are stored at different times.
     pub(crate) fn write_some_checkpoints(&mut self) {
         let present = self.present_offsets();
-        match self.random.between(0, 3) {
+        match self.random.within(0, 3) {
             0 => self.checkpoints.high_watermark = present.high_watermark,
             1 => self.checkpoints.recovery_point = present.recovery_point,
             _ => self.checkpoints = present,

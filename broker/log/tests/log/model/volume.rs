@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use odradek_disk::{Disk, DiskError, OpenMode, Outage, SimulatedDisk, remove_if_exists, write_file_durably};
+use odradek_harness::Random;
 use odradek_log::{
     AppendError, ExpectedLog, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, Log, LogOptions, LogSettings,
     PartitionOffsets, RECOVERY_POINT_CHECKPOINT, VolumeReserve, prepare_space_for_start, write_offset_checkpoint,
@@ -19,7 +20,6 @@ use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBa
 
 use crate::harness::{NOW_MS, new_disk, topic_id};
 use crate::model::history::Opener;
-use crate::model::random::Random;
 use crate::model::{Events, Verdict, seeds};
 
 const FOLDER: &str = "/data";
@@ -87,7 +87,7 @@ struct VolumeHistory<'a> {
 
 impl<'a> VolumeHistory<'a> {
     fn new(seed: u64, open: Opener<'a>) -> Self {
-        let (mut random, disk) = (Random(seed), new_disk(seed));
+        let (mut random, disk) = (Random::new(seed), new_disk(seed));
         disk.set_block_bytes(BLOCK_BYTES);
         disk.set_capacity(Some(random.pick(&[3 << 20, 4 << 20])));
         disk.set_inodes(random.pick(&[None, Some(300), Some(600)]));
@@ -190,7 +190,7 @@ impl<'a> VolumeHistory<'a> {
     }
 
     fn create_logs(&mut self) -> Verdict {
-        for _ in 0..self.random.between(20, 90) {
+        for _ in 0..self.random.within(20, 90) {
             self.last_id += 1;
             if self.reserve.check_empty_logs(&self.disk, &self.dir(self.last_id), 1).is_err() {
                 self.count("creation rejected");

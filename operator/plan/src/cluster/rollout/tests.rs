@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use odradek_harness::Random;
+
 use super::*;
 
 /// A specification; odd ones are bad, so that brokers with them do not start.
@@ -155,24 +157,14 @@ impl Model {
     }
 }
 
-/// A small generator of pseudo-random numbers (Knuth's MMIX constants).
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: u32) -> u32 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        ((self.0 >> 33) as u32) % limit
-    }
-}
-
 /// Runs a random history, with or without faults that the operator does not cause.
 fn history(seed: u64, has_faults: bool) -> Model {
-    let (mut random, mut model) = (Random(seed), Model::new());
+    let (mut random, mut model) = (Random::new(seed), Model::new());
     for _ in 0..150 {
-        let id = random.below(BROKERS as u32) as i32;
-        match random.below(20) {
+        let id = random.between(0, BROKERS as u64) as i32;
+        match random.between(0, 20) {
             // A correction or another mistake.
-            0 => model.wanted = random.below(6),
+            0 => model.wanted = random.between(0, 6) as u32,
             1 => model.conditions.controller = Some(id),
             2 if has_faults => {
                 let broker = &mut model.brokers[id as usize];
@@ -186,7 +178,7 @@ fn history(seed: u64, has_faults: bool) -> Model {
                 model.delete_pod(id);
                 model.had_faults = true;
             }
-            4..10 => model.reconcile(random.below(6)),
+            4..10 => model.reconcile(random.between(0, 6) as u32),
             _ => model.advance(id),
         }
         model.check();

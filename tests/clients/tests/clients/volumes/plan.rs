@@ -56,14 +56,14 @@ pub(super) fn cases(brokers: usize, fixtures: &[(Stop, &Fixture)], seed: u64, fi
             let fitting: Vec<_> = places.iter().filter(fits).collect();
             let is_alike = is_object(&case.damages[0].0) == is_object(&kind);
             let is_possible = is_alike && !fitting.is_empty() && (case.has_scrubber || !damage.needs_scrubber());
-            is_possible.then(|| (pick(&fitting, &mut random).2.clone(), case))
+            is_possible.then(|| (random.pick(&fitting).2.clone(), case))
         });
         if let Some((target, case)) = shared {
             case.damages.push((target, damage));
         } else {
             // The last leader is the victim in half of the cases, since its damage can do the most harm.
             let weighted: Vec<_> = places.iter().chain(places.iter().filter(|place| place.1 == 0)).collect();
-            let (stop, victim, target) = pick(&weighted, &mut random);
+            let (stop, victim, target) = random.pick(&weighted);
             cases.push(sample(brokers, *stop, *victim, (target.clone(), damage), &mut random));
         }
     }
@@ -103,17 +103,13 @@ fn sample(brokers: usize, stop: Stop, victim: i32, damage: (String, Damage), ran
         brokers,
         has_bucket: false,
         stop,
-        reboot: pick(&[Reboot::None, Reboot::None, Reboot::Victim, Reboot::All], random),
+        reboot: random.pick(&[Reboot::None, Reboot::None, Reboot::Victim, Reboot::All]),
         victim,
         // Brokers that kept running would serve a damaged object from their caches.
-        start: if brokers == 1 || is_object(&damage.0) { Start::Together } else { pick(&Start::ALL, random) },
+        start: if brokers == 1 || is_object(&damage.0) { Start::Together } else { random.pick(&Start::ALL) },
         // Without the scrubber, the start or the first read has to notice the damage.
-        has_scrubber: damage.1.needs_scrubber() || pick(&[false, true], random),
+        has_scrubber: damage.1.needs_scrubber() || random.pick(&[false, true]),
         seed: random.between(0, 1_000_000),
         damages: vec![damage],
     }
-}
-
-fn pick<T: Copy>(choices: &[T], random: &mut Random) -> T {
-    choices[random.between(0, choices.len() as u64) as usize]
 }
