@@ -62,8 +62,12 @@ pub enum ViolationKind {
     // === elections and the ISR ===
     /// A partition had two leaders in one leader epoch, or two states in one partition epoch.
     TwoLeadersInEpoch,
-    /// The ISR lacks the leader, or contains a broker that is fenced or shutting down.
+    /// The ISR does not match the leader, or the ISR or the ELR contains a broker that is not allowed there.
     InvalidIsr,
+    /// A reassignment was completed although an added replica was not in sync.
+    AddedReplicaNotInSync,
+    /// A conditional reassignment was applied to a partition that had changed or was not fully in sync.
+    OutdatedMoveApplied,
     /// A replica that may be elected lacks committed records.
     IncompleteReplicaEligible,
     /// The controller elected a replica outside the ISR and the ELR, although a complete replica existed.

@@ -10,7 +10,8 @@
 //! - `removals`: no replica holds a record while lacking the tombstone or marker that cancels it, and tombstones and
 //!   markers are eventually removed.
 //! - `metadata`: there is one controller per controller epoch and one leader per leader epoch. Replicas in the ISR are
-//!   unfenced. All brokers publish the same metadata, and it never moves backwards.
+//!   unfenced. All brokers publish the same metadata, and it never moves backwards. A reassignment ends only when its
+//!   new replicas are in sync, and a conditional one begins only if the partition is as its sender expected.
 //! - `groups`: committed offsets never decrease.
 //! - `queue`: each job has one owner at a time, and ends up accepted or dead.
 //! - `tiered`: the records in the bucket are complete and final, and the bucket manager deletes exactly the
@@ -124,6 +125,7 @@ impl Oracle {
                 self.groups.check_fetched(client, *key, *offset)?;
             }
             Observation::OffsetFetched { .. } => {}
+            Observation::MoveSent(sent) => self.metadata.note_move(sent),
             Observation::SecurityChangeSent(number) => self.security.sent(*number),
             Observation::AdminCommand(AdminCommand::Security(number)) => self.security.acknowledged(*number),
             other => {

@@ -132,6 +132,15 @@ impl Refusals {
     }
 }
 
+/// Commands that the administrator sends only in special profiles.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SpecialCommands {
+    /// All reassignments name the replicas that the administrator saw last. No broker may leave, and no leader be moved.
+    ConditionalMoves,
+    /// `min.insync.replicas` changes. [`Profile::min_in_sync`] must be 1, because the budget of faults depends on it.
+    MinIsrChanges,
+}
+
 /// Chances are per mille.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is there or not, whatever the others")]
@@ -214,6 +223,8 @@ pub struct Profile {
     pub stalls: bool,
     /// Whether the administrator cordons brokers that stay.
     pub cordons: bool,
+    /// Further commands of the administrator.
+    pub special_commands: Option<SpecialCommands>,
     /// Whether there are producers with transactions.
     pub transactions: bool,
     /// Chance that a new instance of such a producer begins, each time it acts.
@@ -298,6 +309,7 @@ impl Profile {
             moves_coordinators: false,
             stalls: false,
             cordons: false,
+            special_commands: None,
             transactions: false,
             producer_restarts: 15,
             first_producer_epoch: 0,

@@ -300,6 +300,7 @@ impl World {
             moves_leaders: profile.moves_leaders,
             moves_coordinators: profile.moves_coordinators,
             cordons: profile.cordons,
+            special_commands: profile.special_commands,
             pause_ms: profile.admin_ms,
             brokers: self.machines.len(),
         }

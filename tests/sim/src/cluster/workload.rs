@@ -24,7 +24,7 @@ use bytes::Bytes;
 use odradek_coordinator::journal_partition;
 use odradek_model::{BrokerId, LeaderEpoch, MANAGED_TOPICS, Offset, TopicId, TopicIdPartition};
 
-pub(super) use self::administrator::{AdminCommand, Administrator, Drain, Plan, SOLE};
+pub(super) use self::administrator::{AdminCommand, Administrator, ConditionalMove, Drain, Plan, SOLE};
 pub(super) use self::committer::Committer;
 pub(super) use self::consumer::Consumer;
 pub(super) use self::deleter::Deleter;
@@ -183,6 +183,8 @@ pub(super) enum Observation {
     DeletionSent(TopicId),
     /// The change of an ACL, a credential or a quota with this number may take effect from now on.
     SecurityChangeSent(u32),
+    /// The reassignment may take effect from now on.
+    MoveSent(ConditionalMove),
 }
 
 impl Observation {
@@ -231,6 +233,7 @@ impl Observation {
             | Self::Transaction(_)
             | Self::AdminCommand(_)
             | Self::DeletionSent(_)
+            | Self::MoveSent(_)
             | Self::ProcessedOffsetFetchSent { .. } => 7,
         }
     }

@@ -14,16 +14,16 @@ use odradek_quorum::quorum::PlantedBug as QuorumBug;
 use odradek_replication::PlantedBug as ReplicationBug;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
-    BatchOvertaken, CandidateDropped, CaughtUpFollowerRemoved, CommittedOffsetLost, CommittedReadChanged,
-    CompactedAboveRecoveryPoint, ConflictingIsrProposals, DamageMissed, DamageWithoutFault, DeletedRecordsReturned,
-    EndOffsetFell, ExpiredTombstoneKept, FetchSessionDiffers, HangingTransaction, IncompleteReplicaEligible,
-    InvalidIsr, LostLogElected, MarkerMissing, NeedlessUncleanElection, NewestRecordRemoved, PartitionLeaderless,
-    ReplacedCoordinatorAnswered, ReplicaNotInSync, ReplicasDiffer, ShorterLogElected, SlowLinksDisruptQuorum,
-    StaleFetchAccepted, TombstoneMissing, TransactionFailedWithoutFault, TransactionIncomplete, TransactionStuck,
-    UncommittedRecordRead, UnfetchedRecordsCommitted, WrongBrokerEpochProposed, WrongBrokersFenced,
-    WrongTransactionalOffset,
+    AddedReplicaNotInSync, BatchOvertaken, CandidateDropped, CaughtUpFollowerRemoved, CommittedOffsetLost,
+    CommittedReadChanged, CompactedAboveRecoveryPoint, ConflictingIsrProposals, DamageMissed, DamageWithoutFault,
+    DeletedRecordsReturned, EndOffsetFell, ExpiredTombstoneKept, FetchSessionDiffers, HangingTransaction,
+    IncompleteReplicaEligible, InvalidIsr, LostLogElected, MarkerMissing, NeedlessUncleanElection, NewestRecordRemoved,
+    OutdatedMoveApplied, PartitionLeaderless, ReplacedCoordinatorAnswered, ReplicaNotInSync, ReplicasDiffer,
+    ShorterLogElected, SlowLinksDisruptQuorum, StaleFetchAccepted, TombstoneMissing, TransactionFailedWithoutFault,
+    TransactionIncomplete, TransactionStuck, UncommittedRecordRead, UnfetchedRecordsCommitted,
+    WrongBrokerEpochProposed, WrongBrokersFenced, WrongTransactionalOffset,
 };
-use odradek_sim::cluster::{Emphasis, Planted, Profile, Refusals, run};
+use odradek_sim::cluster::{Emphasis, Planted, Profile, Refusals, SpecialCommands, run};
 use odradek_sim::groups::Profile as GroupProfile;
 use odradek_transactions::PlantedBug as TransactionBug;
 
@@ -106,6 +106,35 @@ fn with_power_losses_after_deletions(seed: u64) -> Profile {
 #[ignore = "minutes: make sim-mistakes"]
 fn deleted_records_stay_deleted_if_the_power_fails_right_afterwards() {
     crate::histories::check_all(("ODRADEK_DELETION_SEEDS", 100), with_power_losses_after_deletions, run, &[]);
+}
+
+/// The administrator plans each move from the metadata that it has read last, which is often outdated.
+fn with_conditional_moves(seed: u64) -> Profile {
+    let special_commands = Some(SpecialCommands::ConditionalMoves);
+    Profile { special_commands, leaving: false, ..Profile::with(seed, Emphasis::Churn) }
+}
+
+/// `min.insync.replicas` decides which replicas stay in the ELR, and changes here while brokers fail.
+fn with_min_isr_changes(seed: u64) -> Profile {
+    let special_commands = Some(SpecialCommands::MinIsrChanges);
+    Profile { special_commands, min_in_sync: 1, admin_ms: (100, 900), ..Profile::with(seed, Emphasis::Restarts) }
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn conditional_moves_and_changes_of_min_isr_lose_no_record() {
+    let profile_of = |seed| [with_conditional_moves, with_min_isr_changes][seed as usize % 2](seed);
+    let expected: &[Happening] = &[Happening::Reassignment, Happening::SettingsAltered];
+    crate::histories::check_all(("ODRADEK_COMMAND_SEEDS", 100), profile_of, run, &[expected]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_conditional_moves_is_found() {
+    find_planted_bugs_in(
+        with_conditional_moves,
+        &[(Planted::Controller(ControllerBug::ExpectedReplicasIgnored), &[OutdatedMoveApplied])],
+    );
 }
 
 /// These histories are short, because only the first batches of a producer can overtake each other.
@@ -411,7 +440,11 @@ fn every_planted_bug_of_the_controller_is_found() {
             &[NeedlessUncleanElection],
         ),
         (Planted::Controller(ControllerBug::LostLogElected), Emphasis::Disks, &[LostLogElected]),
-        (Planted::Controller(ControllerBug::ReassignmentCompletedEarly), Emphasis::Churn, &[PartitionLeaderless]),
+        (
+            Planted::Controller(ControllerBug::ReassignmentCompletedEarly),
+            Emphasis::Churn,
+            &[AddedReplicaNotInSync, PartitionLeaderless],
+        ),
         (Planted::Controller(ControllerBug::LogEndsIgnored), Emphasis::Disks, &[ShorterLogElected]),
     ];
     let is_listed = |bug: &ControllerBug| bugs.iter().any(|(listed, ..)| *listed == Planted::Controller(*bug));

@@ -168,4 +168,6 @@ fn a_conditional_reassignment_needs_an_unchanged_and_healthy_partition() {
     cluster.reassign("t", Some(&[2, 1, 3])).expect("starts");
     assert!(reverse(&mut cluster, &[2, 1, 3]).is_err_and(|error| error.contains("in progress")));
     assert_eq!(cluster.partition("t", 0).replicas, [2, 1, 3].map(BrokerId));
+    cluster.settings.planted.bug = Some(PlantedBug::ExpectedReplicasIgnored);
+    assert_eq!(reverse(&mut cluster, &[2, 1, 3]), Ok(()), "the planted bug makes this test fail");
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Checks the metadata that brokers publish. It must be the same on all brokers, name one controller and one leader per
-//! epoch, and never move backwards.
+//! epoch, and never move backwards. A reassignment may begin and end only under its conditions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use odradek_metadata::{Image, PartitionImage};
 use odradek_model::{BrokerId, ControllerEpoch, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition};
 
 use super::{Violation, ViolationKind, name};
+use crate::cluster::workload::ConditionalMove;
 
 /// A summary of an image. Different images have different summaries, with few exceptions.
 type Summary = (ControllerEpoch, usize, usize, i64, Option<BrokerId>);
@@ -25,9 +26,15 @@ pub(super) struct Metadata {
     leaders: BTreeMap<(TopicIdPartition, LeaderEpoch), Option<BrokerId>>,
     /// The last image of each process.
     last: BTreeMap<(usize, u64), Arc<Image>>,
+    /// The conditional reassignments that were sent. A partition that is listed here gets no other reassignments.
+    moves: BTreeMap<TopicIdPartition, Vec<ConditionalMove>>,
 }
 
 impl Metadata {
+    pub(super) fn note_move(&mut self, sent: &ConditionalMove) {
+        self.moves.entry(sent.key).or_default().push(sent.clone());
+    }
+
     pub(super) fn check_image(&mut self, broker: usize, incarnation: u64, image: &Arc<Image>) -> Result<(), Violation> {
         let before = self.last.insert((broker, incarnation), Arc::clone(image)).unwrap_or_default();
         self.last.retain(|(other, process), _| *other != broker || *process == incarnation);
@@ -107,21 +114,61 @@ impl Metadata {
                 format!("{}: the leader is not in the ISR: {now:?}", name(key)),
             ));
         }
+        // An image with several changes hides the states between them.
+        match before.filter(|before| before.partition_epoch + 1 == now.partition_epoch) {
+            Some(before) => self.check_reassignment(key, before, now),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks one change of a partition, which may begin or complete a reassignment.
+    fn check_reassignment(
+        &self,
+        key: TopicIdPartition,
+        before: &PartitionImage,
+        now: &PartitionImage,
+    ) -> Result<(), Violation> {
+        let violation = |kind| Err(Violation::new(kind, format!("{}: {before:?} has become {now:?}", name(key))));
+        let original = without(&before.replicas, &before.adding);
+        if without(&now.replicas, &now.adding).iter().any(|id| !original.contains(id) && !now.isr.contains(id)) {
+            return violation(ViolationKind::AddedReplicaNotInSync);
+        }
+        let target = without(&now.replicas, &now.removing);
+        if let Some(moves) = self.moves.get(&key)
+            && target != without(&before.replicas, &before.removing)
+        {
+            let is_settled = before.adding.is_empty() && before.removing.is_empty();
+            let is_in_sync = before.isr.len() == before.replicas.len();
+            let was_sent = moves.iter().any(|sent| sent.expected == before.replicas && sent.target == target);
+            if !(is_settled && is_in_sync && was_sent) {
+                return violation(ViolationKind::OutdatedMoveApplied);
+            }
+        }
         Ok(())
     }
 }
 
+fn without(brokers: &[BrokerId], excluded: &[BrokerId]) -> Vec<BrokerId> {
+    brokers.iter().copied().filter(|id| !excluded.contains(id)).collect()
+}
+
 /// No ISR has a broker that is fenced or shutting down. Such a replica would hold back the high watermark, or become
-/// leader without the latest records.
+/// leader without the latest records. The other rules concern the replicas that can be elected.
 fn check_isrs(image: &Image) -> Result<(), Violation> {
     for topic in image.topics() {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let is_active = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.is_active());
-            if let Some(id) = partition.isr.iter().find(|id| !is_active(id)) {
+            let rules = [
+                (partition.isr.iter().all(is_active), "a broker in the ISR is not active"),
+                (partition.elr.iter().all(|id| image.broker(*id).is_some()), "a broker in the ELR is not registered"),
+                (partition.leader.is_some() || partition.isr.is_empty(), "there is an ISR but no leader"),
+                (!partition.recovering || partition.isr.len() <= 1, "a recovering leader is not alone in the ISR"),
+            ];
+            if let Some((_, broken)) = rules.iter().find(|(holds, _)| !holds) {
                 let key = TopicIdPartition { topic: topic.id, partition: index as i32 };
                 return Err(Violation::new(
                     ViolationKind::InvalidIsr,
-                    format!("{}: broker {id} is in the ISR but not active: {partition:?}", name(key)),
+                    format!("{}: {broken}: {partition:?}", name(key)),
                 ));
             }
         }

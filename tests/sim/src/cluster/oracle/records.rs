@@ -284,6 +284,7 @@ impl Records {
             | Observation::RecordsDeleted { .. }
             | Observation::AdminCommand(_)
             | Observation::SecurityChangeSent(_)
+            | Observation::MoveSent(_)
             | Observation::OffsetCommitSent { .. }
             | Observation::OffsetCommitted { .. }
             | Observation::OffsetFetched { .. } => Ok(()),

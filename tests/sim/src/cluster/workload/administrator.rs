@@ -8,11 +8,12 @@ use odradek_metadata::{
     CreateTopics, DeleteTopics, ElectLeaders, ElectionKind, NewPartitions, NewTopic, Reassignment, ResourceChanges,
     SettingOperation, SettingsResource, TopicReference, UnregisterBroker,
 };
-use odradek_model::{BrokerId, CORDONED_LOG_DIRS, MANAGED_TOPICS, TRANSACTIONS_TOPIC, TopicId};
+use odradek_model::{BrokerId, CORDONED_LOG_DIRS, MANAGED_TOPICS, TRANSACTIONS_TOPIC, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
 use super::{ClientMetadata, ClientOutput, Observation, security};
 use crate::cluster::message::{CallId, PartitionMetadata, Request, Response};
+use crate::cluster::profile::SpecialCommands;
 
 /// The prefix of topics that are created and deleted during the run.
 const TEMPORARY: &str = "temporary";
@@ -39,8 +40,17 @@ pub(in crate::cluster) struct Plan {
     pub(in crate::cluster) moves_coordinators: bool,
     /// Whether it cordons brokers that stay, and ends that again.
     pub(in crate::cluster) cordons: bool,
+    pub(in crate::cluster) special_commands: Option<SpecialCommands>,
     /// All brokers, also those that join later.
     pub(in crate::cluster) brokers: usize,
+}
+
+/// A reassignment that must take effect only if the partition still has the expected replicas, and all of them are in sync.
+#[derive(Clone, Debug)]
+pub(in crate::cluster) struct ConditionalMove {
+    pub(in crate::cluster) key: TopicIdPartition,
+    pub(in crate::cluster) expected: Vec<BrokerId>,
+    pub(in crate::cluster) target: Vec<BrokerId>,
 }
 
 /// The progress of a broker that leaves the cluster.
@@ -236,6 +246,9 @@ impl Administrator {
             self.send(brokers, cordon(broker, value), Pending::Command(kind), outputs);
             return;
         }
+        if self.send_special_command(brokers, key, outputs) {
+            return;
+        }
         let choice = if self.plan.moves_leaders && choice < 4 { choice + 4 } else { choice };
         match choice {
             0 | 1 if temporary.len() < MAX_TEMPORARY => {
@@ -280,16 +293,8 @@ impl Administrator {
             // Every replica gets the same role and leader epoch again.
             6 => {
                 let value = self.metadata.random.between(900_000, 1_000_000).to_string();
-                let changes = vec![("max.message.bytes".to_owned(), SettingOperation::Set(Some(value)))];
-                let resources =
-                    vec![ResourceChanges { resource: SettingsResource::Topic(topic), changes, replace_all: false }];
-                let command = AlterSettings { resources, validate_only: false };
-                self.send(
-                    brokers,
-                    ControllerCommand::AlterSettings(command),
-                    Pending::Command(AdminCommand::Settings),
-                    outputs,
-                );
+                let command = set_topic_setting(topic, "max.message.bytes", value);
+                self.send(brokers, command, Pending::Command(AdminCommand::Settings), outputs);
             }
             _ => {
                 let cancels = self.metadata.random.per_mille(150);
@@ -299,6 +304,39 @@ impl Administrator {
                 self.send(brokers, command, Pending::Command(AdminCommand::Reassignment), outputs);
             }
         }
+    }
+
+    /// Sends one of the plan's special commands for a partition; returns false if an ordinary command is due.
+    fn send_special_command(&mut self, brokers: usize, key: TopicIdPartition, outputs: &mut Vec<ClientOutput>) -> bool {
+        let Some(special) = self.plan.special_commands else { return false };
+        let PartitionMetadata { topic, replicas: expected, .. } = self.metadata.partitions[&key].clone();
+        // The controller manages the replicas of the coordinators' topics by itself.
+        if MANAGED_TOPICS.contains(&topic.as_str()) {
+            return false;
+        }
+        match special {
+            SpecialCommands::ConditionalMoves => {
+                let target = self.pick_brokers(if topic.as_str() == SOLE { 1 } else { self.plan.replicas as usize });
+                let reassignments = vec![Reassignment {
+                    topic: topic.to_string(),
+                    partition: key.partition,
+                    replicas: Some(target.clone()),
+                    expected_replicas: Some(expected.iter().map(|broker| broker.0).collect()),
+                }];
+                let sent = ConditionalMove { key, expected, target: target.into_iter().map(BrokerId).collect() };
+                outputs.push(ClientOutput::Observed(Observation::MoveSent(sent)));
+                let command = AlterReassignments { reassignments, allow_replication_factor_change: true };
+                let command = ControllerCommand::AlterReassignments(command);
+                self.send(brokers, command, Pending::Command(AdminCommand::Reassignment), outputs);
+            }
+            SpecialCommands::MinIsrChanges if self.metadata.random.per_mille(400) => return false,
+            SpecialCommands::MinIsrChanges => {
+                let value = self.metadata.random.between(1, 3).to_string();
+                let command = set_topic_setting(topic.to_string(), "min.insync.replicas", value);
+                self.send(brokers, command, Pending::Command(AdminCommand::Settings), outputs);
+            }
+        }
+        true
     }
 
     /// Sends the next command for the broker that leaves; returns false if there is none now.
@@ -400,6 +438,12 @@ impl Administrator {
 pub(super) fn reassign(topic: &str, partition: i32, replicas: Option<Vec<i32>>) -> ControllerCommand {
     let reassignments = vec![Reassignment { topic: topic.to_owned(), partition, replicas, expected_replicas: None }];
     ControllerCommand::AlterReassignments(AlterReassignments { reassignments, allow_replication_factor_change: true })
+}
+
+fn set_topic_setting(topic: String, name: &str, value: String) -> ControllerCommand {
+    let changes = vec![(name.to_owned(), SettingOperation::Set(Some(value)))];
+    let resources = vec![ResourceChanges { resource: SettingsResource::Topic(topic), changes, replace_all: false }];
+    ControllerCommand::AlterSettings(AlterSettings { resources, validate_only: false })
 }
 
 /// Sets the setting that cordons a broker; `None` deletes it.
