@@ -7,9 +7,6 @@ use crate::SourceFile;
 /// The directories with the code of the programs that users run.
 const PRODUCT_DIRECTORIES: [&str; 6] = ["broker/", "cli/", "crds/", "kafka/", "operator/", "services/"];
 
-/// Files that are compiled only for tests, although their paths do not show it.
-const TEST_FILES: [&str; 1] = ["broker/metadata/src/controller/scenarios/history.rs"];
-
 /// How code reads a variable: through the standard library, or through an option of clap.
 const READS: [&str; 3] = ["env::var", "env = ", "(env)"];
 
@@ -23,9 +20,7 @@ const VARIABLE_WORDS: [&str; 4] = ["PLANTED", "BUG", "BUGS", "MISTAKE"];
 /// deals with planted bugs.
 pub fn bugs_planted_by_the_environment(files: &[SourceFile]) -> Vec<String> {
     let is_checked = |file: &&SourceFile| {
-        file.is_product_code()
-            && PRODUCT_DIRECTORIES.iter().any(|directory| file.path.starts_with(directory))
-            && !TEST_FILES.contains(&file.path.as_str())
+        file.is_product_code() && PRODUCT_DIRECTORIES.iter().any(|directory| file.path.starts_with(directory))
     };
     let mut complaints = Vec::new();
     for file in files.iter().filter(is_checked) {

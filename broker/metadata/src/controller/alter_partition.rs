@@ -15,7 +15,8 @@
 //! - A retried proposal names the same broker epochs as the first attempt, namely the epochs under which the members
 //!   caught up.
 //!
-//! Without any one of these rules, the randomised tests (`scenarios/history.rs`) lose records.
+//! The test `without_stored_refusals_an_earlier_isr_attempt_takes_effect` of `broker/partition` shows that
+//! replication is unsafe if the controller accepts such a copy.
 
 use std::collections::BTreeSet;
 

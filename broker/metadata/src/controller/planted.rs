@@ -61,8 +61,8 @@ impl PlantedBug {
     /// The planted bugs that only a restore from the bucket shows.
     pub const OF_BACKUPS: [Self; 2] = [Self::RestoreKeepsEpochs, Self::DownloadedByOneReplica];
 
-    /// All other planted bugs, except for the two of balancing, which have their own tests. Histories with failures of
-    /// brokers find them.
+    /// All other planted bugs, except for the two of balancing, which have their own tests. The simulation of clusters
+    /// finds them.
     pub const ALL: [Self; 10] = [
         Self::ElrKeepsUnprovenReplicas,
         Self::StopProofNotChecked,

@@ -8,7 +8,6 @@ mod balancing;
 mod capacity;
 mod cordoning;
 mod elections;
-mod history;
 mod internal_topics;
 mod may_stop;
 mod older_copies;
@@ -56,14 +55,9 @@ impl Cluster {
 
     /// Decides the command, applies the records and checks the invariants.
     pub(super) fn decide(&mut self, command: &ControllerCommand) -> ControllerReply {
-        self.try_decide(command).unwrap_or_else(|violation| panic!("{violation}\n{command:?}"))
-    }
-
-    /// Like [`Cluster::decide`]; the error names the violated invariant.
-    pub(super) fn try_decide(&mut self, command: &ControllerCommand) -> Result<ControllerReply, String> {
         let Decision { records, reply } = decide(&self.image, &self.settings, command, 0);
-        self.apply(&records)?;
-        Ok(reply)
+        self.apply(&records).unwrap_or_else(|violation| panic!("{violation}\n{command:?}"));
+        reply
     }
 
     /// Applies the records and checks the invariants.
