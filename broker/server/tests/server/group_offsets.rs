@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use crate::support::cluster::Cluster;
-use crate::support::requests::commit_request;
+use crate::support::requests::{commit_request, coordinator_commit};
 use crate::support::start;
 
 const PARTITIONS: i32 = 100;
@@ -78,15 +78,10 @@ async fn a_commit_that_arrives_after_the_deletion_of_its_topic_is_not_listed_for
     let cluster = with_topics(&["again", "kept"]).await;
     commit(&cluster, "g", "kept", "").await;
     let partitions = vec![groups::PartitionCommit { partition: 0, offset: 7, leader_epoch: -1, metadata: None }];
-    let late = groups::OffsetCommit {
-        group_id: "g".into(),
-        generation_id: -1,
-        member_id: "".into(),
-        group_instance_id: None,
-        retention_time_ms: -1,
-        knows_group_id_not_found: true,
-        topics: vec![groups::TopicCommit { topic: "again".into(), topic_id: TopicId(Uuid::max()), partitions }],
-    };
+    let late = coordinator_commit(
+        "g",
+        groups::TopicCommit { topic: "again".into(), topic_id: TopicId(Uuid::max()), partitions },
+    );
     let committed = cluster.broker.groups.coordinators.start("g", late).wait().await.unwrap();
     assert_eq!(committed.topics[0].partitions, [(0, None)]);
     assert_eq!(listed_topics(&cluster).await, ["kept"]);

@@ -17,19 +17,15 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::support::replicated_cluster::{Cluster, TOPIC};
+use crate::support::requests::coordinator_commit;
 use crate::support::start;
 
 fn commit(offset: i64) -> groups::GroupRequest {
     let partition = groups::PartitionCommit { partition: 0, offset, leader_epoch: -1, metadata: None };
-    groups::GroupRequest::Commit(groups::OffsetCommit {
-        group_id: "g".into(),
-        generation_id: -1,
-        member_id: "".into(),
-        group_instance_id: None,
-        retention_time_ms: -1,
-        knows_group_id_not_found: true,
-        topics: vec![groups::TopicCommit { topic: "t".into(), topic_id: TOPIC, partitions: vec![partition] }],
-    })
+    groups::GroupRequest::Commit(coordinator_commit(
+        "g",
+        groups::TopicCommit { topic: "t".into(), topic_id: TOPIC, partitions: vec![partition] },
+    ))
 }
 
 fn committed_offset() -> groups::OffsetFetch {

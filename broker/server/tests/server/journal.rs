@@ -11,7 +11,7 @@ use std::time::Duration;
 use odradek_coordinator_tasks::{GroupCoordinators, LoadMode};
 use odradek_disk::{Disk, DiskOperation, Fault, OpenMode, Outage, read_small_file};
 use odradek_groups::{
-    GroupError, GroupRequest, GroupResponse, GroupSettings, OffsetCommit, OffsetFetch, PartitionCommit, TopicCommit,
+    GroupError, GroupRequest, GroupResponse, GroupSettings, OffsetFetch, PartitionCommit, TopicCommit,
 };
 use odradek_harness::TIMEOUT;
 use odradek_model::{OFFSETS_TOPIC, TopicId};
@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use crate::support::requests::coordinator_commit;
 use crate::support::{Folder, ManualClock};
 
 /// Partitions in a commit, and the size of each one's metadata: six commits fill a segment.
@@ -37,19 +38,14 @@ fn commit_of(group: &str, offset: i64) -> GroupRequest {
         leader_epoch: -1,
         metadata: Some("m".repeat(METADATA).into()),
     };
-    GroupRequest::Commit(OffsetCommit {
-        group_id: group.into(),
-        generation_id: -1,
-        member_id: "".into(),
-        group_instance_id: None,
-        retention_time_ms: -1,
-        knows_group_id_not_found: true,
-        topics: vec![TopicCommit {
+    GroupRequest::Commit(coordinator_commit(
+        group,
+        TopicCommit {
             topic: "t".into(),
             topic_id: TopicId::ZERO,
             partitions: (0..PARTITIONS).map(partition).collect(),
-        }],
-    })
+        },
+    ))
 }
 
 fn outcomes(response: Result<GroupResponse, GroupError>) -> Vec<Option<GroupError>> {

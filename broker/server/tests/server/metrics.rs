@@ -11,8 +11,6 @@ use odradek_metadata::BrokerState;
 use odradek_model::BrokerId;
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
-use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
-use odradek_net::listener::{Listener, ListenerSecurity};
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, Service, StartedRequest};
 use odradek_peers::{PRIVATE_LISTENER, PeerError, PeerLane};
 use odradek_platform::health::Health;
@@ -28,9 +26,9 @@ use odradek_wire::{Decoder, RequestEffect};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::support::cluster::Cluster;
+use crate::support::listeners::{listener, serve};
 use crate::support::test_brokers::{SECRET, TestBroker, identity, peers};
 use crate::support::{TOPIC_ID, collector, decode_private, publish, scrape};
 
@@ -202,20 +200,11 @@ impl Service for OlderBroker {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_broker_is_not_asked_and_not_taken_for_lost() {
     let upgraded = TestBroker::start(0).await;
-    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = ("127.0.0.1".to_owned(), socket.local_addr().unwrap().port());
-    let listener = Listener {
-        name: PRIVATE_LISTENER.into(),
-        security: ListenerSecurity::default(),
-        service: Arc::new(OlderBroker(Dispatcher::new(Arc::clone(&upgraded.broker)))),
-        limits: Arc::new(ConnectionLimits::new(Budget::new(8 << 20))),
-        connections: ConnectionQuota::new(ConnectionMaxima::of(100)),
-        limit_warnings: Arc::default(),
-        observer: Arc::clone(&upgraded.broker.metrics) as _,
-        tasks: TaskTracker::new(),
-        stopping: CancellationToken::new(),
-    };
-    tokio::spawn(listener.run(socket));
+    let older = Arc::new(OlderBroker(Dispatcher::new(Arc::clone(&upgraded.broker))));
+    let limits = ConnectionLimits::new(Budget::new(8 << 20));
+    let mut listener = listener(older, limits, 100, Arc::clone(&upgraded.broker.metrics) as _);
+    listener.name = PRIVATE_LISTENER.into();
+    let address = ("127.0.0.1".to_owned(), serve(listener).await.port());
     let (peers, losses) = peers(identity(1, "test", SECRET));
     peers.set_addresses(BTreeMap::from([(BrokerId(0), address)]));
     let request = ConsumerLagRequest::default();

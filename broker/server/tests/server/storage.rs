@@ -12,9 +12,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use odradek_disk::{Disk, DiskCall, DiskError, DiskOperation, Fault, Outage, Resource, Shortage, SimulatedDisk};
-use odradek_groups::{
-    GroupRequest, GroupResponse, Heartbeat, OffsetCommit, OffsetFetch, PartitionCommit, TopicCommit, TopicFetch,
-};
+use odradek_groups::{GroupRequest, GroupResponse, Heartbeat, OffsetFetch, PartitionCommit, TopicCommit, TopicFetch};
 use odradek_harness::{TIMEOUT, wait_until};
 use odradek_log::{
     HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, LogAppendInfo, RECOVERY_POINT_CHECKPOINT, read_offset_checkpoint,
@@ -37,6 +35,7 @@ use odradek_wire::messages::{DeleteRecordsPartition, DeleteRecordsRequest, Delet
 use tokio::runtime::{Builder, Runtime};
 
 use crate::ignored_case::IgnoredCase;
+use crate::support::requests::coordinator_commit;
 use crate::support::{broker_parts, later};
 
 const DATA: &str = "/data";
@@ -305,15 +304,8 @@ fn with_flush_messages_1_surviving_offset_commits_are_loaded() {
     let first = rig.start(&Image::empty());
     first.broker.publish(Arc::new(image.clone()));
     let partitions = vec![PartitionCommit { partition: 0, offset: 42, leader_epoch: 0, metadata: None }];
-    let commit = OffsetCommit {
-        group_id: "group".into(),
-        generation_id: -1,
-        member_id: "".into(),
-        group_instance_id: None,
-        retention_time_ms: -1,
-        knows_group_id_not_found: true,
-        topics: vec![TopicCommit { topic: "orders".into(), topic_id: TopicId::ZERO, partitions }],
-    };
+    let commit =
+        coordinator_commit("group", TopicCommit { topic: "orders".into(), topic_id: TopicId::ZERO, partitions });
     assert!(matches!(ask(&first, GroupRequest::Commit(commit)), GroupResponse::Commit(_)));
     rig.kill();
     let second = rig.start(&image);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds the requests that the tests of several modules send.
 use bytes::Bytes;
+use odradek_groups::{OffsetCommit, TopicCommit};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::messages::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, PartitionProduceData, ProduceRequest,
@@ -40,4 +41,17 @@ pub(crate) fn commit_request(group: &str, topic: &str, partitions: i32, metadata
     let (name, partitions) = (topic.into(), partitions.collect());
     let topics = vec![OffsetCommitRequestTopic { name, partitions, ..OffsetCommitRequestTopic::default() }];
     OffsetCommitRequest { group_id: group.into(), topics, ..OffsetCommitRequest::default() }
+}
+
+/// A commit without a member, in the form in which the handler passes it to the group coordinator.
+pub(crate) fn coordinator_commit(group: &str, topic: TopicCommit) -> OffsetCommit {
+    OffsetCommit {
+        group_id: group.into(),
+        generation_id: -1,
+        member_id: "".into(),
+        group_instance_id: None,
+        retention_time_ms: -1,
+        knows_group_id_not_found: true,
+        topics: vec![topic],
+    }
 }
