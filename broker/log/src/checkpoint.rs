@@ -4,8 +4,8 @@
 //!
 //! These include the checkpoints in a data directory that store one offset for each partition. A single flipped digit
 //! in such a file could delete segments or commit records, so the file ends with a checksum. The checksum takes the
-//! form of an entry for a partition that cannot exist. It is therefore replaced atomically together with the offsets,
-//! and a broker version without checksums can still read the file, and drops the entry when it rewrites the file.
+//! form of an entry for a partition that cannot exist, so the file keeps Kafka's format. Only a file without any entry
+//! has no checksum.
 
 use crc_fast::{CrcAlgorithm, Digest};
 use odradek_disk::{Disk, DiskError, DiskErrorKind, read_small_file, write_file_durably};
@@ -85,16 +85,14 @@ pub fn read_offset_checkpoint(disk: &dyn Disk, path: &Path) -> Result<(Partition
 
 fn parse(bytes: &[u8]) -> Option<PartitionOffsets> {
     let mut lines: Vec<&str> = checkpoint_lines(bytes)?.collect();
-    // An earlier version that updates single entries moves this one, and no longer updates it.
-    if let Some(stored) = lines.last().and_then(|last| last.strip_prefix(CHECKSUM_ENTRY)) {
-        lines.pop();
+    if let Some(last) = lines.pop() {
+        let stored = last.strip_prefix(CHECKSUM_ENTRY)?;
         stored.parse().ok().filter(|stored: &u64| *stored == checksum(lines.iter().copied()))?;
     }
     // Consecutive entries of a topic share its name.
     let mut last: Option<TopicName> = None;
     lines
         .into_iter()
-        .filter(|line| !line.starts_with(CHECKSUM_ENTRY))
         .map(|line| {
             let mut fields = line.split(' ');
             let name = fields.next()?;
@@ -134,24 +132,35 @@ fn encode(offsets: &PartitionOffsets) -> String {
 mod tests {
     use super::*;
 
+    /// Parses a checkpoint with these entries and their checksum.
+    fn parse_entries(entries: &[&str]) -> Option<PartitionOffsets> {
+        let mut lines: Vec<String> = entries.iter().map(ToString::to_string).collect();
+        lines.push(format!("{CHECKSUM_ENTRY}{}", checksum(entries.iter().copied())));
+        parse(checkpoint_text(lines.into_iter()).as_bytes())
+    }
+
     #[test]
-    fn no_flipped_bit_changes_an_offset() {
-        let offsets = parse(b"0\n2\na 0 15\nb 1 270\n").expect("good");
+    fn each_flipped_bit_is_noticed() {
+        let offsets = parse_entries(&["a 0 15", "b 1 270"]).expect("good");
         let bytes = encode(&offsets).into_bytes();
-        assert_eq!(parse(&bytes).as_ref(), Some(&offsets));
+        assert_eq!(parse(&bytes), Some(offsets));
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            let is_right = |parsed: PartitionOffsets| offsets.iter().all(|(at, offset)| parsed.get(at) == Some(offset));
-            assert!(parse(&flipped).is_none_or(is_right), "bit {bit}");
+            assert_eq!(parse(&flipped), None, "bit {bit}");
         }
     }
 
     #[test]
     fn checkpoints_match_kafka_and_corrupt_ones_are_rejected() {
-        let offsets = parse(b"0\n2\na.b 0 5\na.b 12 7\n").expect("good");
+        let offsets = parse_entries(&["a.b 0 5", "a.b 12 7"]).expect("good");
         assert_eq!(offsets.values().copied().collect::<Vec<_>>(), [5, 7]);
-        for bad in ["0\n1\na 0 5\nb 0 6\n", "0\n1\na 0\n", "0\n1\na 0 -5\n", "0\n1\na/b 0 5\n", "0\n1\na 0 5 6\n", ""] {
+        assert!(encode(&offsets).starts_with("0\n3\na.b 0 5\na.b 12 7\n"));
+        assert_eq!(parse(b"0\n0\n"), Some(PartitionOffsets::new()));
+        for bad in ["a 0", "a 0 -5", "a/b 0 5", "a 0 5 6"] {
+            assert_eq!(parse_entries(&[bad]), None, "{bad:?}");
+        }
+        for bad in ["0\n1\na 0 5\nb 0 6\n", "0\n1\na 0 5\n", ""] {
             assert_eq!(parse(bad.as_bytes()), None, "{bad:?}");
         }
     }

@@ -9,21 +9,19 @@ use std::path::Path;
 
 /// Size limit of the checkpoint, which has five short lines and two offsets.
 const MAX_FILE_BYTES: usize = 128;
-/// The entry after the offset while [`RemovalCheckpoint::is_pending`] holds. Earlier versions read only the first entry.
+/// The entry after the offset while [`RemovalCheckpoint::is_pending`] holds.
 const PENDING: &str = "pending";
-/// The start of the entry with [`RemovalCheckpoint::compacted_end`]. It is short, because earlier versions read 64 bytes.
+/// The start of the entry with [`RemovalCheckpoint::compacted_end`].
 const COMPACTED_END: &str = "to ";
-/// The start of the last entry, with the checksum of the others. Earlier versions do not write it.
+/// The start of the last entry, with the checksum of the others.
 const CHECKSUM: &str = "crc ";
 
 /// The entries of the checkpoint before its checksum; none if it is corrupt.
 fn verified_entries(bytes: &[u8]) -> Vec<&str> {
     let mut entries: Vec<&str> = checkpoint_lines(bytes).into_iter().flatten().collect();
-    if let Some(stored) = entries.last().copied().and_then(|last| last.strip_prefix(CHECKSUM)) {
-        entries.pop();
-        if stored != checksum(entries.iter().copied()).to_string() {
-            entries.clear();
-        }
+    let stored = entries.pop().and_then(|last| last.strip_prefix(CHECKSUM));
+    if stored != Some(checksum(entries.iter().copied()).to_string().as_str()) {
+        entries.clear();
     }
     entries
 }
@@ -36,7 +34,7 @@ pub(crate) struct RemovalCheckpoint {
     /// Whether the last pass had to keep an expired tombstone or marker.
     pub(crate) is_pending: bool,
     /// The passes over this log have changed nothing from this offset on. `None` if that is unknown, because the file is
-    /// corrupt or was written by an earlier version.
+    /// corrupt, or has replaced a corrupt one.
     pub(crate) compacted_end: Option<Offset>,
 }
 

@@ -126,6 +126,18 @@ fn a_file_operation_that_never_returns_does_not_prevent_the_exit() {
     assert!(status.success(), "{}", broker.log());
 }
 
+/// Sets one field in the text of a Lease file, and corrects its CRC32C.
+fn edit_lease(text: &str, field: &str, value: Value) -> String {
+    let mut lease: Value = serde_json::from_str(text).unwrap();
+    lease[field] = value;
+    let counts = ["leaseTransitions", "sequence", "committedEpoch", "committedEnd"].map(|name| lease[name].clone());
+    let covered = json!([lease["uid"], lease["clusterId"], lease["holderIdentity"], lease["voters"], counts]);
+    let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
+    let crc = covered.to_string().bytes().fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ u32::from(byte), shift));
+    lease["checksum"] = json!(!crc);
+    lease.to_string()
+}
+
 #[test]
 fn a_malformed_or_foreign_lease_is_reported_and_not_changed() {
     let root = tempfile::tempdir().unwrap();
@@ -136,14 +148,12 @@ fn a_malformed_or_foreign_lease_is_reported_and_not_changed() {
     process.wait_until_ready();
     let lease = root.join("lease");
     let whole = std::fs::read_to_string(&lease).unwrap();
-    // Without its checksum, as an earlier version writes it. Otherwise each edit would be reported as a wrong checksum.
-    let whole = whole.replace("\"checksum\"", "\"unused\"");
-    let holder = whole.split("\"holderIdentity\": ").nth(1).unwrap().lines().next().unwrap();
     let cases = [
         ("{", "EOF while parsing"),
-        (&*whole.replace(holder, "\"somebody\","), "somebody"),
-        (&*whole.replace("\"one\"", "\"other\""), "it belongs to cluster other, not to one"),
-        (&*whole.replace("\"leaseTransitions\": ", "\"leaseTransitions\": -"), "a negative count"),
+        (&*whole.replace("\"checksum\"", "\"unused\""), "missing field `checksum`"),
+        (&*edit_lease(&whole, "holderIdentity", json!("somebody")), "somebody"),
+        (&*edit_lease(&whole, "clusterId", json!("other")), "it belongs to cluster other, not to one"),
+        (&*edit_lease(&whole, "leaseTransitions", json!(-1)), "a negative count"),
     ];
     for (text, named) in cases {
         assert_ne!(text, whole);

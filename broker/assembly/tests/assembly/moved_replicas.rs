@@ -99,7 +99,7 @@ async fn a_replica_that_refuses_to_truncate_is_set_aside_when_it_is_reassigned()
     assert_eq!(write(&cluster, 2, "restored", b"other").await, 0);
     // The broker was killed before its next checkpoint.
     let checkpoint = cluster.configs[0].data_folder.join("replication-offset-checkpoint");
-    std::fs::write(checkpoint, "0\n1\nrestored 0 3\n").unwrap();
+    std::fs::write(checkpoint, "0\n2\nrestored 0 3\n__checksum 2147483647 4291634198\n").unwrap();
     reassign(&cluster, "restored", &[1, 0]).await;
     cluster.restart(0).await;
     let begun = Instant::now();

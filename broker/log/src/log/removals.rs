@@ -30,7 +30,7 @@ pub(crate) struct Removals {
     pub(crate) is_pending: bool,
     /// See [`RemovalCheckpoint::compacted_end`]. Meaningful only if [`Self::has_unknown_passes`] is false.
     pub(crate) compacted_end: Offset,
-    /// Whether the checkpoint was corrupt or came from an earlier version, and no pass has changed the log since.
+    /// Whether the checkpoint was corrupt, and no pass has changed the log since.
     has_unknown_passes: bool,
 }
 

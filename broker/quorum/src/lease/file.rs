@@ -50,14 +50,10 @@ struct Stored {
     sequence: i64,
     holder_identity: Option<String>,
     voters: Vec<String>,
-    /// Earlier versions do not write the committed position.
-    #[serde(default)]
     committed_epoch: i64,
-    #[serde(default)]
     committed_end: i64,
-    /// Of the other fields. Earlier versions do not write it.
-    #[serde(default)]
-    checksum: Option<u32>,
+    /// Covers all other fields.
+    checksum: u32,
 }
 
 impl Stored {
@@ -177,16 +173,16 @@ fn encode(view: &LeaseView) -> Vec<u8> {
         voters: view.voters.iter().map(ToString::to_string).collect(),
         committed_epoch: view.committed.epoch,
         committed_end: view.committed.end,
-        checksum: None,
+        checksum: 0,
     };
-    stored.checksum = Some(stored.computed_checksum());
+    stored.checksum = stored.computed_checksum();
     serde_json::to_vec_pretty(&stored).expect("texts and numbers have a JSON form")
 }
 
 fn decode(bytes: &[u8]) -> Result<LeaseView, LeaseError> {
     let malformed = |reason: &dyn ToString| LeaseError::Malformed(reason.to_string());
     let stored: Stored = serde_json::from_slice(bytes).map_err(|error| malformed(&error))?;
-    if stored.checksum.is_some_and(|found| found != stored.computed_checksum()) {
+    if stored.checksum != stored.computed_checksum() {
         return Err(LeaseError::Malformed("the checksum is wrong".to_owned()));
     }
     if stored.lease_transitions < 0 || stored.sequence < 0 {

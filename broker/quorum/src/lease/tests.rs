@@ -112,21 +112,35 @@ fn a_failed_sync_leaves_the_outcome_unknown() {
 
 #[test]
 fn a_malformed_lease_is_lost_and_never_starts_a_new_cluster() {
-    let whole = r#"{"uid":"u","clusterId":"c","leaseTransitions":1,"sequence":1,"holderIdentity":"1/x","voters":[]}"#;
-    for (from, to) in [
-        ("1/x", "me"),
-        ("\"voters\":[]", "\"voters\":[\"1\"]"),
-        ("\"c\"", "\"\""),
-        ("Transitions\":1", "Transitions\":-1"),
-        ("{", ""),
-        ("\"uid\":\"u\",", ""),
-    ] {
+    let text = |cluster: &str, holder: &str, voters: &[&str], epoch: i64| {
+        let stored = serde_json::json!({
+            "uid": "u", "clusterId": cluster, "leaseTransitions": epoch, "sequence": 1, "holderIdentity": holder,
+            "voters": voters, "committedEpoch": 0, "committedEnd": 0,
+            "checksum": crate::checksum::checksum(&("u", cluster, holder, voters, [epoch, 1, 0, 0])),
+        });
+        stored.to_string()
+    };
+    let disk_with = |text: &str| {
         let disk = file_disk();
         let opened = disk.open(Path::new("/leases/controller.json"), OpenMode::Create).expect("opens");
-        opened.write_at(whole.replace(from, to).as_bytes(), 0).expect("written");
-        assert_eq!(file(&disk).read().expect("reads"), None, "{to}");
+        opened.write_at(text.as_bytes(), 0).expect("written");
+        disk
+    };
+    let whole = text("c", "1/x", &[], 1);
+    assert!(file(&disk_with(&whole)).read().expect("reads").is_some());
+    for malformed in [
+        text("c", "me", &[], 1),
+        text("c", "1/x", &["1"], 1),
+        text("", "1/x", &[], 1),
+        text("c", "1/x", &[], -1),
+        whole.replace('{', ""),
+        whole.replace("uid", "other"),
+        whole.replace("checksum", "other"),
+    ] {
+        let disk = disk_with(&malformed);
+        assert_eq!(file(&disk).read().expect("reads"), None, "{malformed}");
         let error = file(&disk).format("uid", &cluster()).expect_err("malformed");
-        assert!(matches!(error, LeaseError::Malformed(_)), "{to}: {error}");
+        assert!(matches!(error, LeaseError::Malformed(_)), "{malformed}: {error}");
     }
 }
 
