@@ -588,7 +588,7 @@ impl Log {
         self.write_snapshot()?;
         let mut indexes = active.with_active(|parts| parts.builder.clone().seal()).expect("the last segment is active");
         if let Some(aborted) = write_aborted_index(&*self.disk, &self.dir, active.base_offset, &indexes)? {
-            // Earlier versions do not notice a missing file.
+            // Unlike the other indexes, this one decides which records consumers see.
             aborted.sync()?;
             self.disk.sync_dir(&self.dir)?;
         }

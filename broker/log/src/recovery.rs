@@ -341,7 +341,7 @@ impl LogLoader<'_> {
             let is_left_over = size == 0 && base < expected_base;
             let is_left_over = is_left_over && !self.planted.has(PlantedBug::FailedRollLeavesSegment);
             if is_left_over {
-                // The last segment, left by a failed roll of an earlier version.
+                // An empty last file whose offset lies inside its predecessor is no segment of this log.
                 self.remove_segment(base)?;
                 sizes.remove(&base);
                 break;

@@ -4,9 +4,8 @@
 //! The file stores the log start offset and, for each sealed segment, a *seal* that describes the segment as the broker
 //! wrote it.
 //!
-//! The file is not authoritative. It may be missing, incomplete or outdated, since it is rarely fsynced and earlier
-//! broker versions ignore it. So when a segment differs from its seal, recovery examines the segment's batches to
-//! decide whether it is damaged.
+//! The file is not authoritative. It may be missing, incomplete or outdated, since it is rarely fsynced. So when a
+//! segment differs from its seal, recovery examines the segment's batches to decide whether it is damaged.
 //!
 //! The file begins with a header that contains the log start offset, followed by one entry for each roll and for each
 //! replacement of a segment. If several entries share a base offset, the last one applies. The header and each entry
@@ -41,7 +40,7 @@ pub(crate) struct SegmentSeal {
     pub(crate) end_offset: Offset,
     /// Size of the `.log` file in bytes.
     pub(crate) size: u64,
-    /// Checksum of the offset index and the time index. `None` for a segment that an earlier version has sealed.
+    /// Checksum of the offset index and the time index. `None` if recovery has replaced a lost seal.
     indexes: Option<u32>,
     /// Checksum of the index of aborted transactions.
     aborted: u32,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Frees enough space for the broker to start on a full volume (docs/protocol/log.md, "The reserve").
 //!
-//! Despite the reserve, another program or an earlier broker version may have filled the volume. This module must
+//! Despite the reserve, another program may have filled the volume. This module must
 //! delete only files that contain no state of their own.
 
 use crate::file_names::{FileKind, INDEX_CHECKSUM};

@@ -70,7 +70,7 @@ pub struct Endpoint {
     pub security_protocol: i16,
 }
 
-/// What a broker can hold, given its memory limit and the inodes of its volume. 0 stands for unknown, as with earlier versions.
+/// What a broker can hold, given its memory limit and the inodes of its volume. 0 stands for unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BrokerCapacity {
     /// Maximum number of its replicas.
@@ -435,8 +435,7 @@ impl Image {
         recent.unwrap_or_else(|| earlier.topics.keys().chain(self.topics.keys()).copied().collect())
     }
 
-    /// Topics that were certainly deleted. The list lacks old deletions, and those that reached this broker only in the
-    /// snapshot of an older version.
+    /// Topics that were certainly deleted. The list lacks old deletions.
     pub fn deleted_topic_ids(&self) -> impl Iterator<Item = TopicId> {
         self.deleted_topics.iter()
     }

@@ -180,7 +180,7 @@ impl<'a, 'b> LocalSettings<'a, 'b> {
             TopicSettings::resolve_readable(&topic.overrides, defaults)
         });
         if topic.name.is_internal() {
-            // A controller of an earlier version accepts any policy. Retention must not run before a later one restores it.
+            // The controller rejects any other policy. This is a second guard, since retention would delete committed state.
             settings.cleanup = CleanupPolicy { delete: false, compact: true };
         }
         for throttled in [&mut settings.leader_throttled, &mut settings.follower_throttled] {

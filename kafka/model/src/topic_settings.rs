@@ -125,7 +125,7 @@ pub struct TopicDefaults {
 
 impl TopicDefaults {
     /// These defaults, replaced by those in dynamic settings of brokers. Invalid ones are ignored: the controller has
-    /// validated them, but an earlier version may have accepted other values.
+    /// validated them, but after a rollback they may contain values of a later version.
     #[must_use]
     pub fn with_broker_settings(mut self, settings: &BTreeMap<String, String>) -> Self {
         let valid = converted(settings).filter_map(|(name, _, value)| Some((name.to_owned(), value.ok()?)));

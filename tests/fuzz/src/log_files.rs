@@ -28,7 +28,7 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     let (had_clean_shutdown, recovery_point) = (input.arbitrary()?, input.int_in_range(0..=40)?);
     let log_start_offset = input.int_in_range(0..=40)?;
     let mut files = VALID.clone();
-    // The seals have checksums of their own. A log of an earlier version has none.
+    // The seals have checksums of their own. The file may also be lost.
     let seals = files.0.remove_entry("segment-seals").filter(|_| log_start_offset % 2 == 0);
     files.edit(input, repair)?;
     files.0.extend(seals);

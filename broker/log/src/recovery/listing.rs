@@ -120,8 +120,8 @@ impl LogLoader<'_> {
         Ok(files)
     }
 
-    /// A failed roll of an earlier version left an empty file, and the segment before it grew beyond that base offset. Only
-    /// the first segment and a last one with the log end offset can be empty. If records are lost, the gap remains.
+    /// Only the first segment and a last one with the log end offset can be empty. Any other empty file is a stray one, or
+    /// has lost its records. In that case the gap remains, and is reported as damage.
     fn set_empty_files_aside(&self, files: &mut ListedFiles) {
         let last = files.sizes.keys().next_back().copied();
         let is_log_end = |base: Offset| Some(base) == last && base >= self.recovery_point;

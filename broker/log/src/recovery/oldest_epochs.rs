@@ -35,7 +35,7 @@ impl LogLoader<'_> {
         }
         let known = epochs.entries().to_vec();
         let start = known.first().map_or(Offset::MAX, |oldest| oldest.start_offset);
-        // Earlier versions stored the oldest epoch with a start that was too low. One header shows that.
+        // The file has no checksum, so the start of its oldest epoch may be too low. One header shows that.
         let may_be_too_low = !self.had_clean_shutdown && start <= segments[0].base_offset;
         if start <= log_start && !may_be_too_low {
             return Ok(false);

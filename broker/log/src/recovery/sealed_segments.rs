@@ -47,7 +47,7 @@ impl LogLoader<'_> {
     pub(super) fn stored_log_start(&self, files: &ListedFiles) -> Offset {
         let Some(sealed_start) = files.stored.log_start else { return self.log_start };
         let mut segments = files.sizes.iter();
-        // An earlier version may have truncated and refilled the log. So no unknown segment is deleted for this offset.
+        // The seals may be a copy from before a truncation. So no unknown segment is deleted for this offset.
         let is_known =
             |(base, size): (&Offset, &u64)| files.stored.latest.get(base).is_some_and(|seal| seal.size == *size);
         if segments.next().is_none_or(is_known) || segments.next().is_none_or(|(second, _)| *second > sealed_start) {
@@ -64,7 +64,7 @@ impl LogLoader<'_> {
             return Ok(());
         };
         let stored = &files.stored;
-        // Earlier versions delete segments without storing the log start. They do not seal their segments either.
+        // An older copy of the seals has an outdated log start. It does not know the latest segments either.
         let is_current = stored.log_start.is_some() && stored.latest.values().any(|seal| seal.end_offset == last);
         let is_deleted = first <= self.log_start.max(stored.log_start.unwrap_or(0));
         if is_deleted || !is_current {

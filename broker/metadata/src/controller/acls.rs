@@ -111,7 +111,7 @@ pub(super) fn delete(image: &Image, command: &DeleteAcls) -> Decision<Vec<Result
         let mut of_filter = Vec::new();
         for acl in image.acls().candidates(filter) {
             comparisons += 1;
-            // A single filter can always delete, also in metadata that an earlier version has let grow.
+            // A single filter can always delete, however many ACLs there are.
             if comparisons > MAX_COMPARISONS && command.filters.len() > 1 {
                 return refuse(AclError::TooManyComparisons);
             }

@@ -95,7 +95,7 @@ pub(super) fn decide(
 /// again and again, since it cannot read them.
 fn validate(image: &Image, change: &ScramCredentialChange) -> Result<Option<Record>, AlterScramCredentialsError> {
     let user = &change.user;
-    // A credential with a long name from an older version can be deleted.
+    // The deletion of a name that is too long fails like that of any other unknown user.
     if change.credential.is_some() || user.is_empty() {
         ScramCredential::check_user(user)?;
     }

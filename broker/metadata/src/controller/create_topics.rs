@@ -261,11 +261,7 @@ impl Request<'_> {
     fn check_collisions(&self, name: &TopicName, form: &str) -> Result<(), CreateTopicError> {
         let is_reserved = TopicName::new(form).is_ok_and(|form| form.is_internal());
         let is_reserved = is_reserved && !self.settings.planted.has(PlantedBug::InternalNamesNotReserved);
-        if is_reserved {
-            // Also if an earlier version has created a colliding topic: clients need their coordinators.
-            if name.is_internal() {
-                return Ok(());
-            }
+        if is_reserved && !name.is_internal() {
             return Err(CreateTopicError::Reserved { name: name.to_string(), internal: form.to_owned() });
         }
         match self.image.colliding_topic(name).or_else(|| self.forms.get(form)) {

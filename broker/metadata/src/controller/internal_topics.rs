@@ -9,14 +9,12 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use odradek_model::{BrokerId, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SettingError, TopicIdPartition, TopicName};
 
 use super::maintenance::{MAX_ELECTIONS, progress};
 use super::placement::{self, PlaceableBroker};
 use super::{CommandProgress, ControllerSettings, Decision, reassignment};
-use crate::records::TopicSettingRecord;
-use crate::{BrokerImage, Image, PartitionImage, Record};
+use crate::{BrokerImage, Image, PartitionImage};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 /// The only cleanup policy of an internal topic. Retention would delete the last record of an idle group, queue or
@@ -38,17 +36,6 @@ pub(super) fn check_cleanup_policy(topic: &TopicName, policy: Option<&str>) -> R
     )))
 }
 
-/// The records that restore the cleanup policy of internal topics for which an earlier version has accepted another one.
-fn restore_compaction(image: &Image) -> Vec<Record> {
-    let topics = MANAGED_TOPICS.into_iter().filter_map(|name| image.topic(name));
-    let changed = topics.filter(|topic| !is_only_compacted(topic.overrides.get(CLEANUP_POLICY).map(String::as_str)));
-    let records = changed.map(|topic| {
-        let topic_id = Bytes::copy_from_slice(topic.id.0.as_bytes());
-        TopicSettingRecord { topic_id, name: CLEANUP_POLICY.to_owned(), value: Some(COMPACT.to_owned()) }.into()
-    });
-    records.collect()
-}
-
 /// The brokers for the replicas of a new internal topic, and the number of replicas.
 ///
 /// A broker that is down or restarting counts, so the first group of a cluster gets three replicas even then. The exception
@@ -64,7 +51,7 @@ pub(super) fn first_replicas(image: &Image) -> (Vec<PlaceableBroker<'_>>, usize)
     (brokers, replicas)
 }
 
-/// Starts reassignments that add replicas, or remove those on brokers that leave. Also restores the cleanup policy.
+/// Starts reassignments that add replicas, or remove those on brokers that leave.
 pub(super) fn resize(image: &Image, settings: &ControllerSettings, seed: u64) -> Decision<CommandProgress> {
     if image.is_restoring() {
         return progress(Vec::new());
@@ -77,7 +64,7 @@ pub(super) fn resize(image: &Image, settings: &ControllerSettings, seed: u64) ->
     for replica in internal().flat_map(|topic| topic.partitions.iter().flat_map(|p| p.replicas.iter())) {
         *load.entry(*replica).or_default() += 1;
     }
-    let mut records = restore_compaction(image);
+    let mut records = Vec::new();
     for topic in internal() {
         for (index, partition) in topic.partitions.iter().enumerate() {
             // A broker that leaves may never copy the replica that it was to get.

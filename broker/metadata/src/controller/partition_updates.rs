@@ -74,7 +74,7 @@ pub(super) fn after_restart(
     &Restart { broker, logs, metadata }: &Restart,
     is_damaged: impl Fn(TopicIdPartition) -> bool,
 ) -> PartitionUpdates {
-    // A position below the registration proves nothing. It may be from a file that an older version has not removed.
+    // A position below the registration proves nothing. It may be from an older copy of the file.
     let before = image.broker(broker).filter(|before| metadata.end > before.registered_at);
     let previous = before
         .filter(|_| logs == LogsAfterRestart::MaybeIncomplete)

@@ -18,7 +18,7 @@ use odradek_model::{ControllerEpoch, LogPosition};
 
 use super::batch::checksum;
 
-/// The file name. Older versions ignore the file.
+/// The file name.
 pub(super) const FILE: &str = "end";
 const MAGIC: [u8; 4] = *b"ODE1";
 const BYTES: usize = 32;

@@ -3,8 +3,7 @@
 //! (docs/protocol/coordination.md, "Promises"), and opaque data about the voters.
 //!
 //! The file contains `ODP2`, a CRC32C of the rest, the epoch (i64), the length of the holder (u16) and the holder in
-//! UTF-8. The voters take up the remainder. Each write replaces the whole file. The older format `ODP1` contains no
-//! voters, and its holder extends to the end of the file.
+//! UTF-8. The voters take up the remainder. Each write replaces the whole file.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +14,6 @@ use super::MetadataLogError;
 use super::batch::checksum;
 
 const MAGIC: [u8; 4] = *b"ODP2";
-const MAGIC_WITHOUT_VOTERS: [u8; 4] = *b"ODP1";
 /// Magic, checksum, epoch.
 const FIXED: usize = 16;
 /// Maximum size of the data about voters. Two sets of five voters with 40 bytes each are below 1 KiB.
@@ -71,20 +69,16 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<PromiseFile, MetadataL
             reason: format!("{} is missing", path.display()),
         });
     };
-    if bytes.len() < FIXED || ![MAGIC, MAGIC_WITHOUT_VOTERS].iter().any(|magic| bytes[..4] == *magic) {
+    if bytes.len() < FIXED || bytes[..4] != MAGIC {
         return Err(corrupt("not a promise file"));
     }
     if checksum(&[], &bytes[8..]).to_be_bytes() != bytes[4..8] {
         return Err(corrupt("the checksum is wrong"));
     }
     let epoch = i64::from_be_bytes(bytes[8..16].try_into().expect("8 bytes"));
-    let rest = &bytes[FIXED..];
-    let (holder, voters) = if bytes[..4] == MAGIC_WITHOUT_VOTERS {
-        (rest, &[][..])
-    } else {
-        let split = rest.split_first_chunk().map(|(len, rest)| (usize::from(u16::from_be_bytes(*len)), rest));
-        split.and_then(|(len, rest)| rest.split_at_checked(len)).ok_or_else(|| corrupt("the holder is truncated"))?
-    };
+    let split = bytes[FIXED..].split_first_chunk().map(|(len, rest)| (usize::from(u16::from_be_bytes(*len)), rest));
+    let (holder, voters) =
+        split.and_then(|(len, rest)| rest.split_at_checked(len)).ok_or_else(|| corrupt("the holder is truncated"))?;
     let holder = String::from_utf8(holder.to_vec()).map_err(|_| corrupt("the holder is not UTF-8"))?;
     let holder = if holder.is_empty() { None } else { Some(holder.parse()) };
     let holder = holder.transpose().map_err(|error: QuorumIdentityError| {

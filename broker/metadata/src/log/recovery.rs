@@ -33,8 +33,8 @@ pub struct MetadataRecoveryReport {
 pub struct ExpectedMetadata {
     /// The commit point in the Lease of a single broker, whose log has to reach it.
     pub committed: LogPosition,
-    /// The registration in the clean-shutdown marker. The marker has no checksum, so it counts only for a log without a
-    /// stored end, such as the log of an older version.
+    /// The registration in the clean-shutdown marker. The marker has no checksum, so it counts only for a log that has
+    /// lost its stored end.
     pub registration: Option<BrokerEpoch>,
 }
 

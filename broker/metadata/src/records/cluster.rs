@@ -6,8 +6,7 @@
 pub struct ClusterRecord {
     #[prost(string, tag = "1")]
     pub cluster_id: String,
-    /// Only in snapshots: the ids of the most recently deleted topics, 16 bytes each, the oldest first. An older version
-    /// keeps the list without extending it, so the list stays true.
+    /// Only in snapshots: the ids of the most recently deleted topics, 16 bytes each, the oldest first.
     #[prost(bytes = "bytes", tag = "2")]
     pub deleted_topic_ids: bytes::Bytes,
 }

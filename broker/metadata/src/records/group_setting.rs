@@ -13,8 +13,7 @@ pub struct GroupSettingRecord {
     /// The value; `None` deletes the setting.
     #[prost(string, optional, tag = "3")]
     pub value: Option<String>,
-    /// The user whose allowance of the metadata the group uses. `None` for the common account, and from
-    /// earlier versions.
+    /// The user whose allowance of the metadata the group uses. `None` for the common account.
     #[prost(string, optional, tag = "4")]
     pub account: Option<String>,
 }

@@ -44,11 +44,11 @@ pub struct PartitionRecord {
     /// The replicas that have left the ISR since its leader last changed it, in the order in which they left.
     #[prost(message, repeated, tag = "13")]
     pub last_known_isr: Vec<LastKnownReplicaRecord>,
-    /// The replicas whose volume is, or may be, an older copy. Earlier versions ignore the field and drop it.
+    /// The replicas whose volume is, or may be, an older copy.
     #[prost(message, repeated, tag = "14")]
     pub doubted: Vec<DoubtedReplicaRecord>,
     /// The leader epoch of the latest election that may have lost committed records. If it is absent, it is the leader epoch
-    /// of this record, which is the safe assumption for the records of earlier versions.
+    /// of this record.
     #[prost(int32, optional, tag = "15")]
     pub unclean_epoch: Option<i32>,
 }

@@ -14,8 +14,7 @@ pub struct TopicRecord {
     /// replica loses acknowledged records in a power failure.
     #[prost(bool, tag = "3")]
     pub always_flushed: bool,
-    /// The user whose allowance of the cluster the topic uses. `None` for the common account, and from
-    /// earlier versions.
+    /// The user whose allowance of the cluster the topic uses. `None` for the common account.
     #[prost(string, optional, tag = "4")]
     pub account: Option<String>,
 }

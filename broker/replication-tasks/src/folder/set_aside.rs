@@ -4,8 +4,7 @@
 //!
 //! Only an administrator deletes these directories, unless they belong to [moved replicas](super::moved).
 //!
-//! They are named `<former name>.<unique>-stray`, as in Kafka, or their names end with `-moved`. Older broker versions
-//! ignore such names.
+//! They are named `<former name>.<unique>-stray`, as in Kafka, or their names end with `-moved`.
 use std::path::Path;
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Short histories with their right results: faults that the log once had, and files that earlier versions have left.
+//! Short histories with their right results: faults that the log once had, and files with unexpected content.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -214,7 +214,7 @@ fn batches_that_return_with_an_older_log_start_get_their_epochs_back() {
     // A loss of power can take the log start from both files that store it.
     disk.remove_file(&Path::new(DIR).join("segment-seals")).expect("it has the log start");
     assert_eq!(epochs(&reopen(&disk, false, 0, 0).0), [(0, 0), (2, 2), (3, 4)]);
-    // What an earlier version has made of that.
+    // The oldest epoch in the file starts too low.
     write_file_durably(&disk, &Path::new(DIR).join("leader-epoch-checkpoint"), b"0\n2\n2 0\n3 4\n").expect("written");
     assert_eq!(epochs(&reopen(&disk, false, 4, 0).0), [(0, 0), (2, 2), (3, 4)]);
 }

@@ -6,7 +6,6 @@ use odradek_model::{AllowanceExceeded, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSAC
 use odradek_security::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 
 use super::*;
-use crate::records::TopicRecord;
 
 const THROTTLED: &str = "leader.replication.throttled.replicas";
 
@@ -79,7 +78,7 @@ fn a_broker_gets_no_more_replicas_than_it_can_open() {
 fn replicas_go_to_the_brokers_that_have_capacity() {
     let mut cluster = with_capacity(&[2, 10, 0], 0);
     assert_eq!(create(&mut cluster, &[("t", 100)]), [Ok(())]);
-    assert_eq!([1, 2, 3].map(|id| cluster.image.replica_count(BrokerId(id))), [2, 10, 88], "0 is an earlier version");
+    assert_eq!([1, 2, 3].map(|id| cluster.image.replica_count(BrokerId(id))), [2, 10, 88], "0 stands for no limit");
     assert_eq!(cluster.partition("t", 0).replicas, [BrokerId(1)]);
     assert_eq!(cluster.reassign("t", Some(&[2])), Err(full(2, 11, 10).into()));
     assert_eq!((cluster.reassign("t", Some(&[3, 1])), cluster.reassign("t", None)), (Ok(()), Ok(())));
@@ -130,12 +129,7 @@ fn no_topic_keeps_an_internal_topic_from_being_created() {
         let reserved = CreateTopicError::Reserved { name: name.into(), internal: name.replace('.', "_") };
         assert_eq!(create(&mut cluster, &[(name, 1)]), [Err(reserved)]);
     }
-    // As an earlier version has accepted it.
-    let record = TopicRecord { id: vec![9; 16].into(), name: "__consumer.offsets".into(), ..TopicRecord::default() };
-    cluster.apply(&[record.into()]).expect("valid");
     assert_eq!(create(&mut cluster, &[(OFFSETS_TOPIC, 1)]), [Ok(())]);
-    cluster.decide(&DeleteTopics { topics: vec![TopicReference::Name("__consumer.offsets".into())] }.into());
-    assert_eq!(cluster.image.topics().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), [OFFSETS_TOPIC]);
 }
 
 fn load_from_snapshot(cluster: &mut Cluster) {

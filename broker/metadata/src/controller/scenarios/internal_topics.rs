@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The replicas and the cleanup policy of internal topics.
 
-use odradek_model::{MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+use odradek_model::{MANAGED_TOPICS, OFFSETS_TOPIC};
 
 use super::*;
-use crate::records::TopicSettingRecord;
 
 fn resize(cluster: &mut Cluster) {
     let reply = cluster.decide(&ControllerCommand::ResizeInternalTopics { placement_seed: 4 });
@@ -199,16 +198,5 @@ fn no_request_ends_the_compaction_of_an_internal_topic() {
         }
         assert_eq!(cluster.alter(name, "segment.ms", Some("60000")), Ok(()));
         assert_eq!(cleanup_policy(&cluster, name), Some("compact"));
-    }
-}
-
-#[test]
-fn the_maintenance_restores_a_cleanup_policy_that_an_earlier_version_has_changed() {
-    for value in [Some("delete".to_owned()), None] {
-        let mut cluster = Cluster::of(1);
-        let topic_id = cluster.topic(SHARE_STATE_TOPIC, &[&[1]], &[]).0.as_bytes().to_vec().into();
-        cluster.apply(&[TopicSettingRecord { topic_id, name: "cleanup.policy".into(), value }.into()]).expect("valid");
-        resize(&mut cluster);
-        assert_eq!(cleanup_policy(&cluster, SHARE_STATE_TOPIC), Some("compact"));
     }
 }

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Replicating batches and snapshots to another broker's log, on simulated disks that crash and corrupt bytes.
 
-use odradek_disk::{Disk, Outage, SimulatedDisk};
-use odradek_model::Promise;
+use odradek_disk::{Outage, SimulatedDisk};
 
 use super::super::tests::{arc, dir, formatted, open, promise, records};
 use super::*;
@@ -150,15 +149,4 @@ fn the_data_about_voters_is_stored_with_the_promise() {
     disk.restart(Outage::PowerLossOfAllUnsynced);
     let (log, _, _) = open(&disk);
     assert_eq!((log.promised().epoch, log.voters()), (2, &b"somebody"[..]));
-    // A file in the older format without voters.
-    let mut bytes = b"ODP1\0\0\0\0".to_vec();
-    bytes.extend_from_slice(&7_i64.to_be_bytes());
-    bytes.extend_from_slice(b"1/x");
-    let crc = super::super::batch::checksum(&[], &bytes[8..]);
-    bytes[4..8].copy_from_slice(&crc.to_be_bytes());
-    odradek_disk::write_file_durably(&disk, &dir().join("promise"), &bytes).expect("written");
-    let (log, _, _) = open(&disk);
-    assert_eq!(*log.promised(), Promise { epoch: 7, holder: "1/x".parse().ok() });
-    assert!(log.voters().is_empty());
-    assert!(disk.exists(dir()).expect("exists"));
 }

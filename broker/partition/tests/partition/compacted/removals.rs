@@ -359,7 +359,7 @@ fn a_stored_removal_offset_covers_all_gaps_but_no_uncommitted_record() {
         log.set_first_dirty_offset(4);
         log.removal_offset()
     };
-    assert_eq!(with_ten_records(|_| {}), 4, "an earlier version has compacted the log");
+    assert_eq!(with_ten_records(|_| {}), 4, "a compacted log has lost its checkpoint");
     assert_eq!(with_ten_records(|log| log.record_gaps(3, 8).expect("stored")), 0, "it leads before it has the gap");
     let disk = SimulatedDisk::new(1);
     let mut log = open_log(&disk, LogSettings::default());

@@ -8,7 +8,7 @@ fn new_replicas_leave_inodes_for_a_start() {
     rig.disk.set_inodes(Some(200));
     let image = (1..=80).fold(Image::empty(), |image, id| with_topic(&image, id, &format!("topic{id}"), None));
     let free_inodes = || rig.disk.inodes(Path::new(DATA)).unwrap().unwrap().free;
-    // An earlier version created all directories before any file.
+    // Directories without any file use inodes too.
     for id in 30..=80 {
         rig.disk.create_dir_all(&Path::new(DATA).join(format!("topic{id}-0"))).unwrap();
     }
