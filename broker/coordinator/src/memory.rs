@@ -126,7 +126,7 @@ impl Ledger {
     }
 
     /// Admits growth that [`Self::check`] has rejected, so that running clients continue. An account gets above its
-    /// allowance without growing: when others grow, in a failover, or when it takes over the state of an earlier version.
+    /// allowance without growing: when others grow, in a failover, or when it takes over state of the common account.
     fn take_margin(
         &mut self,
         account: &Account,

@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use odradek_model::Account;
 use thiserror::Error;
 
-/// Our tagged field with the account that a record's state is charged to. Kafka's tools and earlier versions skip it. It
+/// Our tagged field with the account that a record's state is charged to. Kafka's tools skip it. It
 /// is above all our other tags, so it is written last.
 pub const ACCOUNT_TAG: u32 = 10_100;
 

@@ -14,7 +14,7 @@ use crate::messages::{EpochOffset, LogEpochs};
 pub const MAX_HISTORY_EPOCHS: usize = 16;
 
 /// The offset from which `log` may contain other records than the log of `history`. `None` if the epochs of either log are
-/// unknown, because they come from an earlier version.
+/// unknown.
 pub(crate) fn divergence(history: &[EpochOffset], log: &LogEpochs) -> Option<Offset> {
     if history.is_empty() || log.ends.is_empty() {
         return None;

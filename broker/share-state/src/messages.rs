@@ -56,7 +56,7 @@ pub struct LogEpochs {
     /// The log start offset.
     pub start: Offset,
     /// Epochs of the log with their end offsets, in ascending order. The last one is the leader's own epoch, which ends at
-    /// `Offset::MAX`. Empty if the log is unknown, for example because its leader runs an earlier version.
+    /// `Offset::MAX`. Empty if the log is unknown.
     pub ends: Vec<EpochOffset>,
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct Value {
     pub(crate) change: Option<StateChange>,
     /// Only snapshots store it.
     pub(crate) account: Account,
-    /// Empty in an update, and in a snapshot of an earlier version.
+    /// Empty in an update, and if the log is unknown.
     pub(crate) history: Vec<EpochOffset>,
 }
 

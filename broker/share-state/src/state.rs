@@ -99,7 +99,7 @@ pub struct StateChange {
     pub largest_timestamp: Timestamp,
     /// Replaces [`ShareState::dead`].
     pub dead: i64,
-    /// Raises [`ShareState::removed`]. A leader of an earlier version always sends 0.
+    /// Raises [`ShareState::removed`].
     pub removed: i64,
 }
 

@@ -3,7 +3,7 @@
 //!
 //! That is the account which created the group, until a member of another account joins it while it is empty. So a queue
 //! that an administrator has prepared counts for its workers. A group of the common account, such as one that the
-//! operator or an earlier version has created, goes to the first account that could enlarge it.
+//! operator has created, goes to the first account that could enlarge it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -185,7 +185,7 @@ impl FolderCheck {
         let mut wrong: BTreeSet<PathBuf> = report.rebuilt.iter().map(|name| dir.join(name)).collect();
         // A full volume or a kill can leave a log without some of the files that a start rebuilds.
         let exists = |path: &Path| self.disk.exists(path).unwrap_or(true);
-        // The indexes of a sealed segment are also rebuilt if only its seal is outdated, for example after a downgrade.
+        // The indexes of a sealed segment are also rebuilt if only its seal is outdated, for example after a loss of power.
         let listed = self.disk.list(dir)?.into_iter().map(|entry| dir.join(entry.name));
         let last_segment = listed.filter(|path| path.extension().is_some_and(|kind| kind == "log")).max();
         wrong.retain(|path| match path.extension().and_then(|kind| kind.to_str()) {

@@ -71,7 +71,7 @@ fn clean_elections_repeat_no_job_whatever_retention_has_deleted() {
 }
 
 #[test]
-fn a_leader_of_an_earlier_version_leaves_no_outdated_history() {
+fn a_load_without_epochs_leaves_no_outdated_history() {
     check(&[], |journal, _| {
         elect(journal, &[], 0, 1);
         let writer = journal.load(2, 1).writer;
