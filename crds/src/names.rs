@@ -155,11 +155,6 @@ pub fn known_users(cluster: &str) -> String {
     format!("{cluster}-known-users")
 }
 
-/// Name of that Secret under earlier operators, where it was deleted with the Cluster.
-pub fn former_known_users(cluster: &str, uid: &str) -> String {
-    format!("{cluster}-users-{uid}")
-}
-
 // The names of the CAs' Secrets are those of Strimzi, so that clients that mount one can move.
 
 /// Name of the Secret with the keys of the CA that signs the certificates of brokers.

@@ -14,7 +14,6 @@ use odradek_crds::names;
 use odradek_plan::OPERATOR;
 use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::ClusterKey;
-use odradek_plan::ownership::is_controlled_by;
 use odradek_plan::user::known_users;
 use tracing::warn;
 
@@ -44,11 +43,7 @@ async fn read_first(
 ) -> Result<Option<ObjectMeta>, CallError> {
     let Some(cluster) = live_cluster::find(key, context).await? else { return Ok(None) };
     let Some(live) = get(&names::known_users(&key.name), key, context).await? else {
-        let uid = cluster.uid().unwrap_or_default();
-        let former = get(&names::former_known_users(&key.name, &uid), key, context).await?;
-        let former = former.filter(|former| is_controlled_by(former, Some(uid.as_str())));
-        users.is_dirty.store(former.is_some(), Ordering::SeqCst);
-        users.add_read(former.as_ref().map(known_users::listed).unwrap_or_default());
+        users.add_read(BTreeMap::new());
         return Ok(None);
     };
     let Err(error) = known_users::check_type(&live) else { return Ok(Some(adopt(users, live))) };

@@ -145,10 +145,8 @@ pub struct BrokerView {
     /// Whether it is in the ISR of all partitions that have a leader and a replica on it.
     pub in_sync: bool,
     /// Whether it gets no new replicas.
-    #[serde(default)]
     pub cordoned: bool,
     /// Number of partitions with a replica on it, including those that a reassignment adds or removes.
-    #[serde(default)]
     pub replicas: u32,
 }
 
@@ -174,20 +172,15 @@ pub struct PartitionCounts {
 #[serde(rename_all = "camelCase")]
 pub struct StopCheck {
     /// Id of the broker.
-    #[serde(default)]
     pub broker: i32,
     /// Whether the broker may stop now.
     pub may_stop: bool,
     /// Whether the broker gets no new replicas. Only a cordoned broker that has no replicas and is not a voter can be
     /// removed.
-    #[serde(default)]
     pub cordoned: bool,
-    /// Number of partitions with a replica on the broker, with those that a reassignment adds or removes; `None` if the
-    /// answer lacks it, which must not count as zero.
-    #[serde(default)]
-    pub replicas: Option<u32>,
+    /// Number of partitions with a replica on the broker, with those that a reassignment adds or removes.
+    pub replicas: u32,
     /// Whether the broker is a voter of the metadata log.
-    #[serde(default)]
     pub voter: bool,
     /// Number of all blockers.
     pub blocking_count: u32,
@@ -297,15 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_of_older_and_newer_versions_are_readable() {
-        assert_reads(
-            r#"{"mayStop":true,"blockingCount":0,"blocking":[],"waivedCount":0,"waived":[]}"#,
-            &StopCheck { may_stop: true, ..StopCheck::default() },
-        );
-        assert_reads(
-            r#"{"id":1,"fenced":false,"shuttingDown":false,"version":"0.0.1","inSync":true}"#,
-            &BrokerView { id: 1, version: "0.0.1".into(), in_sync: true, ..BrokerView::default() },
-        );
+    fn documents_of_newer_versions_are_readable() {
         assert_reads(
             r#"{"topic":"a","partition":0,"reason":"aNewReason","aNewField":{"left":1}}"#,
             &StopBlocker { topic: "a".into(), reason: "aNewReason".into(), ..StopBlocker::default() },

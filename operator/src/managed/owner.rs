@@ -100,7 +100,7 @@ pub(super) async fn live_namesakes<K: ManagedResource>(
             loop {
                 let page = match with_timeout(call.clone(), api.list(&params)).await {
                     Ok(page) => page,
-                    // The definition of an earlier version has no selectable field.
+                    // The API server does not know the field, for example because it does not support selectable fields.
                     Err(error) if error.code() == Some(400) && params.field_selector.take().is_some() => continue,
                     // Another watched namespace is deleted, and the operator's permissions with it.
                     Err(error)

@@ -25,7 +25,6 @@ use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, ClusterState, ReferencedCluster};
 use odradek_plan::failure::{ValidationError, WRITE_CONFLICT};
 use odradek_plan::kafka::KafkaError;
-use odradek_plan::kafka::users::UserView;
 use odradek_plan::pause::Observation;
 use odradek_plan::user::client_files::{self, Login, Proof};
 use odradek_plan::user::credential::Credential;
@@ -36,7 +35,7 @@ use odradek_plan::user::{limits, listener_choice, plan, reconcile, secret, statu
 use tracing::{info, warn};
 
 use crate::apply::{ApplyOutcome, apply, phase_failure};
-use crate::backoff::{CONFLICT_RETRY, MIN_INTERVAL};
+use crate::backoff::CONFLICT_RETRY;
 use crate::calls::with_timeout;
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
@@ -51,9 +50,6 @@ const RESYNC: Duration = Duration::from_mins(5);
 /// Requeue interval of a User that waits for its Cluster or conflicts with another User. A change of those triggers a
 /// reconciliation earlier.
 const BLOCKED_RESYNC: Duration = Duration::from_mins(2);
-
-/// Reason while brokers of an earlier build refuse access control lists, although the spec has authorization.
-const WAITING_FOR_AUTHORIZER: &str = "WaitingForAuthorizer";
 
 /// Requeue interval if the cached resource is too old.
 const CACHE_RETRY: Duration = Duration::from_secs(1);
@@ -204,7 +200,7 @@ async fn manage(
         reconcile::revoke(&valid.cluster, former, &*context.kafka).await?;
     }
     let desired = &valid.desired;
-    let (view, written);
+    let written;
     let (mut awaits_trust, mut pending) = (false, None);
     let (mut secret, mut certificate_expires_at) = (Some(user.name_any()), None);
     if let Some(mechanism) = desired.mechanism {
@@ -219,37 +215,31 @@ async fn manage(
             let (proof, mut marked) = (Proof::Password(&credential.password, mechanism), credential.annotations());
             marked.insert(names::PENDING_ANNOTATION.to_owned(), credential.salt.clone());
             write_secret(user, proof, marked, cluster, live.as_ref(), context).await?;
-            view = alter(user, valid, Some(&credential), context).await.map_err(|error| password::pending(&error))?;
+            alter(user, valid, Some(&credential), context).await.map_err(|error| password::pending(&error))?;
             live = own_secret::read(user, context).await?;
         } else {
-            view = alter(user, valid, Some(&credential), context).await?;
+            alter(user, valid, Some(&credential), context).await?;
         }
         written = write_secret(user, proof, credential.annotations(), cluster, live.as_ref(), context).await;
     } else if user.spec.authentication.type_ == AuthenticationType::Tls {
         let live = own_secret::read(user, context).await?;
         let signed;
         (signed, awaits_trust) = certificate::determine(user, &valid.cluster, cluster, live.as_ref(), context).await?;
-        view = alter(user, valid, None, context).await?;
+        alter(user, valid, None, context).await?;
         let proof = Proof::Certificate(&signed.identity);
         pending = listener_choice::choose(user, &proof, cluster, live.as_ref()).awaited;
         written = write_secret(user, proof, signed.annotations(), cluster, live.as_ref(), context).await;
         certificate_expires_at = Some(signed.expires_at);
     } else {
-        view = alter(user, valid, None, context).await?;
+        alter(user, valid, None, context).await?;
         (written, secret) = (own_secret::delete(user, context).await.map(|()| None), None);
     }
-    let awaits_authorizer = cluster.has_authorization && view.acls.is_none() && !desired.acls.is_empty();
-    if written.is_err() || awaits_authorizer || awaits_trust || pending.is_some() {
+    if written.is_err() || awaits_trust || pending.is_some() {
         record_name(user, context).await?;
     }
     let unchecked =
         plan::no_authorization(desired, cluster.has_authorization).filter(|_| !validate::is_generated(user));
     let obstacles = [written?, unchecked, validate::exceeded_quota(user, cluster)];
-    if awaits_authorizer {
-        let message =
-            "brokers of this version store access control lists only once the rollout has restarted one of them";
-        return Err(UserOutcome::Retrying { reason: WAITING_FOR_AUTHORIZER, message: message.into() });
-    }
     if awaits_trust {
         let message = "this User's certificate is signed by a new clients CA; all brokers trust that CA \
                        five minutes after it was published";
@@ -326,13 +316,13 @@ async fn renew_certificates(
     Ok(Some(live))
 }
 
-/// Changes what differs in Kafka. Returns what the brokers had before.
+/// Changes what differs in Kafka.
 async fn alter(
     user: &User,
     valid: &ValidatedUser,
     credential: Option<&Credential>,
     context: &Context,
-) -> Result<UserView, KafkaError> {
+) -> Result<(), KafkaError> {
     let (view, note) = reconcile::apply(valid, credential, &*context.kafka).await?;
     if let Some(note) = note {
         let ValidatedUser { cluster, desired } = valid;
@@ -345,7 +335,7 @@ async fn alter(
                 .await;
         }
     }
-    Ok(view)
+    Ok(())
 }
 
 /// Writes all that a client needs into the User's Secret. Returns an error if no listener accepts it.
@@ -412,8 +402,6 @@ async fn update_status(user: &User, outcome: &UserOutcome, context: &Context) ->
     }
     Ok(Action::requeue(match outcome {
         UserOutcome::Invalid(_) | UserOutcome::Revoked(_) | UserOutcome::WaitingForCluster { .. } => BLOCKED_RESYNC,
-        // The first broker with an authorizer denies everything until then.
-        UserOutcome::Retrying { reason: WAITING_FOR_AUTHORIZER, .. } => MIN_INTERVAL,
         UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. } | UserOutcome::Paused(_, Observation::Failed) => {
             context.backoff.next(KIND, &namespace, &name)
         }

@@ -28,7 +28,7 @@ fn from_verdict(broker: BrokerId, verdict: &StopVerdict) -> StopCheck {
         broker: broker.0,
         may_stop: verdict.may_stop(),
         cordoned: *cordoned,
-        replicas: Some(*replicas as u32),
+        replicas: *replicas as u32,
         voter: *is_voter,
         blocking_count: blocking.count as u32,
         blocking: blocking.first.iter().map(blocker).collect(),

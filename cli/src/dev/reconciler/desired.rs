@@ -61,8 +61,6 @@ pub(super) struct Desired {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Applied {
     pub(super) topics: Vec<Topic>,
-    /// The files of earlier versions have none.
-    #[serde(default)]
     pub(super) groups: Vec<Group>,
     pub(super) users: Vec<User>,
 }

@@ -41,10 +41,7 @@ pub fn next_step(
     let is_empty = match check {
         Err(error) => return keep(format!("cannot ask the controller about broker {broker}: {error}")),
         Ok(Some(check)) if !check.cordoned => return keep(format!("broker {broker} is not cordoned yet")),
-        Ok(Some(StopCheck { replicas: None, .. })) => {
-            return keep(format!("the controller does not report the replicas on broker {broker}; update the brokers"));
-        }
-        Ok(Some(StopCheck { replicas: Some(replicas), .. })) if *replicas > 0 => {
+        Ok(Some(StopCheck { replicas, .. })) if *replicas > 0 => {
             return keep(format!("broker {broker} has replicas of {replicas} partitions"));
         }
         Ok(Some(check)) => !check.voter,
@@ -108,7 +105,7 @@ mod tests {
     }
 
     fn empty() -> StopCheck {
-        StopCheck { cordoned: true, replicas: Some(0), ..StopCheck::default() }
+        StopCheck { cordoned: true, ..StopCheck::default() }
     }
 
     #[test]
@@ -118,8 +115,7 @@ mod tests {
         assert_eq!(step(empty()), RemovalStep::Stop);
         let others = [
             StopCheck { cordoned: false, ..empty() },
-            StopCheck { replicas: Some(1), ..empty() },
-            StopCheck { replicas: None, ..empty() },
+            StopCheck { replicas: 1, ..empty() },
             StopCheck { voter: true, ..empty() },
         ];
         for check in others {

@@ -101,6 +101,6 @@ mod tests {
                 assert!(check_owner(&owner, &siblings, &cluster).is_ok() && !takes_over(&owner, &siblings, &cluster));
             }
         }
-        assert!(takes_over(&topic("b", None), &[], &cluster), "the status of an earlier operator gets a signature");
+        assert!(takes_over(&topic("b", None), &[], &cluster), "a status without a signature gets one");
     }
 }

@@ -34,7 +34,7 @@ pub struct ListenerChoice {
 pub fn choose(user: &User, proof: &Proof<'_>, cluster: &ReferencedCluster, live: Option<&Secret>) -> ListenerChoice {
     let ReferencedCluster { listeners, pending_listeners: pending, .. } = cluster;
     let named = user.annotations().get(names::LISTENER_ANNOTATION);
-    let kept = named.or_else(|| recorded_name(live?, listeners)).cloned().unwrap_or_default();
+    let kept = named.or_else(|| live?.annotations().get(names::LISTENER_ANNOTATION)).cloned().unwrap_or_default();
     let candidates = client_files::candidates(user, listeners);
     let current = candidates.iter().find(|of| of.name == kept && proof.is_accepted(of.authentication));
     // After a change of the User's type of authentication, the files say nothing about the listener that it needs.
@@ -95,14 +95,6 @@ fn refreshed(former: ClientListener, target: Option<&ClientListener>, listeners:
         rest_proxy: current.and_then(|current| current.rest_proxy.clone()),
         ..former
     }
-}
-
-/// An earlier operator recorded no name, so the address identifies the listener of its Secrets.
-fn recorded_name<'a>(live: &'a Secret, listeners: &'a [ClientListener]) -> Option<&'a String> {
-    live.annotations().get(names::LISTENER_ANNOTATION).or_else(|| {
-        let address = text_of(live, BOOTSTRAP_SERVERS)?;
-        listeners.iter().find(|listener| listener.bootstrap_servers == address).map(|listener| &listener.name)
-    })
 }
 
 /// The listener as the files of a Secret describe it, without the HTTP services.

@@ -21,7 +21,7 @@ use crate::pause::{Observation, SECRET_OUTDATED};
 /// reveal it. A [`DesiredUser`] with only a name revokes all access.
 pub fn changes(desired: &DesiredUser, view: &UserView, credential: Option<&Credential>) -> UserChanges {
     let present = view.acls.clone().unwrap_or_default();
-    // Without an authorizer, brokers of earlier builds refuse to store access control lists.
+    // Without an authorizer, brokers accept access control lists only from the operator's own principal.
     let wanted = view.acls.as_ref().map_or_else(BTreeSet::new, |_| desired.acls.clone());
     let mut quotas: BTreeMap<_, _> = desired
         .quotas

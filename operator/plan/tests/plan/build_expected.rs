@@ -12,7 +12,6 @@ use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, validate, volume};
-use odradek_plan::fingerprint;
 use serde::Serialize;
 
 fn settings() -> OperatorSettings {
@@ -175,12 +174,6 @@ fn an_image_that_was_set_by_hand_is_put_back() {
     let container = &mut spec.template.spec.as_mut().unwrap().containers[0];
     (container.image, container.image_pull_policy) = (Some("other:1".into()), Some("Never".into()));
     assert_eq!(workload(&cluster, &existing).stateful_set, before);
-
-    // An earlier operator has not recorded its choice, and its brokers must not restart.
-    let annotations = existing.stateful_sets.get_mut(&0).unwrap().metadata.annotations.as_mut().unwrap();
-    annotations.remove("odradek.dev/image");
-    annotations.remove("odradek.dev/image-pull-policy");
-    assert_eq!(workload(&cluster, &existing).stateful_set.spec, existing.stateful_sets[&0].spec);
 }
 
 #[test]
@@ -352,24 +345,12 @@ fn dynamic_settings_and_log_levels_restart_no_broker() {
 }
 
 #[test]
-fn default_requests_reach_an_existing_broker_only_with_its_next_rollout() {
+fn empty_resources_replace_the_default_requests() {
     let resources =
         |built: &Workload| json(&built.stateful_set)["spec"]["template"]["spec"]["containers"][0]["resources"].clone();
     let mut cluster = fixture("small.yaml");
-    let mut existing = observed(built(&cluster, &ObservedCluster::default()));
-    // The StatefulSet as an operator without default requests wrote it.
-    let old = existing.stateful_sets.get_mut(&0).unwrap();
-    let template = &mut old.spec.as_mut().unwrap().template;
-    let defaults = template.spec.as_mut().unwrap().containers[0].resources.take().unwrap();
-    let hash = fingerprint::of(&json(&*template));
-    old.metadata.annotations.as_mut().unwrap().insert("odradek.dev/spec".into(), hash);
-    assert_eq!(workload(&cluster, &existing).stateful_set, existing.stateful_sets[&0], "the broker would restart");
-
-    cluster.spec.config.insert("num.partitions".into(), serde_json::json!(3));
-    let changed = workload(&cluster, &existing);
-    assert_eq!(resources(&changed), json(&defaults));
-    let existing = observed(built(&cluster, &existing));
-    assert_eq!(workload(&cluster, &existing), changed, "the broker would restart twice");
+    let existing = observed(built(&cluster, &ObservedCluster::default()));
+    assert_eq!(resources(&workload(&cluster, &existing))["requests"]["memory"], "256Mi");
 
     cluster.spec.resources = serde_json::from_str("{}").unwrap();
     assert_eq!(resources(&workload(&cluster, &existing)), serde_json::json!({}));

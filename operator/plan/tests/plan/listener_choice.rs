@@ -29,10 +29,7 @@ fn reconcile(cluster: &Cluster, live: Option<&Secret>) -> Secret {
 #[test]
 fn a_user_keeps_its_listener_until_it_is_removed() {
     let first = reconcile(&running(&[SCRAM], ""), None);
-    let of_earlier_operator = Secret { data: first.data.clone(), ..Secret::default() };
-    for live in [&first, &of_earlier_operator] {
-        assert_eq!(reconcile(&running(&[CLEAR, SCRAM], ""), Some(live)), first);
-    }
+    assert_eq!(reconcile(&running(&[CLEAR, SCRAM], ""), Some(&first)), first);
     assert_eq!(reconcile(&running(&[CLEAR], ""), Some(&first)), first, "it must not lose TLS");
     assert_eq!(reconcile(&running(&[CLEAR, OUTSIDE], ""), Some(&first)), reconcile(&running(&[OUTSIDE], ""), None));
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::build_expected::{assert_expected, documents};
 use crate::http_services::{Built, CLEAR, MACHINES, OPEN, OUTSIDE, SCRAM, TOKENS, running, step, with_peers};
-use crate::planned::{created, yaml};
+use crate::planned::created;
 
 #[test]
 fn the_objects_of_a_proxy_are_the_expected_ones() {
@@ -111,14 +111,4 @@ fn a_proxy_is_opened_to_everyone_only_on_request() {
         let found = step(RestProxy, &after, &observed);
         assert!(found.starts_with(expected), "{field}: {found}");
     }
-}
-
-#[test]
-fn a_public_proxy_of_an_older_operator_stays_valid() {
-    let mut cluster = running(&[OPEN], "restProxy: {allowAnonymous: true, publicUrl: 'https://p.example'}");
-    cluster.spec.rest_proxy = yaml("{publicUrl: 'https://p.example'}");
-    let mut observed = created(&cluster);
-    assert!(step(RestProxy, &cluster, &observed).starts_with("False/AnonymousNotAllowed"));
-    observed.services.insert(RestProxy.name("c"), yaml("{metadata: {name: c-rest-proxy}}"));
-    assert_eq!(step(RestProxy, &cluster, &observed), "Write open");
 }

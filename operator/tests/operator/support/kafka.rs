@@ -213,7 +213,7 @@ impl Kafka for FakeKafka {
                 Some(StopCheck {
                     may_stop: others_in_sync,
                     cordoned: registered.is_cordoned,
-                    replicas: Some(layout.replicas_on(broker) as u32),
+                    replicas: layout.replicas_on(broker) as u32,
                     ..StopCheck::default()
                 })
             })

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds a broker's StatefulSet. Its pod template depends only on the spec, the version of the broker and its zone, so
-//! that neither other brokers nor an update of the operator restart the pod. The default requests are the exception: an
-//! existing broker gets them with the next change of its template.
+//! that neither other brokers nor an update of the operator restart the pod.
 
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdateStrategy};
@@ -75,8 +74,7 @@ pub(super) fn stateful_set(
         mount_bucket_secrets(template.spec.get_or_insert_default(), bucket, restore);
     }
     add_to_pod(template.spec.get_or_insert_default(), valid, broker, additions);
-    // An earlier operator set no default requests. They must not be the only reason for a restart.
-    if valid.resources.is_none() && broker.present_spec_hash != Some(template_hash(&template)) {
+    if valid.resources.is_none() {
         template.spec.get_or_insert_default().containers[0].resources = Some(default_resources());
     }
     let spec_hash = template_hash(&template);
@@ -144,15 +142,14 @@ pub fn version_of<'a>(image: &'a Image, target: &'a str) -> &'a str {
     image.source.strip_prefix(VERSION_SOURCE).unwrap_or(target)
 }
 
-/// The image that the operator has chosen for an existing StatefulSet. The pod template may have been edited by hand, so it
-/// counts only if an earlier operator has not recorded its choice.
+/// The image that the operator has chosen for an existing StatefulSet. The pod template may have been edited by hand, so only
+/// the annotations count.
 pub fn image_of(stateful_set: &StatefulSet) -> Option<Image> {
     let recorded = |annotation: &str| stateful_set.annotations().get(annotation).cloned();
-    let container = stateful_set.spec.as_ref()?.template.spec.as_ref()?.containers.first()?;
     Some(Image {
-        name: recorded(IMAGE_ANNOTATION).or_else(|| container.image.clone())?,
+        name: recorded(IMAGE_ANNOTATION)?,
         source: recorded(IMAGE_SOURCE_ANNOTATION)?,
-        pull_policy: recorded(PULL_POLICY_ANNOTATION).or_else(|| container.image_pull_policy.clone())?,
+        pull_policy: recorded(PULL_POLICY_ANNOTATION)?,
     })
 }
 

@@ -64,9 +64,9 @@ pub fn original_patch(created: &Secret) -> Option<Value> {
     Some(json!({"metadata": {"uid": uid, "annotations": {ORIGINAL_ANNOTATION: uid}}}))
 }
 
-/// Whether a Secret contains the key of a CA, and is a copy. An earlier operator did not mark the original. Such a Secret is
-/// a copy if the operator has never written it, or if it is more than an hour younger than its certificate, which no clock
-/// skew explains.
+/// Whether a Secret contains the key of a CA, and is a copy. The original is marked by a second write, which may have
+/// failed. A Secret without the mark is a copy if the operator has never written it, or if it is more than an hour younger
+/// than its certificate, which no clock skew explains.
 fn has_restored_key(secret: &Secret) -> bool {
     let chain = read_identity(secret, "ca").and_then(|identity| Certificate::parse_all(&identity.certificate).ok());
     let (Some(chain), Some(created)) = (chain, secret.creation_timestamp()) else { return false };

@@ -22,8 +22,6 @@ pub(super) struct PresentService {
     pub(super) listener: Option<String>,
     /// Whether the record says that callers have to log in.
     pub(super) has_login: bool,
-    /// The public address, if an older operator, which recorded nothing, has accepted it.
-    pub(super) legacy_public_url: Option<String>,
 }
 
 impl PresentService {
@@ -35,11 +33,9 @@ impl PresentService {
             ServiceKind::RestProxy => status.rest_proxy.as_ref(),
             ServiceKind::Console => None,
         });
-        let is_legacy = live.is_some() && recorded.is_none();
         Self {
             listener: recorded.or(status.map(|status| &status.listener)).cloned(),
             has_login: live.is_some_and(|live| live.annotations().contains_key(LOGIN_ANNOTATION)),
-            legacy_public_url: status.filter(|_| is_legacy).and_then(|status| status.public_url.clone()),
         }
     }
 }

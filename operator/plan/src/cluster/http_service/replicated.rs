@@ -32,10 +32,7 @@ pub(super) fn validate(
     let has_login = service.access == Access::Login;
     if !has_login && spec.allow_anonymous != Some(true) {
         let is_kept = kept == Some(listener.name.as_str());
-        if is_kept && spec.public_url.is_some() && spec.public_url == present.legacy_public_url {
-            // The service was public before `allowAnonymous` existed. It stays valid as long as it has no record.
-            service.record.clear();
-        } else if spec.public_url.is_some() {
+        if spec.public_url.is_some() {
             return Err(refuse_anonymous(kind, "publicUrl", listener));
         } else if is_kept && present.has_login {
             return Err(refuse_anonymous(kind, "listener", listener));
