@@ -167,7 +167,7 @@ fn kafka_version() -> Result<String> {
 }
 
 /// The name of the folder of the program in an environment variable, or of this program. Cargo names it after the profile.
-pub(crate) fn profile(variable: &str) -> String {
+fn profile(variable: &str) -> String {
     let program = std::env::var_os(variable).map(Into::into).or_else(|| std::env::current_exe().ok());
     let folder = program.as_deref().and_then(|path| Some(path.parent()?.file_name()?.to_string_lossy().into_owned()));
     folder.unwrap_or_else(|| "unknown".to_owned())

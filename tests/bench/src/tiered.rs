@@ -29,7 +29,7 @@ pub(crate) enum Row {
     NewReplica,
     /// Requests to the store for 10,000 idle partitions.
     IdlePartitions,
-    /// Memory of an idle broker without a store, compared with ODRADEK_EARLIER_BROKER_BIN if it is set.
+    /// Memory of an idle broker without a store.
     IdleMemory,
     /// CPU per GB with three replicas and uploads, beside Apache Kafka, whose warm-up takes 2 to 6 minutes.
     Cpu,

@@ -40,7 +40,6 @@ pub(super) struct InstanceRecord {
     /// What `latest` resolved to, also for partitions of other members: a rebalance may bring them.
     pub(super) starts: StoredOffsets,
     /// With `latest`: whether the brokers have admitted it to the group. Only then do other accounts take its starts.
-    #[serde(default)]
     pub(super) is_admitted: bool,
     /// The seeks that no commit has followed.
     pub(super) seeks: StoredOffsets,
@@ -56,10 +55,8 @@ pub(super) struct Settings {
     /// How long a poll without `timeout` waits.
     pub(super) wait_ms: u64,
     /// The caller's `consumer.request.timeout.ms`, which limits the wait of every poll.
-    #[serde(default)]
     pub(super) max_wait_ms: Option<u64>,
     /// The caller's `fetch.min.bytes`, or 0.
-    #[serde(default)]
     pub(super) min_bytes: u64,
 }
 

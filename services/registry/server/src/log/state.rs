@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 /// The header of a leader's NOOP records with its URL. Only accounts that may write the topic can set it.
 pub(crate) const LEADER_HEADER: &[u8] = b"odradek.leader";
-/// The header with the name of the account that pays for a record. Other registries and earlier versions ignore it.
+/// The header with the name of the account that pays for a record. Other registries ignore it.
 pub(crate) const ACCOUNT_HEADER: &[u8] = b"odradek.account";
 /// How long a request waits for the end of the log: for one stalled broker, and then for another broker.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(6);
