@@ -322,7 +322,7 @@ screenshots: setup-console ## Renews the pictures of the console in docs/images.
 .PHONY: lint
 lint: setup-lint ## Format, clippy with warnings denied, licences and sources of dependencies, spelling, TOML, shell scripts, workflows.
 	cargo fmt --all --check
-	cargo clippy --locked --workspace --lib --bins --tests --examples --test '*' -- -D warnings
+	tools/checks/cargo clippy --locked --workspace --lib --bins --tests --examples --test '*' -- -D warnings
 	tools/checks/deny
 	tools/checks/text
 	tools/checks/shell

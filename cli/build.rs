@@ -11,7 +11,9 @@ use std::{env, fs, io};
 const FUNCTIONS: &str = include_str!("startup-functions.txt");
 
 fn main() -> io::Result<()> {
-    println!("cargo::rerun-if-changed=startup-functions.txt");
+    // The list is compiled into this script, so no file has to be watched. Without any `rerun-if` line, Cargo would watch all
+    // files of the package by their times, and compile the program again in each fresh clone.
+    println!("cargo::rerun-if-env-changed=RUSTC_LINKER");
     let variable = |name| env::var(name).unwrap_or_default();
     // The default linkers on Linux, LLD and GNU ld, support `INSERT`; mold and gold do not.
     let flags = variable("CARGO_ENCODED_RUSTFLAGS");

@@ -9,13 +9,13 @@ export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-${ODRADEK_CACHE:-${XDG_CACHE_HOME:-
 
 # build_dev: debug/odradek alone. Its libraries get the features of the workspace from tools/features.
 build_dev() {
-  cargo build --locked -p odradek -p odradek-features --bin odradek
+  tools/checks/cargo build --locked -p odradek -p odradek-features --bin odradek
 }
 
 # build_programs NAME...: these programs in debug/, as the tests have them. Naming a test activates the features of
 # dev-dependencies; that of tidy is the smallest.
 build_programs() {
-  cargo build --locked --workspace --test tree "${@/#/--bin=}"
+  tools/checks/cargo build --locked --workspace --test tree "${@/#/--bin=}"
 }
 
 # run_tests ARGUMENT...: `cargo test`, which by itself would succeed if a misspelt or outdated filter selects no test.
@@ -23,13 +23,13 @@ run_tests() {
   local tests list=(-- --list)
   if [[ ! " $* " =~ \ --(no-run|list|help)\  ]]; then
     if [[ " $* " == *" -- "* ]]; then list=(--list); fi
-    tests="$(cargo test --locked "$@" "${list[@]}")" || return
+    tests="$(tools/checks/cargo test --locked "$@" "${list[@]}")" || return
     if ! grep -q ': test$' <<<"$tests"; then
       echo "no test matches: $*" >&2
       return 1
     fi
   fi
-  cargo test --locked "$@"
+  tools/checks/cargo test --locked "$@"
 }
 
 cargo_test() {
@@ -37,13 +37,13 @@ cargo_test() {
 }
 
 cargo_nextest() {
-  cargo nextest run --locked --workspace "$@"
+  tools/checks/cargo nextest run --locked --workspace "$@"
 }
 
 # ignored_tests ARGUMENT...: a line `NAME REASON` for each ignored test that these arguments of `cargo test` select. `--list`
 # omits the reasons. With `--bench`, a test program prints them and runs no test.
 ignored_tests() {
-  cargo test --locked --workspace --quiet "$@" -- --ignored --bench --format pretty --color never |
+  tools/checks/cargo test --locked --workspace --quiet "$@" -- --ignored --bench --format pretty --color never |
     sed -n 's/^test \([^ ]*\) .*\.\.\. ignored,\{0,1\}/\1/p'
 }
 
@@ -59,7 +59,7 @@ long_tests() {
 
 # build_dist NAME...: these programs in dist/, optimised as in a release.
 build_dist() {
-  cargo build --locked --profile dist --features odradek/cloud,odradek/jemalloc -p odradek -p odradek-broker -p odradek-operator \
+  tools/checks/cargo build --locked --profile dist --features odradek/cloud,odradek/jemalloc -p odradek -p odradek-broker -p odradek-operator \
     -p odradek-bench -p odradek-broker-loss -p odradek-failover -p odradek-isolation "${@/#/--bin=}"
 }
 

@@ -13,7 +13,7 @@ use super::text;
 const FIXTURES: [&str; 5] = ["healthy", "rolling", "draining", "stalled", "created"];
 
 fn fixture(name: &str) -> Value {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/status/fixtures").join(name).with_extension("yaml");
+    let path = Path::new("src/status/fixtures").join(name).with_extension("yaml");
     serde_yaml::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
 }
 
@@ -27,7 +27,7 @@ fn render(summary: &Summary, colours: bool, width: Option<usize>) -> String {
 }
 
 fn assert_expected(file: &str, actual: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/status/fixtures").join(file);
+    let path = Path::new("src/status/fixtures").join(file);
     if std::env::var_os("UPDATE_EXPECTED").is_some() {
         std::fs::write(&path, actual).unwrap();
     }

@@ -41,6 +41,6 @@ pub use sources::{
     missing_purpose_lines,
 };
 pub use test_programs::extra_test_programs;
-pub use tree::{SourceFile, cargo_tree, file_sizes, make_help, tracked_files};
+pub use tree::{SourceFile, cargo_tree, file_sizes, make_help, root, tracked_files};
 pub use versions::other_versions;
 pub use vocabulary::{home_made_words, misnamed_constants, missing_headings, numbered_rules};

@@ -38,9 +38,12 @@ impl SourceFile {
 }
 
 /// The root of the repository.
-fn root() -> PathBuf {
+///
+/// # Panics
+/// If Cargo has not started this program.
+pub fn root() -> PathBuf {
     // Read at run time: clones that share a build folder also share this library.
-    let tidy = std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
+    let tidy = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("Cargo sets it"));
     tidy.ancestors().nth(2).expect("the crate is two folders below the root").to_owned()
 }
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs all checks on the real tree.
 
+mod build_reuse;
+
 use odradek_tidy::{
     AllowedDependencies, SourceFile, banned_calls, broken_links, bugs_in_the_simulated_broker, cargo_tree,
     catch_all_names, documentation_too_large, extra_test_programs, file_apis_outside_the_adapter, file_sizes,

@@ -24,8 +24,7 @@ use crate::PlantedBug;
 fn scenario(name: &str, text: &str) {
     let outcome = script::run(text, None);
     if std::env::var_os("REWRITE").is_some() {
-        let path = format!("{}/testdata/{name}.txt", env!("CARGO_MANIFEST_DIR"));
-        std::fs::write(path, &outcome).expect("the scenario can be written");
+        std::fs::write(format!("testdata/{name}.txt"), &outcome).expect("the scenario can be written");
         return;
     }
     for (line, (expected, found)) in text.lines().zip(outcome.lines()).enumerate() {
