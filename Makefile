@@ -29,6 +29,10 @@ test: setup-base ## Unit tests, models, simulations, and real brokers with librd
 test-all: setup-test-all ## `make test`, and clients in other languages, Chromium, Prometheus and a real API server; installs them; ARGS=name.
 	tools/checks/test --all $(ARGS)
 
+.PHONY: check-due
+check-due: ## The long checks that have waited longest, on a copy; MINUTES=60, ARGS=--list.
+	@exec tools/checks/due/main.py $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
+
 ##@ Models, simulation and fuzzing
 
 .PHONY: model
