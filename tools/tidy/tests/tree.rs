@@ -187,3 +187,11 @@ fn architecture_and_changelog_stay_short() {
 fn make_help_fits_on_one_screen() {
     assert_none(&help_too_large(&make_help()));
 }
+
+#[test]
+#[ignore = "needs Python: make test-all"]
+fn the_list_and_the_runner_of_the_long_checks_pass_their_tests() {
+    let arguments = ["-B", "-m", "unittest", "discover", "tools/checks/due"];
+    let status = std::process::Command::new("python3").args(arguments).current_dir(odradek_tidy::root()).status();
+    assert!(status.expect("Python starts").success());
+}
