@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # This workflow has not run yet: the repository is not hosted on GitHub. `make lint` checks it with actionlint.
+#
+# Runs all long checks of tools/checks/due/catalog.py, in one job for each make target (docs/design/long-checks.md).
 name: Nightly
 on:
   schedule:
@@ -8,44 +10,25 @@ on:
 permissions:
   contents: read
 jobs:
-  make:
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 10
+    outputs:
+      targets: ${{ steps.list.outputs.targets }}
+    steps:
+      - uses: actions/checkout@v5
+      - id: list
+        run: |
+          targets="$(tools/checks/due/main.py --targets)"
+          echo "targets=$targets" >>"$GITHUB_OUTPUT"
+  check:
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
-        target:
-          - sim
-          - sim-mistakes
-          - model
-          - log-model
-          - fuzz FUZZ_SECONDS=600
-          - e2e ARGS=--include-ignored
-          - check-advisories
-          - check-clients
-          - check-clients-failover
-          - check-console
-          - check-ecosystem
-          - check-registry
-          - check-rest-proxy
-          - check-platform
-          - check-exactly-once
-          - check-exactly-once-frameworks
-          - check-failover
-          - check-gitops
-          - check-groups
-          - check-kafka-suite
-          - check-operator
-          - check-isolation
-          - check-monitoring
-          - check-outages
-          - check-queues
-          - check-stores
-          - check-speed
-          - check-tools
-          - check-upgrade
-          - check-volumes
-          - check-backups
+        target: ${{ fromJSON(needs.list.outputs.targets) }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -53,10 +36,21 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/prepare
         with:
-          packages: conntrack containernetworking-plugins ${{ matrix.target == 'check-ecosystem' && 'mariadb-server' || '' }}
-      - run: sudo --preserve-env env "PATH=$PATH" make ${{ matrix.target }}
-      - if: always() && matrix.target == 'check-kafka-suite'
+          packages: >-
+            conntrack containernetworking-plugins
+            ${{ matrix.target == 'check-ecosystem' && 'mariadb-server' || '' }}
+            ${{ matrix.target == 'check-release' && 'debootstrap docker-registry skopeo' || '' }}
+      # The table is not committed here, so the number of the run provides the fresh seeds.
+      - env:
+          ODRADEK_CACHE: ${{ runner.temp }}/odradek
+          TARGET: ${{ matrix.target }}
+        run: sudo --preserve-env env "PATH=$PATH" make check-due MINUTES=330 ARGS="$TARGET --skip-runs $GITHUB_RUN_NUMBER"
+      - if: always()
         uses: actions/upload-artifact@v5
         with:
-          name: kafka-suite
-          path: target/kafka-suite
+          name: ${{ matrix.target }}
+          path: |
+            docs/design/long-checks.md
+            ${{ runner.temp }}/odradek/due/logs
+            ${{ runner.temp }}/odradek/due/checkout/target/kafka-suite
+            ${{ runner.temp }}/odradek/due/checkout/tests/fuzz/corpus
