@@ -13,6 +13,7 @@ use std::task::Poll;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use crate::simulation::Task;
 use crate::threads::spawn_detached;
 
 /// A fatal error of the broker, set once.
@@ -37,6 +38,11 @@ impl FatalFailure {
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
+        self.spawn_boxed(runtime, name, Box::pin(task));
+    }
+
+    /// Not generic, so that tokio's code for tasks is compiled once, and not for each caller.
+    fn spawn_boxed(self: &Arc<Self>, runtime: &Handle, name: &'static str, task: Task) {
         let failure = Arc::clone(self);
         spawn_detached(runtime, async move {
             if let Err(message) = catch_panic(task).await {

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A replacement for tokio's `JoinSet` whose tasks a simulation can schedule, pause and kill.
+use std::pin::Pin;
+
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -27,8 +29,13 @@ impl<T> Default for TaskSet<T> {
 impl<T: Send + 'static> TaskSet<T> {
     /// Starts a task on the current runtime.
     pub fn spawn(&mut self, task: impl Future<Output = T> + Send + 'static) {
-        // Without the box, each wrapper below would contain another copy of the task's state.
-        let (task, sender, dropped) = (Box::pin(task), self.sender.clone(), self.dropped.clone());
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Without the box, each wrapper below would contain another copy of the task's state. Without `dyn`, tokio's code for
+    /// tasks would be compiled again for each caller.
+    fn spawn_boxed(&mut self, task: Pin<Box<dyn Future<Output = T> + Send>>) {
+        let (sender, dropped) = (self.sender.clone(), self.dropped.clone());
         self.len += 1;
         spawn_detached(&Handle::current(), async move {
             tokio::select! {

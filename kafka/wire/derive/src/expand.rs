@@ -372,7 +372,7 @@ fn message_impl(input: &DeriveInput, attributes: &StructAttributes) -> TokenStre
 }
 
 /// Test support (feature `generate`): random values that a version supports, and the output of Kafka's generated
-/// class.
+/// class. Its functions are `#[inline]`, so that only the tests that call them compile them, and `make run` does not.
 fn generate_impl(input: &DeriveInput, attributes: &StructAttributes, fields: &[WireField]) -> TokenStream {
     let name = &input.ident;
     let values = fields.iter().map(|field| {
@@ -419,10 +419,12 @@ fn generate_impl(input: &DeriveInput, attributes: &StructAttributes, fields: &[W
         #[cfg(feature = "generate")]
         #[allow(unused_variables, clippy::too_many_lines, clippy::nonminimal_bool, clippy::overly_complex_bool_expr)]
         impl crate::generate::Generate for #name {
+            #[inline]
             fn generate(source: &mut crate::generate::Source, version: i16) -> Self {
                 Self { #(#values),* }
             }
 
+            #[inline]
             fn print_like_kafka(&self, out: &mut String) {
                 out.push_str(#title);
                 #(#printed)*

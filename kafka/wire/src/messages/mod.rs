@@ -198,6 +198,7 @@ macro_rules! apis {
 
             /// A random request that this version supports.
             #[cfg(feature = "generate")]
+            #[inline]
             pub fn generate(source: &mut crate::generate::Source, key: ApiKey, version: i16) -> Self {
                 match key {
                     $(ApiKey::$name => Self::$name(crate::generate::Generate::generate(source, version)),)*
@@ -206,6 +207,7 @@ macro_rules! apis {
 
             /// Output of `toString` of Kafka's generated class.
             #[cfg(feature = "generate")]
+            #[inline]
             pub fn print_like_kafka(&self) -> String {
                 let mut out = String::new();
                 match self {
@@ -261,6 +263,7 @@ macro_rules! apis {
 
             /// A random response that this version supports.
             #[cfg(feature = "generate")]
+            #[inline]
             pub fn generate(source: &mut crate::generate::Source, key: ApiKey, version: i16) -> Self {
                 match key {
                     $(ApiKey::$name => Self::$name(crate::generate::Generate::generate(source, version)),)*
@@ -269,6 +272,7 @@ macro_rules! apis {
 
             /// Output of `toString` of Kafka's generated class.
             #[cfg(feature = "generate")]
+            #[inline]
             pub fn print_like_kafka(&self) -> String {
                 let mut out = String::new();
                 match self {
