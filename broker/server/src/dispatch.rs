@@ -265,7 +265,7 @@ pub(crate) struct ParsedRequest {
     pub(crate) is_on_request_thread: bool,
 }
 
-/// [`Listener::run`], boxed so that the code of connections is compiled in this crate, which every profile optimises.
+/// [`Listener::run`], boxed so that the code of connections is compiled once, in this crate, and not in each caller.
 pub fn serve(listener: Listener<Dispatcher>, socket: TcpListener) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     Box::pin(listener.run(socket))
 }
