@@ -19,6 +19,7 @@ mod broker;
 mod broker_builder;
 mod broker_processes;
 pub mod certificates;
+pub mod codec;
 mod dev;
 pub mod documented;
 pub mod http;

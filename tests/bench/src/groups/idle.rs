@@ -6,6 +6,7 @@ use super::GroupsPlan;
 use crate::warm_up::{self, WarmUp};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::keyed::Worker;
+use odradek_harness::codec::{FrameReader, FrameWriter};
 use odradek_harness::{Broker, Flavor, TIMEOUT, eventually};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -43,49 +44,34 @@ struct Member {
     unacknowledged: Option<Vec<u8>>,
 }
 
-/// For texts of less than 127 bytes.
-fn compact_string(text: &str) -> Vec<u8> {
-    [&[text.len() as u8 + 1], text.as_bytes()].concat()
-}
-
 impl Member {
-    /// A frame with ConsumerGroupHeartbeat, version 1 (ConsumerGroupHeartbeatRequest.json). A length of 0 stands for null.
+    /// A frame with ConsumerGroupHeartbeat, version 1 (ConsumerGroupHeartbeatRequest.json).
     fn request(&self, topic: &str) -> Vec<u8> {
-        // API key, version, correlation id, no client id, no tagged fields.
-        let mut body = vec![0, 68, 0, 1, 0, 0, 0, 1, 255, 255, 0];
-        body.extend(compact_string(&format!("idle-{}", self.number / GROUP_SIZE)));
-        body.extend(compact_string(&format!("member-{:015}", self.number)));
-        body.extend(self.epoch.to_be_bytes());
+        let (group, member) = (format!("idle-{}", self.number / GROUP_SIZE), format!("member-{:015}", self.number));
+        let request = FrameWriter::request(68, 1, None).no_tags().compact_string(&group).compact_string(&member);
         // No instance id, no rack.
-        body.extend([0, 0]);
-        if self.epoch == 0 {
+        let request = request.int32(self.epoch).compact_null().compact_null();
+        let request = if self.epoch == 0 {
             // The rebalance timeout, one topic, no regex, no assignor, an empty list of partitions.
-            body.extend([&300_000_i32.to_be_bytes()[..], &[2], &compact_string(topic), &[0, 0, 1]].concat());
+            request.int32(300_000).compact_topic(topic).compact_null().compact_null().compact_length(0)
         } else {
-            body.extend(
-                [&(-1_i32).to_be_bytes()[..], &[0, 0, 0], self.unacknowledged.as_deref().unwrap_or(&[0])].concat(),
-            );
-        }
-        body.push(0);
-        [&(body.len() as u32).to_be_bytes()[..], &body].concat()
+            // A zero stands for null, which leaves a field unchanged.
+            request.int32(-1).raw(&[0, 0, 0]).raw(self.unacknowledged.as_deref().unwrap_or(&[0]))
+        };
+        request.no_tags().finish()
     }
 
     /// Returns whether the response has changed the member.
     fn apply(&mut self, response: &[u8]) -> Result<bool> {
-        let mut rest = response;
-        let mut take = |count: usize| rest.split_off(..count).context("the response is truncated");
+        let mut response = FrameReader(response);
         // Correlation id, tagged fields and throttle time.
-        take(9)?;
-        let error = i16::from_be_bytes(take(2)?.try_into()?);
-        ensure!(error == 0, "ConsumerGroupHeartbeat failed with error {error}");
-        for _error_message_and_member_id in 0..2 {
-            let length = take(1)?[0];
-            take(usize::from(length.saturating_sub(1)))?;
-        }
-        let epoch = i32::from_be_bytes(take(4)?.try_into()?);
-        let interval = Duration::from_millis(u32::from_be_bytes(take(4)?.try_into()?).into());
+        response.take(9)?;
+        response.no_error("ConsumerGroupHeartbeat")?;
+        let (_error_message, _member_id) = (response.compact_bytes()?, response.compact_bytes()?);
+        let (epoch, interval) = (response.int32()?, Duration::from_millis(response.int32()?.try_into()?));
         // Between the mark of a present assignment and two empty lists of tagged fields.
-        self.unacknowledged = if let [1, partitions @ .., 0, 0] = rest { Some(partitions.to_vec()) } else { None };
+        self.unacknowledged =
+            if let [1, partitions @ .., 0, 0] = response.0 { Some(partitions.to_vec()) } else { None };
         // From the scheduled time, so that a stall does not gather the heartbeats.
         self.due += if self.unacknowledged.is_some() { Duration::ZERO } else { interval };
         Ok(std::mem::replace(&mut self.epoch, epoch) != epoch || self.unacknowledged.is_some())

@@ -2,10 +2,11 @@
 //! The user of the measured clients: its SCRAM credential, its ACLs and its login.
 
 use crate::raw::connection::Connection;
-use crate::raw::messages::{FrameReader, FrameWriter};
+use crate::raw::messages::start_request;
 use anyhow::{Context, Result, ensure};
 use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use odradek_harness::codec::FrameReader;
 use std::num::NonZeroU32;
 
 pub(super) const MECHANISM: &str = "SCRAM-SHA-512";
@@ -31,11 +32,10 @@ pub(super) fn create(admin: &mut Connection) -> Result<()> {
     let own = [(topic, read), (topic, write), (group, read)].map(|access| (access, PREFIX.to_owned(), USER));
     let others = (0..OTHER_ACLS).map(|number| ((topic, read), format!("team-{number}-"), "other"));
     let acls: Vec<_> = others.chain(own).collect();
-    let response =
-        admin.call(FrameWriter::request(30, 1).array(acls.iter(), |frame, ((kind, operation), name, user)| {
-            let frame = frame.int8(*kind).string(name).int8(prefixed);
-            frame.string(&format!("User:{user}")).string("*").int8(*operation).int8(allow)
-        }))?;
+    let response = admin.call(start_request(30, 1).array(acls.iter(), |frame, ((kind, operation), name, user)| {
+        let frame = frame.int8(*kind).string(name).int8(prefixed);
+        frame.string(&format!("User:{user}")).string("*").int8(*operation).int8(allow)
+    }))?;
     let mut response = FrameReader(&response);
     let (_throttle_time, count) = (response.int32()?, response.int32()?);
     for _ in 0..count {
@@ -43,7 +43,7 @@ pub(super) fn create(admin: &mut Connection) -> Result<()> {
         ensure!(error == 0, "CreateAcls failed with error {error}: {message}");
     }
 
-    let request = FrameWriter::request(51, 0).no_tags().compact_length(0).compact_length(1);
+    let request = start_request(51, 0).no_tags().compact_length(0).compact_length(1);
     let request = request.compact_bytes(USER.as_bytes()).int8(sha_512).int32(ITERATIONS.get() as i32);
     let response = admin.call(request.compact_bytes(SALT).compact_bytes(&salted(PASSWORD)).no_tags().no_tags())?;
     let mut response = FrameReader(&response);
@@ -54,7 +54,7 @@ pub(super) fn create(admin: &mut Connection) -> Result<()> {
 
 /// The client's side of RFC 5802. TLS has authenticated the server, so its signature is not checked.
 pub(super) fn log_in(connection: &mut Connection, password: &str) -> Result<()> {
-    FrameReader(&connection.call(FrameWriter::request(17, 1).string(MECHANISM))?).no_error("SaslHandshake")?;
+    FrameReader(&connection.call(start_request(17, 1).string(MECHANISM))?).no_error("SaslHandshake")?;
     let first = format!("n={USER},r=nonceofthebenchmark");
     let challenge = authenticate(connection, &format!("n,,{first}"))?;
     let last = format!("c=biws,{}", challenge.split_once(',').context("the challenge lacks a nonce")?.0);
@@ -68,7 +68,7 @@ pub(super) fn log_in(connection: &mut Connection, password: &str) -> Result<()> 
 
 /// SaslAuthenticateRequest.json, version 1.
 fn authenticate(connection: &mut Connection, message: &str) -> Result<String> {
-    let response = connection.call(FrameWriter::request(36, 1).bytes(message.as_bytes()))?;
+    let response = connection.call(start_request(36, 1).bytes(message.as_bytes()))?;
     let mut response = FrameReader(&response);
     response.no_error("SaslAuthenticate")?;
     let (_message, length) = (response.string()?, response.int32()?);

@@ -4,7 +4,7 @@
 use super::account::{self, MECHANISM, PASSWORD};
 use crate::raw::connection::{Connection, Tls};
 use crate::raw::consumer::{advance, fetch_request};
-use crate::raw::messages::{FrameWriter, TIMEOUT};
+use crate::raw::messages::{TIMEOUT, start_request};
 use crate::raw::topic::Topic;
 use anyhow::{Context, Result, ensure};
 use odradek_harness::{BrokerHost, BrokerProcesses, ClusterOptions, Flavor, TestFolder, eventually, ports};
@@ -63,7 +63,7 @@ impl<'a> SecuredBrokers<'a> {
 
     fn verify_security(&self, replication_listeners: &[SocketAddr]) -> Result<()> {
         for address in replication_listeners {
-            let api_versions = Connection::connect(*address, None)?.call(FrameWriter::request(18, 0));
+            let api_versions = Connection::connect(*address, None)?.call(start_request(18, 0));
             ensure!(api_versions.is_err(), "the listener for brokers at {address} responds without TLS");
         }
         let forbidden = Topic::create(&self.processes, "forbidden".to_owned(), 1, &[])?;

@@ -3,8 +3,9 @@
 
 use super::brokers::SecuredBrokers;
 use crate::raw::connection::Connection;
-use crate::raw::messages::{FrameReader, FrameWriter};
+use crate::raw::messages::{TIMEOUT_MS, start_request};
 use anyhow::Result;
+use odradek_harness::codec::{FrameReader, FrameWriter};
 
 /// Longer than any pause between two rounds, in which the member sends no heartbeat.
 const SESSION_TIMEOUT_MS: i32 = 600_000;
@@ -20,14 +21,14 @@ pub(super) struct Member {
 impl Member {
     /// Sends FindCoordinator of version 0, JoinGroup of version 2 and SyncGroup of version 1. Fails while the coordinator loads.
     pub(super) fn join(brokers: &SecuredBrokers<'_>, group: String, topics: &[String]) -> Result<Self> {
-        let response = brokers.connect(0)?.call(FrameWriter::request(10, 0).string(&group))?;
+        let response = brokers.connect(0)?.call(start_request(10, 0).string(&group))?;
         let mut response = FrameReader(&response);
         response.no_error("FindCoordinator")?;
         let mut connection = brokers.connect(response.int32()?)?;
 
         let subscription = FrameWriter::default().int16(0).array(topics.iter(), |frame, topic| frame.string(topic));
-        let request = FrameWriter::request(11, 2).string(&group).int32(SESSION_TIMEOUT_MS).timeout().string("");
-        let request = request.string("consumer").int32(1).string("range").bytes(&subscription.int32(-1).into_bytes());
+        let request = start_request(11, 2).string(&group).int32(SESSION_TIMEOUT_MS).int32(TIMEOUT_MS).string("");
+        let request = request.string("consumer").int32(1).string("range").bytes(&subscription.int32(-1).0);
         let response = connection.call(request)?;
         let mut response = FrameReader::after_throttle_time(&response, "JoinGroup")?;
         let (generation, _protocol, _leader) = (response.int32()?, response.string()?, response.string()?);
@@ -40,7 +41,7 @@ impl Member {
     }
 
     fn request(&self, api_key: i16, version: i16) -> FrameWriter {
-        FrameWriter::request(api_key, version).string(&self.group).int32(self.generation).string(&self.id)
+        start_request(api_key, version).string(&self.group).int32(self.generation).string(&self.id)
     }
 
     /// Sends Heartbeat of version 1, and OffsetCommit of version 5 with the same offset for all partitions.

@@ -9,9 +9,10 @@ use crate::cluster::TOPIC_SETTINGS;
 use crate::machine::join;
 use crate::raw::batch::Batch;
 use crate::raw::connection::Connection;
-use crate::raw::messages::{FrameReader, FrameWriter, TIMEOUT};
+use crate::raw::messages::{TIMEOUT, TIMEOUT_MS, start_request};
 use crate::raw::topic::Topic;
 use anyhow::{Context, Result};
+use odradek_harness::codec::FrameReader;
 use odradek_harness::eventually;
 use std::time::Duration;
 
@@ -90,6 +91,6 @@ impl<'a> Session<'a> {
 
 /// InitProducerIdRequest.json, version 1, without a transactional id. The epoch of a new producer is 0.
 fn init_producer(connection: &mut Connection) -> Result<i64> {
-    let response = connection.call(FrameWriter::request(22, 1).int16(-1).timeout())?;
+    let response = connection.call(start_request(22, 1).int16(-1).int32(TIMEOUT_MS))?;
     FrameReader::after_throttle_time(&response, "InitProducerId")?.int64()
 }

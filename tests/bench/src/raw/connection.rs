@@ -2,9 +2,10 @@
 //! Either end of a blocking connection with one request in flight, with or without TLS. The benchmark's librdkafka is built
 //! without TLS.
 
-use super::messages::{FrameWriter, TIMEOUT};
+use super::messages::TIMEOUT;
 use anyhow::{Context, Result, ensure};
 use odradek_harness::certificates::{Ca, Identity, Validity};
+use odradek_harness::codec::FrameWriter;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection};

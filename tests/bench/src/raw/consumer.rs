@@ -2,10 +2,11 @@
 //! A consumer that names all partitions of a topic in each Fetch, which a client library does not guarantee.
 
 use super::batch::verify_checksum;
-use super::messages::{FrameReader, FrameWriter, TIMEOUT};
+use super::messages::{TIMEOUT, start_request};
 use super::sockets::Socket;
 use super::topic::Topic;
 use anyhow::{Context, Result, ensure};
+use odradek_harness::codec::FrameReader;
 use std::io::Write;
 use std::time::Instant;
 
@@ -66,7 +67,7 @@ fn fetch(socket: &mut Socket, topic: &Topic, positions: &mut [i64]) -> Result<()
 
 /// A consumer's request for at least one byte, with `read_uncommitted`.
 pub(crate) fn fetch_request(topic: &str, positions: &[i64], max_partition_bytes: i32) -> Vec<u8> {
-    let request = FrameWriter::request(1, 4).int32(-1).int32(MAX_WAIT_MS).int32(1).int32(MAX_BYTES).int8(0);
+    let request = start_request(1, 4).int32(-1).int32(MAX_WAIT_MS).int32(1).int32(MAX_BYTES).int8(0);
     let request = request.topic(topic).array(positions.iter().enumerate(), |frame, (index, position)| {
         frame.int32(index as i32).int64(*position).int32(max_partition_bytes)
     });

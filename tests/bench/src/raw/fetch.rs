@@ -2,8 +2,9 @@
 //! Fetch of version 4 for one topic, as the floors serve it (FetchRequest.json, FetchResponse.json).
 
 use super::batch::Batch;
-use super::messages::{CORRELATION_ID, FrameReader, FrameWriter};
+use super::messages::CORRELATION_ID;
 use anyhow::{Context, Result};
+use odradek_harness::codec::{FrameReader, FrameWriter};
 use std::fs::File;
 use std::io::Write;
 use std::ops::Range;
@@ -67,7 +68,7 @@ impl<'a> FetchResponse<'a> {
             let start = log.position(offset);
             let length = (log.position(log.end) - start).min(max_bytes - max_bytes % log.batch_bytes);
             let fields = std::mem::take(&mut header).int32(partition).int16(0).int64(log.end).int64(log.end);
-            let fields = fields.int32(0).int32(length as i32).into_bytes();
+            let fields = fields.int32(0).int32(length as i32).0;
             size += fields.len() as u32 + length as u32;
             parts.push((fields, &log.file, start..start + length));
         }

@@ -1,196 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Frames of Kafka's protocol whose tagged fields are absent or empty, and Produce of version 7 for one topic
-//! (ProduceRequest.json, ProduceResponse.json). Each frame includes its size.
+//! The header of the benchmark's requests, and Produce of version 7 for one topic (ProduceRequest.json,
+//! ProduceResponse.json). Each frame includes its size.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, ensure};
+use odradek_harness::codec::{FrameReader, FrameWriter};
 use std::ops::Range;
 use std::time::Duration;
 
 /// Timeout of each request and of each operation on a socket. A cold JVM needs half a minute for a backlog.
 pub(crate) const TIMEOUT: Duration = Duration::from_mins(2);
+pub(crate) const TIMEOUT_MS: i32 = TIMEOUT.as_millis() as i32;
 /// The position of the correlation id in a request.
 pub(crate) const CORRELATION_ID: Range<usize> = 8..12;
 
-/// Encodes a frame. The default value encodes a part of one.
-#[derive(Default)]
-pub(crate) struct FrameWriter(Vec<u8>);
-
-impl FrameWriter {
-    /// With the correlation id 0.
-    pub(crate) fn request(api_key: i16, version: i16) -> Self {
-        Self(vec![0; 4]).int16(api_key).int16(version).int32(0).string("bench")
-    }
-
-    pub(crate) fn response(correlation_id: i32) -> Self {
-        Self(vec![0; 4]).int32(correlation_id)
-    }
-
-    fn put(mut self, bytes: &[u8]) -> Self {
-        self.0.extend_from_slice(bytes);
-        self
-    }
-
-    pub(crate) fn boolean(self, value: bool) -> Self {
-        self.put(&[value.into()])
-    }
-
-    pub(crate) fn int8(self, value: i8) -> Self {
-        self.put(&value.to_be_bytes())
-    }
-
-    pub(crate) fn int16(self, value: i16) -> Self {
-        self.put(&value.to_be_bytes())
-    }
-
-    pub(crate) fn int32(self, value: i32) -> Self {
-        self.put(&value.to_be_bytes())
-    }
-
-    pub(crate) fn int64(self, value: i64) -> Self {
-        self.put(&value.to_be_bytes())
-    }
-
-    pub(crate) fn string(self, value: &str) -> Self {
-        self.int16(value.len() as i16).put(value.as_bytes())
-    }
-
-    pub(crate) fn bytes(self, value: &[u8]) -> Self {
-        self.int32(value.len() as i32).put(value)
-    }
-
-    pub(crate) fn compact_bytes(self, value: &[u8]) -> Self {
-        self.compact_length(value.len()).put(value)
-    }
-
-    pub(crate) fn timeout(self) -> Self {
-        self.int32(TIMEOUT.as_millis() as i32)
-    }
-
-    /// Starts an array of one topic.
-    pub(crate) fn topic(self, name: &str) -> Self {
-        self.int32(1).string(name)
-    }
-
-    pub(crate) fn array<T>(self, items: impl ExactSizeIterator<Item = T>, put: impl FnMut(Self, T) -> Self) -> Self {
-        let frame = self.int32(items.len() as i32);
-        items.fold(frame, put)
-    }
-
-    /// Ends the header or a structure in a flexible version (KIP-482).
-    pub(crate) fn no_tags(self) -> Self {
-        self.int8(0)
-    }
-
-    /// The length of an array or a string in a flexible version.
-    pub(crate) fn compact_length(mut self, length: usize) -> Self {
-        let mut rest = length + 1;
-        while rest >= 0x80 {
-            self.0.push(rest as u8 | 0x80);
-            rest >>= 7;
-        }
-        self.put(&[rest as u8])
-    }
-
-    /// Starts an array of one topic in a flexible version.
-    pub(crate) fn compact_topic(self, name: &str) -> Self {
-        self.compact_length(1).compact_length(name.len()).put(name.as_bytes())
-    }
-
-    /// Returns the bytes without setting a size.
-    pub(crate) fn into_bytes(self) -> Vec<u8> {
-        self.0
-    }
-
-    pub(crate) fn finish(mut self) -> Vec<u8> {
-        let size = self.0.len() as u32 - 4;
-        self.0[..4].copy_from_slice(&size.to_be_bytes());
-        self.0
-    }
-}
-
-/// The unread part of a frame.
-pub(crate) struct FrameReader<'a>(pub(crate) &'a [u8]);
-
-impl<'a> FrameReader<'a> {
-    /// Starts a response whose first fields are the throttle time and an error code, which must be 0.
-    pub(crate) fn after_throttle_time(response: &'a [u8], api: &str) -> Result<Self> {
-        let mut response = Self(response);
-        response.int32()?;
-        response.no_error(api)?;
-        Ok(response)
-    }
-
-    /// Reads an error code, which must be 0.
-    pub(crate) fn no_error(&mut self, api: &str) -> Result<()> {
-        let error = self.int16()?;
-        ensure!(error == 0, "{api} failed with error {error}");
-        Ok(())
-    }
-
-    pub(crate) fn take(&mut self, bytes: usize) -> Result<&'a [u8]> {
-        self.0.split_off(..bytes).context("the frame is truncated")
-    }
-
-    pub(crate) fn int16(&mut self) -> Result<i16> {
-        Ok(i16::from_be_bytes(self.take(2)?.try_into()?))
-    }
-
-    pub(crate) fn int32(&mut self) -> Result<i32> {
-        Ok(i32::from_be_bytes(self.take(4)?.try_into()?))
-    }
-
-    pub(crate) fn int64(&mut self) -> Result<i64> {
-        Ok(i64::from_be_bytes(self.take(8)?.try_into()?))
-    }
-
-    /// Null is returned as an empty string.
-    pub(crate) fn string(&mut self) -> Result<&'a str> {
-        let length = self.int16()?.max(0);
-        Ok(std::str::from_utf8(self.take(length as usize)?)?)
-    }
-
-    /// Starts an array of one topic, and returns its name.
-    pub(crate) fn topic(&mut self) -> Result<&'a str> {
-        ensure!(self.int32()? == 1, "the frame does not have one topic");
-        self.string()
-    }
-
-    /// Ends the header or a structure in a flexible version.
-    pub(crate) fn no_tags(&mut self) -> Result<()> {
-        ensure!(self.take(1)? == [0], "the frame has tagged fields");
-        Ok(())
-    }
-
-    /// The length of an array or a string in a flexible version. Null counts as empty.
-    pub(crate) fn compact_length(&mut self) -> Result<usize> {
-        let mut value = 0_usize;
-        for shift in (0..32).step_by(7) {
-            let byte = self.take(1)?[0];
-            value |= usize::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value.saturating_sub(1));
-            }
-        }
-        bail!("a length has more than 5 bytes")
-    }
-
-    pub(crate) fn compact_string(&mut self) -> Result<&'a str> {
-        let length = self.compact_length()?;
-        Ok(std::str::from_utf8(self.take(length)?)?)
-    }
-
-    /// Starts an array of one topic in a flexible version, and returns its name.
-    pub(crate) fn compact_topic(&mut self) -> Result<&'a str> {
-        ensure!(self.compact_length()? == 1, "the frame does not have one topic");
-        self.compact_string()
-    }
+/// Starts a request of the benchmark, with the correlation id 0.
+pub(crate) fn start_request(api_key: i16, version: i16) -> FrameWriter {
+    FrameWriter::request(api_key, version, Some("bench"))
 }
 
 /// A request with `acks=all` that has the batch for each of the partitions.
 pub(crate) fn produce_request(topic: &str, partitions: Range<i32>, batch: &[u8]) -> Vec<u8> {
     // No transactional id.
-    let frame = FrameWriter::request(0, 7).int16(-1).int16(-1).timeout().topic(topic);
-    frame.array(partitions, |frame, partition| frame.int32(partition).int32(batch.len() as i32).put(batch)).finish()
+    let frame = start_request(0, 7).int16(-1).int16(-1).int32(TIMEOUT_MS).topic(topic);
+    frame.array(partitions, |frame, partition| frame.int32(partition).bytes(batch)).finish()
 }
 
 /// Calls `append` with each partition of a request and its batch; it returns the base offset. Returns the response.

@@ -2,10 +2,11 @@
 //! A topic whose partitions all have the same leader, so that one request can write to all of them.
 
 use super::batch::Batch;
-use super::messages::{FrameReader, FrameWriter, TIMEOUT};
+use super::messages::{TIMEOUT, TIMEOUT_MS, start_request};
 use super::producers::Producer;
 use super::sockets::Socket;
 use anyhow::{Context, Result, ensure};
+use odradek_harness::codec::{FrameReader, FrameWriter};
 use odradek_harness::{BrokerProcesses, eventually};
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -51,11 +52,11 @@ impl Topic {
     ) -> Result<Self> {
         let topic = Self { name, partitions, leader: brokers.host(ids[0])?.client };
         // The assignments replace the numbers of partitions and replicas.
-        let request = FrameWriter::request(19, 2).topic(&topic.name).int32(-1).int16(-1);
+        let request = start_request(19, 2).topic(&topic.name).int32(-1).int16(-1);
         let request = request
             .array(0..partitions, |frame, index| frame.int32(index).array(ids.iter().copied(), FrameWriter::int32))
             .array(settings.iter(), |frame, (name, value)| frame.string(name).string(value));
-        let response = topic.call(topic.leader, request.timeout().boolean(false))?;
+        let response = topic.call(topic.leader, request.int32(TIMEOUT_MS).boolean(false))?;
         let mut response = FrameReader(&response);
         let (_throttle_time, name, error) = (response.int32()?, response.topic()?, response.int16()?);
         ensure!(error == 0, "creating {name} failed with error {error}: {}", response.string()?);
@@ -90,7 +91,7 @@ impl Topic {
 
     /// ListOffsetsRequest.json, version 9, with `read_uncommitted` and without leader epochs.
     fn list_offsets(&self, broker: SocketAddr, replica_id: i32, spec: OffsetSpec) -> Result<Vec<i64>> {
-        let request = FrameWriter::request(2, 9).no_tags().int32(replica_id).int8(0);
+        let request = start_request(2, 9).no_tags().int32(replica_id).int8(0);
         let request = request.compact_topic(&self.name).compact_length(self.partitions as usize);
         let request = (0..self.partitions)
             .fold(request, |frame, index| frame.int32(index).int32(-1).int64(spec as i64).no_tags());
@@ -111,7 +112,7 @@ impl Topic {
 
     /// Starts to move partition 0 to these brokers (AlterPartitionReassignmentsRequest.json, version 0).
     pub(crate) fn reassign(&self, ids: &[i32]) -> Result<()> {
-        let request = FrameWriter::request(45, 0).no_tags().timeout().compact_topic(&self.name);
+        let request = start_request(45, 0).no_tags().int32(TIMEOUT_MS).compact_topic(&self.name);
         let request = request.compact_length(1).int32(0).compact_length(ids.len());
         let request = ids.iter().copied().fold(request, FrameWriter::int32);
         let response = self.call(self.leader, request.no_tags().no_tags().no_tags())?;

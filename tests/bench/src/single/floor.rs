@@ -4,9 +4,9 @@
 
 use crate::machine::{join, pin_this_thread, thread_cpu_seconds};
 use crate::raw::fetch::{FetchResponse, FloorLog};
-use crate::raw::messages::{FrameReader, FrameWriter};
 use crate::raw::sockets::Socket;
 use anyhow::{Result, bail, ensure};
+use odradek_harness::codec::{FrameReader, FrameWriter};
 use rustix::net::SendFlags;
 use std::io::{ErrorKind, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

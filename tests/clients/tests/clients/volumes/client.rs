@@ -2,8 +2,9 @@
 //! Single requests to chosen brokers. Real clients hide what the sweep has to see: they retry errors, reset offsets, and
 //! choose the replica. Every topic of the sweep has one partition.
 
-use super::wire::{Producer, Reader, Writer};
+use super::wire::Producer;
 use anyhow::{Context, Result, ensure};
+use odradek_harness::codec::{FrameReader, FrameWriter};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io::{Read, Write};
@@ -82,19 +83,16 @@ impl Client {
             To::GroupCoordinator(group) => (group, 0),
             To::TransactionCoordinator(id) => (id, 1),
         };
-        let response = self.call(To::Any, (10, 1), &Writer::default().string(key).int8(key_type))?;
-        let mut fields = Reader(&response);
-        let _throttle_time = fields.int32()?;
-        fields.success().context("FindCoordinator")?;
+        let response = self.call(To::Any, (10, 1), &FrameWriter::default().string(key).int8(key_type))?;
+        let mut fields = FrameReader::after_throttle_time(&response, "FindCoordinator")?;
         let _message = fields.string()?;
         fields.int32()
     }
 
     /// Sends a request with this API key and version, and returns the response after its correlation id.
-    fn call(&mut self, to: To<'_>, (key, version): (i16, i16), body: &Writer) -> Result<Vec<u8>> {
+    fn call(&mut self, to: To<'_>, (key, version): (i16, i16), body: &FrameWriter) -> Result<Vec<u8>> {
         let broker = self.resolve(to)?;
-        let request = Writer::default().int16(key).int16(version).int32(1).string("sweep").raw(&body.0);
-        let response = self.exchange(broker, &Writer::default().int32(request.0.len() as i32).raw(&request.0).0);
+        let response = self.exchange(broker, &FrameWriter::request(key, version, Some("sweep")).raw(&body.0).finish());
         if response.is_err() {
             self.connections.remove(&broker);
         }
@@ -102,10 +100,10 @@ impl Client {
     }
 
     /// As [`Self::call`] for a flexible version. Returns the response after its throttle time.
-    fn call_flexible(&mut self, to: To<'_>, api: (i16, i16), body: &Writer) -> Result<Vec<u8>> {
-        let response = self.call(to, api, &Writer::default().end(1).raw(&body.0).end(1))?;
-        let mut fields = Reader(&response);
-        fields.end()?;
+    fn call_flexible(&mut self, to: To<'_>, api: (i16, i16), body: &FrameWriter) -> Result<Vec<u8>> {
+        let response = self.call(to, api, &FrameWriter::default().no_tags().raw(&body.0).no_tags())?;
+        let mut fields = FrameReader(&response);
+        fields.skip_tags()?;
         fields.int32()?;
         Ok(fields.0.to_vec())
     }
@@ -121,7 +119,7 @@ impl Client {
         stream.write_all(frame)?;
         let mut head = [0; 8];
         stream.read_exact(&mut head)?;
-        let size = Reader(&head).int32()?;
+        let size = FrameReader(&head).int32()?;
         ensure!((4..2 * MAX_FETCH_BYTES).contains(&size), "a response of {size} bytes");
         let mut response = vec![0; size as usize - 4];
         stream.read_exact(&mut response)?;
@@ -130,8 +128,8 @@ impl Client {
 
     /// The topics in the metadata of a broker.
     pub(super) fn topics(&mut self, broker: i32) -> Result<BTreeMap<String, Placement>> {
-        let response = self.call(To::Broker(broker), (3, 4), &Writer::default().int32(-1).int8(0))?;
-        let mut fields = Reader(&response);
+        let response = self.call(To::Broker(broker), (3, 4), &FrameWriter::default().int32(-1).int8(0))?;
+        let mut fields = FrameReader(&response);
         let _throttle_time = fields.int32()?;
         fields.array(|broker| Ok((broker.int32()?, broker.string()?, broker.int32()?, broker.string()?)))?;
         let (_cluster_id, _controller) = (fields.string()?, fields.int32()?);
@@ -139,7 +137,7 @@ impl Client {
             let (_error, name, _is_internal) = (topic.int16()?, topic.string()?, topic.take(1)?);
             let mut partitions = topic.array(|partition| {
                 let (_error, _index, leader) = (partition.int16()?, partition.int32()?, partition.int32()?);
-                let (_replicas, isr) = (partition.array(Reader::int32)?, partition.array(Reader::int32)?);
+                let (_replicas, isr) = (partition.array(FrameReader::int32)?, partition.array(FrameReader::int32)?);
                 Ok(Placement { leader, isr })
             })?;
             Ok((name.to_owned(), partitions.pop().with_context(|| format!("{name} has no partition"))?))
@@ -155,98 +153,95 @@ impl Client {
     }
 
     pub(super) fn topic_id(&mut self, topic: &str) -> Result<u128> {
-        let body = Writer::default().compact_length(1).compact_string(topic).end(1).int32(1).int8(-1);
+        let body = FrameWriter::default().compact_topic(topic).no_tags().int32(1).int8(-1);
         let response = self.call_flexible(To::Any, (75, 0), &body)?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         fields.compact_length()?;
-        fields.success().context("DescribeTopicPartitions")?;
+        fields.no_error("DescribeTopicPartitions")?;
         let _name = fields.compact_bytes()?;
         Ok(u128::from_be_bytes(fields.take(16)?.try_into()?))
     }
 
     /// Creates a topic with a replica on each broker. Broker 0 is its preferred leader.
     pub(super) fn create_topic(&mut self, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
-        let body = Writer::default().int32(1).string(topic).int32(-1).int16(-1).int32(1).int32(0);
-        let body = self.brokers().fold(body.int32(self.brokers().end), Writer::int32).int32(settings.len() as i32);
+        let body = FrameWriter::default().int32(1).string(topic).int32(-1).int16(-1).int32(1).int32(0);
+        let body = self.brokers().fold(body.int32(self.brokers().end), FrameWriter::int32).int32(settings.len() as i32);
         let body = settings.iter().fold(body, |body, (name, value)| body.string(name).string(value));
         let response = self.call(To::Any, (19, 2), &body.int32(REQUEST_TIMEOUT_MS).int8(0))?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         let (_, _, error, message) = (fields.take(8)?, fields.string()?, fields.int16()?, fields.string()?);
         ensure!([0, TOPIC_ALREADY_EXISTS].contains(&error), "CreateTopics: error code {error}: {message}");
         Ok(())
     }
 
     pub(super) fn delete_topic(&mut self, topic: &str) -> Result<()> {
-        let body = Writer::default().int32(1).string(topic).int32(REQUEST_TIMEOUT_MS);
+        let body = FrameWriter::default().int32(1).string(topic).int32(REQUEST_TIMEOUT_MS);
         let error = last_error(&self.call(To::Any, (20, 1), &body)?)?;
         ensure!([0, UNKNOWN_TOPIC_OR_PARTITION].contains(&error), "DeleteTopics: error code {error}");
         Ok(())
     }
 
     pub(super) fn set_topic_setting(&mut self, topic: &str, name: &str, value: &str) -> Result<()> {
-        let body = Writer::default().int32(1).int8(2).string(topic).int32(1).string(name).int8(0).string(value).int8(0);
+        let body =
+            FrameWriter::default().int32(1).int8(2).string(topic).int32(1).string(name).int8(0).string(value).int8(0);
         let response = self.call(To::Any, (44, 0), &body)?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         let (_, error, message) = (fields.take(8)?, fields.int16()?, fields.string()?);
         ensure!(error == 0, "IncrementalAlterConfigs: error code {error}: {message}");
         Ok(())
     }
 
     pub(super) fn delete_records(&mut self, topic: &str, before: i64) -> Result<()> {
-        let body = Writer::default().only_partition(topic).int64(before).int32(REQUEST_TIMEOUT_MS);
+        let body = FrameWriter::default().only_partition(topic).int64(before).int32(REQUEST_TIMEOUT_MS);
         ends_with_success(&self.call(To::LeaderOf(topic), (21, 1), &body)?).context("DeleteRecords")
     }
 
     pub(super) fn init_producer(&mut self, transactional_id: Option<&str>) -> Result<Producer> {
-        let (to, body) = match transactional_id {
-            Some(id) => (To::TransactionCoordinator(id), Writer::default().string(id)),
-            None => (To::Any, Writer::default().int16(-1)),
-        };
-        let response = self.call(to, (22, 1), &body.int32(900_000))?;
-        let mut fields = Reader(&response);
-        let _throttle_time = fields.int32()?;
-        fields.success().context("InitProducerId")?;
+        let to = transactional_id.map_or(To::Any, To::TransactionCoordinator);
+        let response =
+            self.call(to, (22, 1), &FrameWriter::default().nullable_string(transactional_id).int32(900_000))?;
+        let mut fields = FrameReader::after_throttle_time(&response, "InitProducerId")?;
         Ok(Producer { id: fields.int64()?, epoch: fields.int16()? })
     }
 
     /// Writes a batch with `acks=all`, and returns its base offset.
     pub(super) fn produce(&mut self, topic: &str, transactional_id: Option<&str>, batch: &[u8]) -> Result<i64> {
-        let body = transactional_id.map_or(Writer::default().int16(-1), |id| Writer::default().string(id));
-        let body = body.int16(-1).int32(REQUEST_TIMEOUT_MS).only_partition(topic).int32(batch.len() as i32).raw(batch);
+        let body = FrameWriter::default().nullable_string(transactional_id);
+        let body = body.int16(-1).int32(REQUEST_TIMEOUT_MS).only_partition(topic).bytes(batch);
         let response = self.call(To::LeaderOf(topic), (0, 7), &body)?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         fields.only_partition()?;
-        fields.success().with_context(|| format!("Produce to {topic}"))?;
+        fields.no_error(&format!("Produce to {topic}"))?;
         fields.int64()
     }
 
     pub(super) fn add_to_transaction(&mut self, id: &str, producer: Producer, topic: &str) -> Result<()> {
-        let body = Writer::default().string(id).int64(producer.id).int16(producer.epoch).only_partition(topic);
+        let body = FrameWriter::default().string(id).int64(producer.id).int16(producer.epoch).only_partition(topic);
         ends_with_success(&self.call(To::TransactionCoordinator(id), (24, 2), &body)?).context("AddPartitionsToTxn")
     }
 
     pub(super) fn end_transaction(&mut self, id: &str, producer: Producer, commits: bool) -> Result<()> {
-        let body = Writer::default().string(id).int64(producer.id).int16(producer.epoch).int8(commits.into());
+        let body = FrameWriter::default().string(id).int64(producer.id).int16(producer.epoch).int8(commits.into());
         ends_with_success(&self.call(To::TransactionCoordinator(id), (26, 2), &body)?).context("EndTxn")
     }
 
     /// The state of a transactional id, such as `CompleteAbort`, and its producer.
     pub(super) fn describe_transaction(&mut self, id: &str) -> Result<(String, Producer)> {
-        let body = Writer::default().compact_length(1).compact_string(id);
+        let body = FrameWriter::default().compact_length(1).compact_string(id);
         let response = self.call_flexible(To::TransactionCoordinator(id), (65, 0), &body)?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         fields.compact_length()?;
-        fields.success().context("DescribeTransactions")?;
+        fields.no_error("DescribeTransactions")?;
         let (_id, state, _times) = (fields.compact_bytes()?, fields.compact_bytes()?, fields.take(12)?);
         Ok((String::from_utf8_lossy(state).into_owned(), Producer { id: fields.int64()?, epoch: fields.int16()? }))
     }
 
     /// Fetches from one replica, which need not be the leader.
     pub(super) fn fetch(&mut self, broker: i32, topic: &str, offset: i64) -> Result<Fetched> {
-        let body = Writer::default().int32(-1).int32(0).int32(0).int32(MAX_FETCH_BYTES).int8(1).int32(0).int32(-1);
+        let body = FrameWriter::default().int32(-1).int32(0).int32(0).int32(MAX_FETCH_BYTES).int8(1).int32(0).int32(-1);
         let body = body.only_partition(topic).int32(-1).int64(offset).int64(-1).int32(MAX_FETCH_BYTES);
         let response = self.call(To::Broker(broker), (1, 11), &body.int32(0).string(""))?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         let _throttle_time_error_and_session = fields.take(10)?;
         fields.only_partition()?;
         let (error, high_watermark, last_stable_offset) = (fields.int16()?, fields.int64()?, fields.int64()?);
@@ -258,10 +253,10 @@ impl Client {
 
     /// Sends ListOffsets to the leader, and returns the error code and the offset.
     pub(super) fn list_offset(&mut self, topic: &str, timestamp: i64) -> Result<(i16, i64)> {
-        let body = Writer::default().int32(-1).int8(0).compact_length(1).compact_string(topic).compact_length(1);
-        let body = body.int32(0).int32(-1).int64(timestamp).end(2);
+        let body = FrameWriter::default().int32(-1).int8(0).compact_topic(topic).compact_length(1);
+        let body = body.int32(0).int32(-1).int64(timestamp).no_tags().no_tags();
         let response = self.call_flexible(To::LeaderOf(topic), (2, 9), &body)?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         let (_topics, _name, _partitions) =
             (fields.compact_length()?, fields.compact_bytes()?, fields.compact_length()?);
         let (_index, error, _timestamp) = (fields.int32()?, fields.int16()?, fields.int64()?);
@@ -269,44 +264,45 @@ impl Client {
     }
 
     pub(super) fn commit_offset(&mut self, group: &str, topic: &str, offset: i64, metadata: &str) -> Result<()> {
-        let body = Writer::default().string(group).int32(-1).string("").only_partition(topic);
+        let body = FrameWriter::default().string(group).int32(-1).string("").only_partition(topic);
         let response = self.call(To::GroupCoordinator(group), (8, 5), &body.int64(offset).string(metadata))?;
         ends_with_success(&response).context("OffsetCommit")
     }
 
     /// Returns -1 if the group has committed no offset.
     pub(super) fn committed_offset(&mut self, group: &str, topic: &str) -> Result<i64> {
-        let body = Writer::default().string(group).only_partition(topic);
+        let body = FrameWriter::default().string(group).only_partition(topic);
         let response = self.call(To::GroupCoordinator(group), (9, 1), &body)?;
         ends_with_success(&response).context("OffsetFetch")?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         fields.only_partition()?;
         fields.int64()
     }
 
     /// Makes a share group start at offset 0, and returns the id of the topic.
     pub(super) fn create_queue(&mut self, group: &str, topic: &str) -> Result<Vec<u8>> {
-        let body = Writer::default().compact_string(group).compact_length(1).compact_string(topic).compact_length(1);
-        let response = self.call_flexible(To::GroupCoordinator(group), (91, 0), &body.int32(0).int64(0).end(2))?;
-        let mut fields = Reader(&response);
-        fields.success().context("AlterShareGroupOffsets")?;
+        let body = FrameWriter::default().compact_string(group).compact_topic(topic).compact_length(1);
+        let response =
+            self.call_flexible(To::GroupCoordinator(group), (91, 0), &body.int32(0).int64(0).no_tags().no_tags())?;
+        let mut fields = FrameReader(&response);
+        fields.no_error("AlterShareGroupOffsets")?;
         let (_message, _topics, _name) = (fields.compact_bytes()?, fields.compact_length()?, fields.compact_bytes()?);
         let (topic_id, _partitions, _index) = (fields.take(16)?, fields.compact_length()?, fields.int32()?);
-        fields.success().context("AlterShareGroupOffsets")?;
+        fields.no_error("AlterShareGroupOffsets")?;
         Ok(topic_id.to_vec())
     }
 
     /// The offset of the first job that a share group has not finished.
     pub(super) fn queue_start(&mut self, group: &str, topic: &str) -> Result<i64> {
-        let body = Writer::default().compact_length(1).compact_string(group).compact_length(1).compact_string(topic);
-        let body = body.compact_length(1).int32(0).end(2);
+        let body = FrameWriter::default().compact_length(1).compact_string(group).compact_topic(topic);
+        let body = body.compact_length(1).int32(0).no_tags().no_tags();
         let response = self.call_flexible(To::GroupCoordinator(group), (90, 0), &body)?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         let (_groups, _group, topics) = (fields.compact_length()?, fields.compact_bytes()?, fields.compact_length()?);
         ensure!(topics == 1, "DescribeShareGroupOffsets failed for the group");
         let (_name, _id, _partitions) = (fields.compact_bytes()?, fields.take(16)?, fields.compact_length()?);
         let (_index, start, _leader_epoch) = (fields.int32()?, fields.int64()?, fields.int32()?);
-        fields.success().context("DescribeShareGroupOffsets")?;
+        fields.no_error("DescribeShareGroupOffsets")?;
         Ok(start)
     }
 
@@ -322,35 +318,37 @@ impl Client {
     }
 
     fn accept_jobs_at(&mut self, leader: To<'_>, session: &ShareSession<'_>) -> Result<Option<i64>> {
-        let head = |epoch| Writer::default().compact_string(session.group).compact_string(&session.member).int32(epoch);
-        let partition = |body: Writer| body.compact_length(1).raw(session.topic_id).compact_length(1).int32(0);
+        let head =
+            |epoch| FrameWriter::default().compact_string(session.group).compact_string(&session.member).int32(epoch);
+        let partition = |body: FrameWriter| body.compact_length(1).raw(session.topic_id).compact_length(1).int32(0);
         // Reads up to the error code of the partition. Returns false if the response has no partition.
-        let has_partition = |fields: &mut Reader<'_>, skipped_bytes| -> Result<bool> {
-            fields.success()?;
+        let has_partition = |fields: &mut FrameReader<'_>, skipped_bytes| -> Result<bool> {
+            fields.no_error("the request")?;
             let (_message, _, topics) =
                 (fields.compact_bytes()?, fields.take(skipped_bytes)?, fields.compact_length()?);
             if topics > 0 {
                 let (_id, _partitions, _index) = (fields.take(16)?, fields.compact_length()?, fields.int32()?);
-                fields.success()?;
+                fields.no_error("the partition")?;
             }
             Ok(topics > 0)
         };
         let body = head(0).int32(500).int32(1).int32(MAX_FETCH_BYTES).int32(500).int32(500);
-        let body = partition(body).compact_length(0).end(2).compact_length(0);
+        let body = partition(body).compact_length(0).no_tags().no_tags().compact_length(0);
         let response = self.call_flexible(leader, (78, 1), &body)?;
-        let mut fields = Reader(&response);
+        let mut fields = FrameReader(&response);
         ensure!(has_partition(&mut fields, 4).context("ShareFetch")?, "ShareFetch returned no jobs");
         let (_message, _code, _text) = (fields.compact_bytes()?, fields.int16()?, fields.compact_bytes()?);
-        let (_current_leader, (), _records) = (fields.take(8)?, fields.end()?, fields.compact_bytes()?);
+        let (_current_leader, (), _records) = (fields.take(8)?, fields.skip_tags()?, fields.compact_bytes()?);
         let ranges = fields.compact_length()?;
         let (mut body, mut first_offset) = (partition(head(-1)).compact_length(ranges), None);
         for _ in 0..ranges {
-            let (first, last, _deliveries, ()) = (fields.int64()?, fields.int64()?, fields.int16()?, fields.end()?);
+            let (first, last, _deliveries, ()) =
+                (fields.int64()?, fields.int64()?, fields.int16()?, fields.skip_tags()?);
             first_offset.get_or_insert(first);
-            body = body.int64(first).int64(last).compact_length(1).int8(1).end(1);
+            body = body.int64(first).int64(last).compact_length(1).int8(1).no_tags();
         }
-        let response = self.call_flexible(leader, (79, 1), &body.end(2))?;
-        has_partition(&mut Reader(&response), 0).context("ShareAcknowledge")?;
+        let response = self.call_flexible(leader, (79, 1), &body.no_tags().no_tags())?;
+        has_partition(&mut FrameReader(&response), 0).context("ShareAcknowledge")?;
         Ok(first_offset)
     }
 }

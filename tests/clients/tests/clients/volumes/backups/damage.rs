@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Damages one region of an object or a snapshot. The layouts are repeated here, so that no code is shared with the broker.
 
-use crate::volumes::wire::Reader;
 use anyhow::{Context, Result, bail, ensure};
 use odradek_harness::Random;
+use odradek_harness::codec::FrameReader;
 use std::ops::Range;
 
 /// The size of the header of an object's footer. The trailer is a copy of that header.
@@ -48,7 +48,7 @@ impl Region {
 fn object_bounds(bytes: &[u8]) -> Result<[usize; 7]> {
     const UNKNOWN_LAYOUT: &str = "the layout of objects has changed; adapt the sweep";
     let trailer = bytes.len().checked_sub(TRAILER_BYTES).context(UNKNOWN_LAYOUT)?;
-    let mut fields = Reader(&bytes[bytes.len() - PART_FIELDS_BYTES..]);
+    let mut fields = FrameReader(&bytes[bytes.len() - PART_FIELDS_BYTES..]);
     let mut next_size = || fields.int64().map(|size_and_checksum| (size_and_checksum as u64 >> 32) as usize);
     let (index, list, state) = (next_size()?, next_size()?, next_size()?);
     let header = trailer.checked_sub(TRAILER_BYTES + index + list + state).context(UNKNOWN_LAYOUT)?;
