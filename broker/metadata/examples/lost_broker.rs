@@ -8,10 +8,9 @@ use std::time::Instant;
 use odradek_metadata::{
     ActiveController, AlterPartition, BrokerState, ChangeBrokerState, ControllerCommand, ControllerEvent,
     ControllerSettings, CreateTopics, Decision, Endpoint, Heartbeat, Image, MayStop, NewTopic, PartitionHealth,
-    ProposedPartition, ProposedReplica, Record, RegisterBroker, SESSION_TIMEOUT_MS, SUPPORTED_FEATURE_LEVEL, bootstrap,
-    decide, may_stop,
+    ProposedPartition, ProposedReplica, Record, RegisterBroker, SESSION_TIMEOUT_MS, bootstrap, decide, may_stop,
 };
-use odradek_model::{BrokerId, ClusterId, DirectoryId, LogPosition, TopicId, TopicIdPartition};
+use odradek_model::{BrokerId, ClusterId, DirectoryId, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
 const BROKERS: i32 = 30;
@@ -107,15 +106,7 @@ fn drive(image: Image, settings: ControllerSettings) {
         .collect();
     let count = partitions.len();
     let mut controller = ActiveController::new(1, image, committed, settings, SESSION_TIMEOUT_MS, 0);
-    let heartbeat = Heartbeat {
-        broker_id: BrokerId(9),
-        broker_epoch: epoch,
-        metadata_end: committed,
-        wants_fence: false,
-        wants_shutdown: false,
-        leaderless_logs: vec![],
-        load: None,
-    };
+    let heartbeat = Heartbeat::new(BrokerId(9), epoch, committed);
     let begun = Instant::now();
     for correlation_id in 0..1000 {
         controller.handle(ControllerEvent::Heartbeat(correlation_id, heartbeat.clone()), 1, 0);
@@ -154,21 +145,11 @@ fn create(number: i32, partitions: i32) -> CreateTopics {
 }
 
 fn registration(id: i32, cluster_id: &ClusterId) -> RegisterBroker {
+    let unique = Uuid::from_u128(id as u128);
     RegisterBroker {
-        broker_id: BrokerId(id),
-        cluster_id: cluster_id.clone(),
-        incarnation: Uuid::from_u128(id as u128),
-        directory_id: DirectoryId(Uuid::from_u128(id as u128)),
         endpoints: vec![Endpoint { listener: "PLAIN".into(), host: "h".into(), port: 9092, security_protocol: 0 }],
         rack: Some(format!("rack-{}", id % 3)),
         boot_id: "boot".into(),
-        clean_shutdown_of: None,
-        damaged_logs: vec![],
-        supported_feature_level: SUPPORTED_FEATURE_LEVEL,
-        version: String::new(),
-        log_dir: String::new(),
-        capacity: odradek_metadata::BrokerCapacity::default(),
-        metadata_at_start: LogPosition::default(),
-        metadata_seen: None,
+        ..RegisterBroker::new(BrokerId(id), cluster_id.clone(), unique, DirectoryId(unique))
     }
 }

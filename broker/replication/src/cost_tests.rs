@@ -10,10 +10,9 @@ mod heap;
 
 use odradek_metadata::{
     BrokerCapacity, BrokerState, ChangeBrokerState, ControllerCommand, ControllerSettings, DeleteTopics, Endpoint,
-    Image, PlantedBug as ControllerBug, Record, RegisterBroker, SUPPORTED_FEATURE_LEVEL, TopicReference, bootstrap,
-    decide,
+    Image, PlantedBug as ControllerBug, Record, RegisterBroker, TopicReference, bootstrap, decide,
 };
-use odradek_model::{BrokerId, ClusterId, DirectoryId, LogPosition, MANAGED_TOPICS};
+use odradek_model::{BrokerId, ClusterId, DirectoryId, MANAGED_TOPICS};
 use uuid::Uuid;
 
 use self::commands::Commands;
@@ -51,24 +50,12 @@ impl Cluster {
         for broker_id in BROKERS {
             let unique = Uuid::from_u128(broker_id.0 as u128);
             cluster.execute(&ControllerCommand::RegisterBroker(RegisterBroker {
-                broker_id,
-                cluster_id: cluster_id.clone(),
-                incarnation: unique,
-                directory_id: DirectoryId(unique),
                 endpoints: vec![Endpoint { listener: "l".into(), host: "h".into(), port: 1, security_protocol: 0 }],
-                rack: None,
-                boot_id: String::new(),
-                clean_shutdown_of: None,
-                damaged_logs: Vec::new(),
-                supported_feature_level: SUPPORTED_FEATURE_LEVEL,
-                version: String::new(),
-                log_dir: String::new(),
                 capacity: BrokerCapacity {
                     max_replicas: MAX_REPLICAS as u32,
                     max_metadata_bytes: MAX_METADATA_BYTES as u32,
                 },
-                metadata_at_start: LogPosition::default(),
-                metadata_seen: None,
+                ..RegisterBroker::new(broker_id, cluster_id.clone(), unique, DirectoryId(unique))
             }))?;
             let broker_epoch = cluster.image.broker(broker_id).expect("registered").epoch;
             let change =

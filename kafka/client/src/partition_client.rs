@@ -155,7 +155,7 @@ impl PartitionClient {
         base_sequence: i32,
         records: &[NewRecord],
     ) -> Result<Offset, Error> {
-        let options = BatchOptions { producer_id, producer_epoch, base_sequence, ..BatchOptions::default() };
+        let options = BatchOptions::idempotent(producer_id, producer_epoch, base_sequence);
         let records = Some(encode_batch(options, records));
         let request = ProduceRequest {
             acks: -1,

@@ -38,6 +38,18 @@ pub struct BatchOptions {
     pub control: bool,
 }
 
+impl BatchOptions {
+    /// The header of a batch from an idempotent producer.
+    pub fn idempotent(producer_id: ProducerId, producer_epoch: ProducerEpoch, base_sequence: i32) -> Self {
+        Self { producer_id, producer_epoch, base_sequence, ..Self::default() }
+    }
+
+    /// The header of a batch that is part of a transaction.
+    pub fn transactional(producer_id: ProducerId, producer_epoch: ProducerEpoch, base_sequence: i32) -> Self {
+        Self { transactional: true, ..Self::idempotent(producer_id, producer_epoch, base_sequence) }
+    }
+}
+
 impl Default for BatchOptions {
     fn default() -> Self {
         Self {

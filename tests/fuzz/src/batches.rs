@@ -63,7 +63,7 @@ fn rules(input: &mut Unstructured<'_>) -> Result<ProduceRules> {
 
 /// A valid batch that is edited before and after its compression. Its length and its checksum are correct.
 fn batch(input: &mut Unstructured<'_>) -> Result<Vec<u8>> {
-    let idempotent = BatchOptions { producer_id: 1, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
+    let idempotent = BatchOptions::idempotent(1, 0, 0);
     let options = [BatchOptions::default(), idempotent, BatchOptions { transactional: true, ..idempotent }];
     let mut builder = BatchBuilder::new(*input.choose(&options)?);
     for _ in 0..input.int_in_range(1..=4)? {

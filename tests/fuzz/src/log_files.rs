@@ -99,13 +99,7 @@ fn valid_files() -> Files {
     for round in 0..6 {
         let epoch = i32::from(round / 2);
         let producer = ProducerIdAndEpoch { id: 1, epoch: 0 };
-        let transactional = BatchOptions {
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            base_sequence: 2 * i32::from(round),
-            transactional: true,
-            ..BatchOptions::default()
-        };
+        let transactional = BatchOptions::transactional(producer.id, producer.epoch, 2 * i32::from(round));
         let idempotent =
             BatchOptions { producer_id: 2, transactional: false, compression: Compression::Lz4, ..transactional };
         let version = TransactionVersion::V1;

@@ -137,7 +137,7 @@ impl StoredState {
 
 /// Writes the first batch of a producer to each partition, and returns the error codes.
 fn produce_as(connection: &mut Connection, producer_id: i64, topic: &str, partitions: i32) -> Result<Vec<i16>> {
-    let options = BatchOptions { producer_id, producer_epoch: 0, base_sequence: 0, ..Default::default() };
+    let options = BatchOptions::idempotent(producer_id, 0, 0);
     let mut batch = BatchBuilder::new(options);
     batch.append(now_ms(), None, None, &[]);
     let records = batch.build();

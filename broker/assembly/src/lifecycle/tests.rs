@@ -10,15 +10,7 @@ fn own(end: Offset, epoch: Option<BrokerEpoch>, active: bool) -> OwnRegistration
 }
 
 fn heartbeat(metadata_end: Offset, wants_fence: bool, wants_shutdown: bool) -> LifecycleEffect {
-    LifecycleEffect::Heartbeat(Heartbeat {
-        broker_id: ID,
-        broker_epoch: 7,
-        metadata_end,
-        wants_fence,
-        wants_shutdown,
-        leaderless_logs: Vec::new(),
-        load: None,
-    })
+    LifecycleEffect::Heartbeat(Heartbeat { wants_fence, wants_shutdown, ..Heartbeat::new(ID, 7, metadata_end) })
 }
 
 fn answer(fenced: bool, may_stop: bool) -> LifecycleInput {

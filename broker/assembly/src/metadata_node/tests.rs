@@ -10,7 +10,7 @@ use odradek_metadata::{
     ControllerCommand, ControllerReply, ControllerSettings, CreateTopics, Endpoint, Heartbeat, HeartbeatReply,
     MetadataLog, NewTopic, RegisterBroker, SESSION_TIMEOUT_MS, SUPPORTED_FEATURE_LEVEL, SnapshotJob,
 };
-use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, LogPosition, ProbeOutcome, TopicId, Voter};
+use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, ProbeOutcome, TopicId, Voter};
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_quorum::quorum::{KnownBroker, QuorumInput, QuorumSettings};
 use odradek_quorum::{ControllerLease, InProcessLease};
@@ -293,15 +293,7 @@ impl Cluster {
     fn send_heartbeat(&mut self, to: i32, id: i32, broker_epoch: i64) -> Result<HeartbeatResult, ControllerError> {
         self.next_correlation_id += 1;
         let correlation_id = self.next_correlation_id;
-        let heartbeat = Heartbeat {
-            broker_id: BrokerId(id),
-            broker_epoch,
-            metadata_end: self.node(to).image().end_offset(),
-            wants_fence: false,
-            wants_shutdown: false,
-            leaderless_logs: Vec::new(),
-            load: None,
-        };
+        let heartbeat = Heartbeat::new(BrokerId(id), broker_epoch, self.node(to).image().end_offset());
         self.deliver(to, NodeInput::Heartbeat(correlation_id, heartbeat));
         self.until("a reply", |cluster| cluster.heartbeats.contains_key(&correlation_id));
         self.heartbeats.remove(&correlation_id).unwrap()
@@ -310,21 +302,10 @@ impl Cluster {
 
 fn registration(id: i32, starts: u32, directory_id: DirectoryId) -> ControllerCommand {
     ControllerCommand::RegisterBroker(RegisterBroker {
-        broker_id: BrokerId(id),
-        cluster_id: cluster_id(),
-        incarnation: incarnation(id, starts),
-        directory_id,
         endpoints: vec![Endpoint { listener: "plain".into(), host: "h".into(), port: 1, security_protocol: 0 }],
-        rack: None,
         boot_id: "boot".into(),
-        clean_shutdown_of: None,
-        damaged_logs: Vec::new(),
-        supported_feature_level: SUPPORTED_FEATURE_LEVEL,
-        version: String::new(),
         log_dir: "/data".into(),
-        capacity: odradek_metadata::BrokerCapacity::default(),
-        metadata_at_start: LogPosition::default(),
-        metadata_seen: None,
+        ..RegisterBroker::new(BrokerId(id), cluster_id(), incarnation(id, starts), directory_id)
     })
 }
 

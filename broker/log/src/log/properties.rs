@@ -136,12 +136,7 @@ fn run(steps: Vec<Step>, bug: Option<PlantedBug>) -> Result<(), TestCaseError> {
             Step::Produce { producer, batches, age_ms, apart_ms } => {
                 for index in 0..batches {
                     let base_sequence = leader.appends.iter().filter(|(id, _)| *id == producer).count() as i32;
-                    let options = BatchOptions {
-                        producer_id: producer,
-                        producer_epoch: 0,
-                        base_sequence,
-                        ..BatchOptions::default()
-                    };
+                    let options = BatchOptions::idempotent(producer, 0, base_sequence);
                     let mut batch = BatchBuilder::new(options);
                     batch.append(now_ms - age_ms + index * apart_ms, None, Some(b"value"), &[]);
                     leader.log.append(batch.build_validated(), 0, now_ms).expect("appended");

@@ -5,13 +5,8 @@ use super::*;
 use odradek_records::{BatchBuilder, BatchOptions};
 
 fn batch(producer_id: i64, epoch: i16, base_sequence: i32, count: usize, base_offset: i64) -> BatchHeader {
-    let mut builder = BatchBuilder::new(BatchOptions {
-        producer_id,
-        producer_epoch: epoch,
-        base_sequence,
-        base_offset,
-        ..BatchOptions::default()
-    });
+    let mut builder =
+        BatchBuilder::new(BatchOptions { base_offset, ..BatchOptions::idempotent(producer_id, epoch, base_sequence) });
     for _ in 0..count {
         builder.append(1000 + base_offset, None, Some(b"v"), &[]);
     }

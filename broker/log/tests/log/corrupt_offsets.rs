@@ -301,13 +301,7 @@ fn log_of_transactions(committed_epoch: Option<i16>) -> (SimulatedDisk, Log) {
     let (disk, mut log) = new_log(LogSettings { segment_bytes: 400, index_interval_bytes: 1, ..settings() });
     for epoch in 0..4 {
         for id in [1, 2] {
-            let options = BatchOptions {
-                producer_id: id,
-                producer_epoch: epoch,
-                base_sequence: 0,
-                transactional: true,
-                ..BatchOptions::default()
-            };
+            let options = BatchOptions::transactional(id, epoch, 0);
             let mut builder = BatchBuilder::new(options);
             builder.append(NOW_MS, None, Some(b"aborted"), &[]);
             log.append(builder.build_validated(), 0, NOW_MS).expect("appended");

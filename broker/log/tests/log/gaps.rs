@@ -105,12 +105,7 @@ fn cleaned_log(was_closed: bool) -> SimulatedDisk {
     let (disk, mut log) = new_log(small_settings());
     for i in 0..60 {
         let (producer, sequence) = if i < 4 { (1, i) } else { (2, i - 4) };
-        let mut builder = BatchBuilder::new(BatchOptions {
-            producer_id: producer,
-            producer_epoch: 0,
-            base_sequence: sequence * RECORDS as i32,
-            ..BatchOptions::default()
-        });
+        let mut builder = BatchBuilder::new(BatchOptions::idempotent(producer, 0, sequence * RECORDS as i32));
         for offset in i64::from(i) * RECORDS..i64::from(i + 1) * RECORDS {
             builder.append(NOW_MS + offset, Some(b"k"), Some(format!("{offset:020}").as_bytes()), &[]);
         }

@@ -86,12 +86,7 @@ pub(crate) fn records(timestamp_ms: i64, values: &[&[u8]], compression: Compress
 
 /// A batch of `count` records from an idempotent producer.
 pub(crate) fn produced(producer_id: i64, epoch: i16, base_sequence: i32, count: usize, value: &[u8]) -> ValidatedBatch {
-    let mut builder = BatchBuilder::new(BatchOptions {
-        producer_id,
-        producer_epoch: epoch,
-        base_sequence,
-        ..BatchOptions::default()
-    });
+    let mut builder = BatchBuilder::new(BatchOptions::idempotent(producer_id, epoch, base_sequence));
     for _ in 0..count {
         builder.append(NOW_MS, None, Some(value), &[]);
     }
@@ -124,13 +119,7 @@ pub(crate) fn read_all(reader: &LogReader) -> Vec<(Offset, Vec<u8>)> {
 
 /// The first batch of a transaction, in producer epoch 0.
 pub(crate) fn transactional(producer_id: i64, records: usize) -> ValidatedBatch {
-    let options = BatchOptions {
-        producer_id,
-        producer_epoch: 0,
-        base_sequence: 0,
-        transactional: true,
-        ..BatchOptions::default()
-    };
+    let options = BatchOptions::transactional(producer_id, 0, 0);
     let mut builder = BatchBuilder::new(options);
     for _ in 0..records {
         builder.append(NOW_MS, Some(b"t"), Some(b"value"), &[]);

@@ -201,8 +201,7 @@ fn a_truncation_without_space_for_a_copy_revokes_the_regions_of_consumers() {
 }
 
 fn transactional_batch(base_sequence: i32, value: Option<&[u8]>) -> ValidatedBatch {
-    let options =
-        BatchOptions { producer_id: 1, producer_epoch: 0, base_sequence, transactional: true, ..Default::default() };
+    let options = BatchOptions::transactional(1, 0, base_sequence);
     let mut records = BatchBuilder::new(options);
     records.append(NOW_MS, None, value, &[]);
     records.build_validated()

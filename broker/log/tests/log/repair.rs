@@ -17,13 +17,7 @@ fn new_replica(seed: u64, settings: LogSettings) -> (SimulatedDisk, Log) {
     let mut log = open(&disk, options(settings, false, 0, 0)).0;
     for number in 0..40 {
         let (producer_id, leader_epoch) = (i64::from(number / 8), number / 15);
-        let options = BatchOptions {
-            producer_id,
-            producer_epoch: 0,
-            base_sequence: number % 8,
-            transactional: true,
-            ..BatchOptions::default()
-        };
+        let options = BatchOptions::transactional(producer_id, 0, number % 8);
         let mut batch = BatchBuilder::new(options);
         batch.append(NOW_MS, Some(&[number as u8 % 25]), Some(&[number as u8; 150]), &[]);
         log.append(batch.build_validated(), leader_epoch, NOW_MS).expect("appended");

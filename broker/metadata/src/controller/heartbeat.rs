@@ -22,6 +22,22 @@ pub struct Heartbeat {
     pub load: Option<HeartbeatLoad>,
 }
 
+impl Heartbeat {
+    /// The heartbeat of a broker that asks for nothing, and reports neither logs nor load.
+    pub fn new(broker_id: BrokerId, broker_epoch: BrokerEpoch, metadata_end: Offset) -> Self {
+        let (wants_fence, wants_shutdown) = (false, false);
+        Self {
+            broker_id,
+            broker_epoch,
+            metadata_end,
+            wants_fence,
+            wants_shutdown,
+            leaderless_logs: Vec::new(),
+            load: None,
+        }
+    }
+}
+
 /// What the controller needs from a broker's load report to place new partitions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HeartbeatLoad {

@@ -25,7 +25,7 @@ pub(super) use self::stop_proof::logs_after_restart;
 use super::partition_updates::{self, PartitionUpdates, Restart};
 use super::{ControllerSettings, Decision, cordoning};
 use crate::records::{EndpointRecord, RegisterBrokerRecord};
-use crate::{BrokerCapacity, BrokerImage, Endpoint, Image, PartitionImage};
+use crate::{BrokerCapacity, BrokerImage, Endpoint, Image, PartitionImage, SUPPORTED_FEATURE_LEVEL};
 
 /// Registers a broker that started.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,6 +63,27 @@ pub struct RegisterBroker {
 }
 
 impl RegisterBroker {
+    /// The registration of a broker that reports nothing about its earlier starts. The caller adds the endpoints.
+    pub fn new(broker_id: BrokerId, cluster_id: ClusterId, incarnation: Uuid, directory_id: DirectoryId) -> Self {
+        Self {
+            broker_id,
+            cluster_id,
+            incarnation,
+            directory_id,
+            endpoints: Vec::new(),
+            rack: None,
+            boot_id: String::new(),
+            clean_shutdown_of: None,
+            damaged_logs: Vec::new(),
+            supported_feature_level: SUPPORTED_FEATURE_LEVEL,
+            version: String::new(),
+            log_dir: String::new(),
+            capacity: BrokerCapacity::default(),
+            metadata_at_start: LogPosition::default(),
+            metadata_seen: None,
+        }
+    }
+
     /// Whether the sender did not know of the broker's last registration. That is true of every late request of a process that has ended,
     /// which would otherwise look like a start on a restored volume.
     pub fn is_outdated(&self, image: &Image) -> bool {

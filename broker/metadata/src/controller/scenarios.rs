@@ -240,22 +240,12 @@ pub(super) fn cluster_id() -> ClusterId {
 
 /// The first registration of a broker, with its own data folder and boot id.
 pub(super) fn start_of(id: i32) -> RegisterBroker {
+    let unique = Uuid::from_u128(id as u128);
     RegisterBroker {
-        broker_id: BrokerId(id),
-        cluster_id: cluster_id(),
-        incarnation: Uuid::from_u128(id as u128),
-        directory_id: DirectoryId(Uuid::from_u128(id as u128)),
         endpoints: vec![Endpoint { listener: "PLAIN".into(), host: "h".into(), port: 9092, security_protocol: 0 }],
-        rack: None,
         boot_id: format!("boot of {id}"),
-        clean_shutdown_of: None,
-        damaged_logs: vec![],
-        supported_feature_level: SUPPORTED_FEATURE_LEVEL,
-        version: String::new(),
         log_dir: "/data".into(),
-        capacity: BrokerCapacity::default(),
-        metadata_at_start: LogPosition::default(),
-        metadata_seen: None,
+        ..RegisterBroker::new(BrokerId(id), cluster_id(), unique, DirectoryId(unique))
     }
 }
 

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Decisions about registrations, topics and producer ids. The records of each decision are applied before the next one.
 
-use odradek_model::{BrokerId, DirectoryId, LogPosition, SettingError, TopicId};
+use odradek_model::{BrokerId, SettingError, TopicId};
 use uuid::Uuid;
 
 use super::*;
-use crate::Endpoint;
 
 struct TestCluster {
     image: Image,
@@ -73,23 +72,8 @@ impl TestCluster {
 }
 
 fn registration(id: i32, incarnation: u128) -> RegisterBroker {
-    RegisterBroker {
-        broker_id: BrokerId(id),
-        cluster_id: ClusterId::new("c").expect("valid id"),
-        incarnation: Uuid::from_u128(incarnation),
-        directory_id: DirectoryId(Uuid::from_u128(id as u128)),
-        endpoints: vec![Endpoint { listener: "PLAIN".into(), host: "h".into(), port: 9092, security_protocol: 0 }],
-        rack: None,
-        boot_id: String::new(),
-        clean_shutdown_of: None,
-        damaged_logs: vec![],
-        supported_feature_level: SUPPORTED_FEATURE_LEVEL,
-        version: String::new(),
-        log_dir: String::new(),
-        capacity: crate::BrokerCapacity::default(),
-        metadata_at_start: LogPosition::default(),
-        metadata_seen: None,
-    }
+    let (incarnation, boot_id, log_dir) = (Uuid::from_u128(incarnation), String::new(), String::new());
+    RegisterBroker { incarnation, boot_id, log_dir, ..scenarios::start_of(id) }
 }
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {

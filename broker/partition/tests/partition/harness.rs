@@ -85,7 +85,7 @@ pub(crate) fn batch(records: usize) -> ValidatedBatch {
 
 /// A batch of one record from an idempotent producer.
 pub(crate) fn sequenced(base_sequence: i32) -> ValidatedBatch {
-    let options = BatchOptions { producer_id: 1, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+    let options = BatchOptions::idempotent(1, 0, base_sequence);
     let mut builder = BatchBuilder::new(options);
     builder.append(NOW, None, None, &[]);
     builder.build_validated()

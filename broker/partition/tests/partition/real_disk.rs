@@ -48,13 +48,7 @@ fn become_leader(partition: &mut Partition, leader_epoch: i32) -> Vec<PartitionE
 
 /// A valid batch, as a client sends it.
 fn produced(compression: Compression, sequence: i32, records: usize, timestamp: i64) -> ValidatedBatch {
-    let options = BatchOptions {
-        compression,
-        producer_id: 77,
-        producer_epoch: 0,
-        base_sequence: sequence,
-        ..BatchOptions::default()
-    };
+    let options = BatchOptions { compression, ..BatchOptions::idempotent(77, 0, sequence) };
     let mut builder = BatchBuilder::new(options);
     for record in 0..records {
         builder.append(timestamp, Some(format!("{sequence}+{record}").as_bytes()), Some(&[7; 100]), &[]);

@@ -340,7 +340,7 @@ fn a_batch_is_refused_before_the_append_if_too_many_requests_wait() {
 #[test]
 fn a_repeated_batch_gets_its_first_offsets() {
     let (mut partition, _) = leading(PLAIN);
-    let options = BatchOptions { producer_id: 1, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
+    let options = BatchOptions::idempotent(1, 0, 0);
     let build = || {
         let mut builder = BatchBuilder::new(options);
         builder.append(NOW, None, None, &[]).append(NOW, None, None, &[]);

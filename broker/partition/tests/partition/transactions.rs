@@ -16,13 +16,7 @@ use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBa
 const PRODUCER: ProducerIdAndEpoch = ProducerIdAndEpoch { id: 7, epoch: 0 };
 
 fn transactional(producer: ProducerIdAndEpoch, base_sequence: i32) -> ValidatedBatch {
-    let mut batch = BatchBuilder::new(BatchOptions {
-        producer_id: producer.id,
-        producer_epoch: producer.epoch,
-        base_sequence,
-        transactional: true,
-        ..BatchOptions::default()
-    });
+    let mut batch = BatchBuilder::new(BatchOptions::transactional(producer.id, producer.epoch, base_sequence));
     batch.append(NOW, None, Some(b"value"), &[]);
     batch.build_validated()
 }

@@ -7,15 +7,7 @@ use super::*;
 
 fn heartbeat() -> Heartbeat {
     let broker_id = BrokerId(0);
-    Heartbeat {
-        broker_id,
-        broker_epoch: 1,
-        metadata_end: 0,
-        wants_fence: false,
-        wants_shutdown: false,
-        leaderless_logs: Vec::new(),
-        load: None,
-    }
+    Heartbeat::new(broker_id, 1, 0)
 }
 
 fn of_broker() -> ControllerCommand {

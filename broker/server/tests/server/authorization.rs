@@ -184,7 +184,7 @@ async fn a_request_without_an_allowed_part_is_not_forwarded() {
 async fn a_batch_that_is_refused_before_its_partition_is_not_overtaken() {
     let cluster = cluster().await;
     let send = async |user: &str, topic: &str, producer_id, base_sequence, is_corrupt: bool| {
-        let options = BatchOptions { producer_id, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        let options = BatchOptions::idempotent(producer_id, 0, base_sequence);
         let mut batch = BatchBuilder::new(options);
         batch.append(1_700_000_000_000, None, Some(b"value"), &[]);
         let mut records = batch.build().to_vec();

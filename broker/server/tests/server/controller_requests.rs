@@ -46,21 +46,14 @@ async fn a_broker_registers_and_reopens_closed_connections() {
         let _ = answer.send(Ok(CommittedReply { reply: ControllerReply::RegisterBroker(reply), epoch: 1, end: 5 }));
     });
     let registration = |rack: Option<&str>| RegisterBroker {
-        broker_id: BrokerId(1),
-        cluster_id: ClusterId::new("test").unwrap(),
-        incarnation: Uuid::from_u128(1),
-        directory_id: DirectoryId(Uuid::from_u128(1)),
-        endpoints: Vec::new(),
         rack: rack.map(Into::into),
-        boot_id: String::new(),
-        clean_shutdown_of: None,
-        damaged_logs: Vec::new(),
         supported_feature_level: 2,
-        version: String::new(),
-        log_dir: String::new(),
-        capacity: odradek_metadata::BrokerCapacity::default(),
-        metadata_at_start: odradek_model::LogPosition::default(),
-        metadata_seen: None,
+        ..RegisterBroker::new(
+            BrokerId(1),
+            ClusterId::new("test").unwrap(),
+            Uuid::from_u128(1),
+            DirectoryId(Uuid::from_u128(1)),
+        )
     };
     let client = &one.broker.cluster.controller_client;
     assert_eq!(client.register(&registration(Some("a")), TIMEOUT).await.unwrap(), Ok(17));
@@ -325,15 +318,7 @@ async fn requests_follow_hints_to_the_controller_and_stale_responses_are_discard
         }
     });
     let client = &one.broker.cluster.controller_client;
-    let heartbeat = |broker_epoch| Heartbeat {
-        broker_id: BrokerId(1),
-        broker_epoch,
-        metadata_end: 3,
-        wants_fence: false,
-        wants_shutdown: false,
-        leaderless_logs: Vec::new(),
-        load: None,
-    };
+    let heartbeat = |broker_epoch| Heartbeat::new(BrokerId(1), broker_epoch, 3);
     // Broker 2 is the last known controller, and names broker 3.
     let (heard, reply) = client.heartbeat(&heartbeat(7), TIMEOUT).await.unwrap();
     assert_eq!((heard, reply), (4, Ok(HeartbeatReply { caught_up: true, fenced: false, may_stop: false })));
@@ -372,15 +357,7 @@ async fn the_controller_sends_no_requests_to_other_brokers() {
         }
         other => panic!("{other:?}"),
     });
-    let heartbeat = Heartbeat {
-        broker_id: BrokerId(1),
-        broker_epoch: 1,
-        metadata_end: 0,
-        wants_fence: true,
-        wants_shutdown: true,
-        leaderless_logs: Vec::new(),
-        load: None,
-    };
+    let heartbeat = Heartbeat { wants_fence: true, wants_shutdown: true, ..Heartbeat::new(BrokerId(1), 1, 0) };
     let (epoch, reply) = one.broker.cluster.controller_client.heartbeat(&heartbeat, TIMEOUT).await.unwrap();
     assert_eq!((epoch, reply), (2, Ok(HeartbeatReply { caught_up: true, fenced: true, may_stop: true })));
     let command = odradek_metadata::AllocateProducerIds { broker_id: BrokerId(1), broker_epoch: 7 };

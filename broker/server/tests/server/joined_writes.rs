@@ -45,7 +45,7 @@ impl Producer {
 
     /// Starts a request as if another one were arriving. Also returns whether the request has deferred its write.
     fn start(&self, base_sequence: i32, acks: i16) -> (StartedRequest, bool) {
-        let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        let options = BatchOptions::idempotent(7, 0, base_sequence);
         let request = produce_by_name(batch_of(options, b"value"), acks);
         self.connection.writes.start_request(true, || start_from(&self.broker, &request, VERSION, &self.connection))
     }

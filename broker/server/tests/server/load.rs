@@ -275,7 +275,7 @@ async fn a_deferred_batch_counts_unless_it_is_a_duplicate() {
     let connection = connection_from("127.0.0.1:1");
     // Returns whether the write was deferred, and whether it was counted.
     let send = async |base_sequence: i32| {
-        let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        let options = BatchOptions::idempotent(7, 0, base_sequence);
         let (mut batch, mut request) = (BatchBuilder::new(options), produce("", -1));
         batch.append(leader.platform.clock.now_ms(), None, Some(b"value"), &[]);
         request.topic_data[0].partition_data[0].records = Some(batch.build());

@@ -428,8 +428,7 @@ async fn other_clients_with_the_replica_id_of_a_follower_are_consumers() {
 }
 
 fn numbered(sequence: i32) -> ProduceRequest {
-    let options =
-        BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: sequence, ..BatchOptions::default() };
+    let options = BatchOptions::idempotent(7, 0, sequence);
     produce_by_id(KEY.topic.0, batch_of(options, b"v"), -1)
 }
 

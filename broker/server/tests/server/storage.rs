@@ -241,8 +241,7 @@ fn append(replica: &Arc<Replica>, sequence: i32) -> LogAppendInfo {
 }
 
 fn try_append(replica: &Arc<Replica>, sequence: i32) -> Result<LogAppendInfo, AppendFailure> {
-    let options =
-        BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: sequence, ..BatchOptions::default() };
+    let options = BatchOptions::idempotent(7, 0, sequence);
     let mut batch = BatchBuilder::new(options);
     batch.append(FixedClock.now_ms(), None, Some(b"value"), &[]);
     let mut pending = replica.append(batch.build_validated(), Acks::Leader, FixedClock.now_ms())?;

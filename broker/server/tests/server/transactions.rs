@@ -31,13 +31,7 @@ const ID: &str = "billing";
 const PRODUCER: i64 = 7;
 
 pub(crate) fn transactional_produce() -> ProduceRequest {
-    let options = BatchOptions {
-        producer_id: PRODUCER,
-        producer_epoch: 0,
-        base_sequence: 0,
-        transactional: true,
-        ..BatchOptions::default()
-    };
+    let options = BatchOptions::transactional(PRODUCER, 0, 0);
     ProduceRequest { transactional_id: Some(ID.into()), ..produce_by_id(TOPIC.0, batch_of(options, b"value"), -1) }
 }
 

@@ -375,14 +375,7 @@ async fn a_backup_keeps_its_newest_unbroken_run() {
 #[tokio::test(start_paused = true)]
 async fn the_loss_of_a_head_includes_the_transactions_that_the_restore_aborts() {
     for (base_offset, lost_from) in [(48, 48), (2, 5)] {
-        let mut builder = BatchBuilder::new(BatchOptions {
-            base_offset,
-            producer_id: 1,
-            producer_epoch: 0,
-            base_sequence: 0,
-            transactional: true,
-            ..BatchOptions::default()
-        });
+        let mut builder = BatchBuilder::new(BatchOptions { base_offset, ..BatchOptions::transactional(1, 0, 0) });
         builder.append(0, None, None, &[]);
         let mut producers = ProducerSnapshot::default();
         producers.apply(&builder.build(), 0);

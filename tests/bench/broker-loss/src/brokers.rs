@@ -7,9 +7,9 @@ use odradek_metadata::records::ControllerChangeRecord;
 use odradek_metadata::{
     ActiveController, ControllerCommand, ControllerEffect, ControllerEvent, ControllerReply, ControllerSettings,
     CreateTopics, Endpoint, Heartbeat, Image, MetadataBatch, MetadataLog, NewTopic, Probe, Record, RegisterBroker,
-    SESSION_TIMEOUT_MS, SUPPORTED_FEATURE_LEVEL, bootstrap,
+    SESSION_TIMEOUT_MS, bootstrap,
 };
-use odradek_model::{BrokerId, ClusterId, DirectoryId, LogPosition, Offset, Promise, TopicId};
+use odradek_model::{BrokerId, ClusterId, DirectoryId, Offset, Promise, TopicId};
 use std::path::Path;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -198,10 +198,6 @@ impl Brokers {
 
     fn register(&mut self, id: i32, cluster_id: &ClusterId) -> Result<()> {
         let registration = RegisterBroker {
-            broker_id: BrokerId(id),
-            cluster_id: cluster_id.clone(),
-            incarnation: Uuid::from_u128(1_000 + id as u128),
-            directory_id: DirectoryId(Uuid::from_u128(2_000 + id as u128)),
             endpoints: vec![Endpoint {
                 listener: "PLAIN".to_owned(),
                 host: format!("broker-{id}.brokers.default.svc"),
@@ -210,29 +206,19 @@ impl Brokers {
             }],
             rack: Some(format!("rack-{}", id % 3)),
             boot_id: "boot".to_owned(),
-            clean_shutdown_of: None,
-            damaged_logs: Vec::new(),
-            supported_feature_level: SUPPORTED_FEATURE_LEVEL,
-            version: String::new(),
-            log_dir: String::new(),
-            capacity: odradek_metadata::BrokerCapacity::default(),
-            metadata_at_start: LogPosition::default(),
-            metadata_seen: None,
+            ..RegisterBroker::new(
+                BrokerId(id),
+                cluster_id.clone(),
+                Uuid::from_u128(1_000 + id as u128),
+                DirectoryId(Uuid::from_u128(2_000 + id as u128)),
+            )
         };
         let broker_epoch = match self.command(ControllerCommand::RegisterBroker(registration))? {
             ControllerReply::RegisterBroker(epoch) => epoch?,
             other => bail!("unexpected reply to a registration: {other:?}"),
         };
         self.correlation_id += 1;
-        let heartbeat = Heartbeat {
-            broker_id: BrokerId(id),
-            broker_epoch,
-            metadata_end: self.own.end(),
-            wants_fence: false,
-            wants_shutdown: false,
-            leaderless_logs: Vec::new(),
-            load: None,
-        };
+        let heartbeat = Heartbeat::new(BrokerId(id), broker_epoch, self.own.end());
         self.process(ControllerEvent::Heartbeat(self.correlation_id, heartbeat))?;
         ensure!(
             self.own.image().broker(BrokerId(id)).is_some_and(|broker| broker.is_active()),

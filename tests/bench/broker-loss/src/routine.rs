@@ -28,15 +28,7 @@ pub(crate) fn measure(brokers: &mut Brokers, count: i32) -> Result<RoutineCosts>
     let image = brokers.own.image().clone();
     let begun = Instant::now();
     for broker in (0..HEARTBEATS).flat_map(|_| image.brokers()) {
-        let heartbeat = Heartbeat {
-            broker_id: broker.id,
-            broker_epoch: broker.epoch,
-            metadata_end: image.end_offset(),
-            wants_fence: false,
-            wants_shutdown: false,
-            leaderless_logs: Vec::new(),
-            load: None,
-        };
+        let heartbeat = Heartbeat::new(broker.id, broker.epoch, image.end_offset());
         brokers.handle(ControllerEvent::MetadataReceived(broker.id, Some(image.end_offset())));
         let effects = brokers.handle(ControllerEvent::Heartbeat(0, heartbeat));
         ensure!(matches!(effects[..], [ControllerEffect::HeartbeatReply(_, Ok(_))]), "a heartbeat caused {effects:?}");

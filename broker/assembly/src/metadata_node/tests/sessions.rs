@@ -8,15 +8,8 @@ impl Cluster {
     fn heartbeat_round(&mut self, controller: i32) {
         for id in self.alive() {
             self.next_correlation_id += 1;
-            let heartbeat = Heartbeat {
-                broker_id: BrokerId(id),
-                broker_epoch: self.node(controller).image().broker(BrokerId(id)).unwrap().epoch,
-                metadata_end: self.node(id).image().end_offset(),
-                wants_fence: false,
-                wants_shutdown: false,
-                leaderless_logs: Vec::new(),
-                load: None,
-            };
+            let epoch = self.node(controller).image().broker(BrokerId(id)).unwrap().epoch;
+            let heartbeat = Heartbeat::new(BrokerId(id), epoch, self.node(id).image().end_offset());
             self.deliver(controller, NodeInput::Heartbeat(self.next_correlation_id, heartbeat));
         }
         self.wait_ms(2_000);

@@ -296,13 +296,7 @@ impl TieredCluster {
     /// Writes two records at `offset`. This version of Produce adds the partition to the transaction (KIP-890).
     pub(super) async fn write_in(&self, transaction: &Transaction, offset: i64) {
         let Transaction { id, producer_id, producer_epoch } = *transaction;
-        let options = BatchOptions {
-            producer_id,
-            producer_epoch,
-            base_sequence: 0,
-            transactional: true,
-            ..BatchOptions::default()
-        };
+        let options = BatchOptions::transactional(producer_id, producer_epoch, 0);
         let request =
             ProduceRequest { transactional_id: Some(id.into()), ..produce_request("t", pair(offset, options), -1) };
         self.produce_at(offset, &request).await;

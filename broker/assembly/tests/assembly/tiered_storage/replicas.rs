@@ -17,7 +17,7 @@ async fn a_new_tiered_replica_copies_only_the_tail_without_the_store_and_recogni
     let mut tiered = TieredCluster::three_brokers(&[]).await;
     tiered.create(&[0], &[TIERED]).await;
     let producer_id = producer_id(&mut tiered.client().await).await;
-    let first = pair(0, BatchOptions { producer_id, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() });
+    let first = pair(0, BatchOptions::idempotent(producer_id, 0, 0));
     tiered.append_at(0, first.clone()).await;
     tiered.write(2..10).await;
     tiered.until_tiered_end(0, 10).await;

@@ -21,12 +21,7 @@ fn dirty_log(disk: &SimulatedDisk) -> (Log, History) {
             let key = format!("key {}", i % 5);
             let value = (i % 7 != 3).then(|| vec![i as u8; 150 + 17 * i]);
             let record = (Some(key.into_bytes()), value);
-            let produced = BatchOptions {
-                producer_id: 7,
-                producer_epoch: 0,
-                base_sequence: history.0.len() as i32,
-                ..BatchOptions::default()
-            };
+            let produced = BatchOptions::idempotent(7, 0, history.0.len() as i32);
             log.append(batch(produced, NOW_MS, std::slice::from_ref(&record)), round, NOW_MS).expect("appended");
             history.0.push(record);
         }
@@ -48,12 +43,7 @@ fn check(disk: &SimulatedDisk, history: &History, recovery_point: Offset, what: 
     let newest = log.reader().offset_for_time(NOW_MS, log.log_end_offset()).expect("readable");
     assert_eq!(newest.map(|found| found.timestamp), Some(NOW_MS), "{what}");
     // The producer continues where it was.
-    let next = BatchOptions {
-        producer_id: 7,
-        producer_epoch: 0,
-        base_sequence: history.0.len() as i32,
-        ..BatchOptions::default()
-    };
+    let next = BatchOptions::idempotent(7, 0, history.0.len() as i32);
     let record = (Some(b"key 1".to_vec()), Some(b"next".to_vec()));
     let appended = log.append(batch(next, NOW_MS, std::slice::from_ref(&record)), 2, NOW_MS).expect("in sequence");
     assert!(!appended.duplicate);

@@ -60,12 +60,7 @@ fn clean(log: &mut Log, committed: Offset) {
 #[test]
 fn compaction_keeps_the_last_batch_of_a_producer_whose_later_marker_may_be_truncated() {
     let (disk, mut log) = compacted_log();
-    let mut sequenced = BatchBuilder::new(BatchOptions {
-        producer_id: 1,
-        producer_epoch: 0,
-        base_sequence: 0,
-        ..BatchOptions::default()
-    });
+    let mut sequenced = BatchBuilder::new(BatchOptions::idempotent(1, 0, 0));
     sequenced.append(NOW_MS, Some(b"k"), Some(b"obsolete"), &[]);
     let large = || batch(NOW_MS, &LARGE);
     for batch in [large(), sequenced.build_validated(), batch(NOW_MS, b"later"), large(), large(), abort(1)] {

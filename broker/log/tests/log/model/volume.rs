@@ -320,13 +320,7 @@ impl<'a> VolumeHistory<'a> {
 
 /// A batch with a value of this size, in the first transaction of a producer or without one.
 fn data(producer_id: Option<i64>, bytes: usize) -> ValidatedBatch {
-    let transactional = |producer_id| BatchOptions {
-        producer_id,
-        producer_epoch: 0,
-        base_sequence: 0,
-        transactional: true,
-        ..BatchOptions::default()
-    };
+    let transactional = |producer_id| BatchOptions::transactional(producer_id, 0, 0);
     let mut builder = BatchBuilder::new(producer_id.map_or_else(BatchOptions::default, transactional));
     builder.append(NOW_MS, None, Some(&vec![1; bytes]), &[]);
     builder.build_validated()

@@ -57,15 +57,8 @@ impl TestController {
     }
 
     fn heartbeat(&self, id: i32) -> Heartbeat {
-        Heartbeat {
-            broker_id: BrokerId(id),
-            broker_epoch: self.replayed.broker(BrokerId(id)).expect("registered").epoch,
-            metadata_end: self.replayed.end_offset(),
-            wants_fence: false,
-            wants_shutdown: false,
-            leaderless_logs: vec![],
-            load: None,
-        }
+        let epoch = self.replayed.broker(BrokerId(id)).expect("registered").epoch;
+        Heartbeat::new(BrokerId(id), epoch, self.replayed.end_offset())
     }
 
     /// Sends a heartbeat of each active broker.

@@ -29,13 +29,8 @@ impl Placement {
     fn heartbeat(&mut self, id: i32, load: Option<HeartbeatLoad>) {
         let image = self.controller.image();
         let heartbeat = Heartbeat {
-            broker_id: BrokerId(id),
-            broker_epoch: image.broker(BrokerId(id)).expect("registered").epoch,
-            metadata_end: image.end_offset(),
-            wants_fence: false,
-            wants_shutdown: false,
-            leaderless_logs: Vec::new(),
             load,
+            ..Heartbeat::new(BrokerId(id), image.broker(BrokerId(id)).expect("registered").epoch, image.end_offset())
         };
         self.controller.handle(ControllerEvent::Heartbeat(0, heartbeat), self.now, 0);
     }

@@ -43,13 +43,8 @@ impl Outage {
     fn report(&mut self, id: i32, log: &ReplicaLog) -> Option<i32> {
         let image = &self.cluster.image;
         let heartbeat = Heartbeat {
-            broker_id: BrokerId(id),
-            broker_epoch: self.cluster.epoch(id),
-            metadata_end: image.end_offset(),
-            wants_fence: false,
-            wants_shutdown: false,
             leaderless_logs: leaderless_logs(image, BrokerId(id), |_| Some(log.clone())),
-            load: None,
+            ..Heartbeat::new(BrokerId(id), self.cluster.epoch(id), image.end_offset())
         };
         let reported = self.reports.add(image, &heartbeat, UNCLEAN_RECOVERY_TIMEOUT_MS, self.now);
         let (records, _) = decide(image, &self.cluster.settings, &reported);

@@ -64,13 +64,8 @@ impl PowerLoss {
     fn report(&mut self, id: i32, last_epoch: i32, offset: Offset) -> Option<Vec<i32>> {
         let end = ReplicaLogEnd { last_epoch, offset };
         let heartbeat = Heartbeat {
-            broker_id: BrokerId(id),
-            broker_epoch: self.cluster.epoch(id),
-            metadata_end: self.cluster.image.end_offset(),
-            wants_fence: false,
-            wants_shutdown: false,
             leaderless_logs: leaderless_logs(&self.cluster.image, BrokerId(id), |_| Some(end.into())),
-            load: None,
+            ..Heartbeat::new(BrokerId(id), self.cluster.epoch(id), self.cluster.image.end_offset())
         };
         self.handle(&heartbeat)
     }
@@ -244,18 +239,13 @@ fn reports_count_only_for_their_registration_and_leader_epoch() {
     assert_eq!(test.report(3, 0, 80), None, "1 has restarted since its report");
     let image = test.cluster.image.clone();
     let outdated = Heartbeat {
-        broker_id: BrokerId(1),
-        broker_epoch: test.cluster.epoch(1),
-        metadata_end: 0,
-        wants_fence: false,
-        wants_shutdown: false,
         leaderless_logs: leaderless_logs(&image, BrokerId(1), |_| {
             Some(ReplicaLogEnd { last_epoch: 0, offset: 1 }.into())
         })
         .into_iter()
         .map(|log| LeaderlessLog { leader_epoch: log.leader_epoch - 1, ..log })
         .collect(),
-        load: None,
+        ..Heartbeat::new(BrokerId(1), test.cluster.epoch(1), 0)
     };
     assert_eq!(test.handle(&outdated), None);
     assert_eq!(test.report(1, 0, 70), Some(vec![]));
@@ -301,15 +291,7 @@ fn a_log_that_its_broker_cannot_open_is_not_waited_for_but_keeps_its_records() {
     let mut test = awaiting_a_damaged_log();
     let unclean_epoch = test.cluster.partition("t", 0).unclean_epoch;
     for (metadata_end, missing) in [(test.metadata_end.end, None), (test.cluster.image.end_offset(), Some(vec![1]))] {
-        test.handle(&Heartbeat {
-            broker_id: BrokerId(1),
-            broker_epoch: test.cluster.epoch(1),
-            metadata_end,
-            wants_fence: false,
-            wants_shutdown: false,
-            leaderless_logs: Vec::new(),
-            load: None,
-        });
+        test.handle(&Heartbeat::new(BrokerId(1), test.cluster.epoch(1), metadata_end));
         assert_eq!(test.report(2, 0, 50), missing);
     }
     assert_eq!(test.cluster.partition("t", 0).unclean_epoch, unclean_epoch);

@@ -13,15 +13,7 @@ fn sessions(cluster: &Cluster) -> BrokerSessions {
 
 /// A heartbeat of a broker that has applied everything.
 fn heartbeat(cluster: &Cluster, id: i32) -> Heartbeat {
-    Heartbeat {
-        broker_id: BrokerId(id),
-        broker_epoch: cluster.epoch(id),
-        metadata_end: cluster.image.end_offset(),
-        wants_fence: false,
-        wants_shutdown: false,
-        leaderless_logs: vec![],
-        load: None,
-    }
+    Heartbeat::new(BrokerId(id), cluster.epoch(id), cluster.image.end_offset())
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "compared with an optional change")]

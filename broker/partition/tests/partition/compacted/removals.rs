@@ -168,13 +168,7 @@ fn a_tombstone_stays_on_all_replicas_while_one_is_away_and_then_goes_without_fur
 #[test]
 fn an_abort_marker_stays_while_a_replica_with_the_open_transaction_is_away() {
     let mut replicas = with_record();
-    let options = BatchOptions {
-        producer_id: PRODUCER.id,
-        producer_epoch: PRODUCER.epoch,
-        base_sequence: 0,
-        transactional: true,
-        ..BatchOptions::default()
-    };
+    let options = BatchOptions::transactional(PRODUCER.id, PRODUCER.epoch, 0);
     write(&mut replicas, "small", Some(b"-"));
     for base_sequence in [0, 1] {
         let mut batch = BatchBuilder::new(BatchOptions { base_sequence, ..options });
@@ -321,7 +315,7 @@ fn it_also_does_so_if_a_crash_has_lost_its_first_dirty_offset() {
 #[test]
 fn an_expired_producer_continues_at_a_replica_that_has_copied_the_log_without_its_last_batch() {
     let produce = |replicas: &mut Replicas, broker: i32, base_sequence: i32| {
-        let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        let options = BatchOptions::idempotent(7, 0, base_sequence);
         let mut batch = BatchBuilder::new(options);
         batch.append(NOW, Some(format!("key {base_sequence}").as_bytes()), Some(b"value"), &[]);
         let appended = replicas.on(broker).append(batch.build_validated(), Acks::Leader, None, NOW);

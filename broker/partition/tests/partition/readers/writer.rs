@@ -177,14 +177,10 @@ impl Writer {
             let (producer, version) = (ProducerIdAndEpoch { id, epoch: 0 }, TransactionVersion::V1);
             BatchBuilder::marker(TransactionMarker { producer, coordinator_epoch: 0, is_commit, version }, timestamp)
         } else {
-            let mut builder =
-                BatchBuilder::new(producer.map_or_else(BatchOptions::default, |producer_id| BatchOptions {
-                    producer_id,
-                    producer_epoch: 0,
-                    base_sequence: 0,
-                    transactional: true,
-                    ..BatchOptions::default()
-                }));
+            let mut builder = BatchBuilder::new(
+                producer
+                    .map_or_else(BatchOptions::default, |producer_id| BatchOptions::transactional(producer_id, 0, 0)),
+            );
             for _ in 0..=self.random.below(3) {
                 self.next_number += 1;
                 let (number, has_own_key) = (self.next_number, self.random.below(2) == 0);

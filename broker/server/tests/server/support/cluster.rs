@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use odradek_metadata::{
     BrokerState, ChangeBrokerState, ControllerCommand, ControllerReply, ControllerSettings, Decision, Endpoint, Image,
-    RegisterBroker, SUPPORTED_FEATURE_LEVEL, bootstrap, decide,
+    RegisterBroker, bootstrap, decide,
 };
 use odradek_model::{BrokerId, ClusterId, ControllerEpoch, DirectoryId};
 use odradek_peers::Peers;
@@ -76,22 +76,12 @@ impl Cluster {
     /// Registers and unfences a broker with the address `host` on the listener `test`.
     fn join(&self, id: i32) {
         let endpoint = Endpoint { listener: "test".into(), host: "host".into(), port: 9092, security_protocol: 0 };
+        let unique = Uuid::from_u128(id as u128 + 1);
         let registered = self.decide(&ControllerCommand::RegisterBroker(RegisterBroker {
-            broker_id: BrokerId(id),
-            cluster_id: ClusterId::new("test").unwrap(),
-            incarnation: Uuid::from_u128(id as u128 + 1),
-            directory_id: DirectoryId(Uuid::from_u128(id as u128 + 1)),
             endpoints: vec![endpoint],
-            rack: None,
             boot_id: "boot".into(),
-            clean_shutdown_of: None,
-            damaged_logs: Vec::new(),
-            supported_feature_level: SUPPORTED_FEATURE_LEVEL,
-            version: String::new(),
             log_dir: "/data".into(),
-            capacity: odradek_metadata::BrokerCapacity::default(),
-            metadata_at_start: odradek_model::LogPosition::default(),
-            metadata_seen: None,
+            ..RegisterBroker::new(BrokerId(id), ClusterId::new("test").unwrap(), unique, DirectoryId(unique))
         }));
         assert!(matches!(registered, ControllerReply::RegisterBroker(Ok(_))), "{registered:?}");
         self.set(id, BrokerState::Unfenced);
