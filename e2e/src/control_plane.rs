@@ -13,7 +13,7 @@ use kube::api::GetParams;
 use odradek_harness::{Process, ports};
 use rustix::process::Signal;
 
-use crate::certificates::{Authority, Identity, START_TIMEOUT, token_keys};
+use crate::certificates::{Authority, START_TIMEOUT, token_keys};
 use crate::daemon::DaemonCommand;
 use crate::workspace::Workspace;
 use crate::{kubeconfig, rights, tools};
@@ -62,7 +62,6 @@ pub struct ControlPlane {
     api_server_command: DaemonCommand,
     authority: Authority,
     server: String,
-    admin: Identity,
     kubeconfig: PathBuf,
     logs: PathBuf,
     workspace: Workspace,
@@ -100,7 +99,6 @@ impl ControlPlane {
             api_server_command,
             authority,
             server,
-            admin,
             kubeconfig,
             logs,
             workspace,
@@ -264,11 +262,6 @@ impl ControlPlane {
         );
         self.others.push(command.start(&self.logs)?);
         Ok(())
-    }
-
-    /// The admin's certificate and key.
-    pub fn admin(&self) -> &Identity {
-        &self.admin
     }
 }
 

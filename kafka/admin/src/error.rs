@@ -70,11 +70,6 @@ impl Error {
         )
     }
 
-    /// Whether a broker could not be reached, or did not respond in time.
-    pub fn is_unreachable(&self) -> bool {
-        matches!(self, Self::Client(ClientError::Unreachable { .. }))
-    }
-
     /// Whether the cluster lacks the API or, for ACLs, an authorizer.
     pub fn is_unsupported(&self) -> bool {
         matches!(self, Self::Client(ClientError::Unsupported { .. }))

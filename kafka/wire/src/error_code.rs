@@ -208,11 +208,6 @@ impl ErrorCode {
     pub const fn code(self) -> i16 {
         self as i16
     }
-
-    /// Whether this is an error; false for `None`.
-    pub const fn is_error(self) -> bool {
-        !matches!(self, Self::None)
-    }
 }
 
 impl From<ErrorCode> for i16 {

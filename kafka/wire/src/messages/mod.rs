@@ -57,6 +57,84 @@ impl RequestEffect {
     }
 }
 
+/// Generates an enum with a variant for each API, which contains either its request or its response.
+macro_rules! any_message {
+    ($doc:literal, $any:ident, $($name:ident $message:ident)*) => {
+        #[doc = $doc]
+        #[derive(Clone, Debug, PartialEq)]
+        #[allow(missing_docs, clippy::large_enum_variant)]
+        pub enum $any {
+            $($name($message),)*
+        }
+
+        impl $any {
+            /// Decodes the body.
+            ///
+            /// # Errors
+            /// Fails if `version` is not supported, or if the body is truncated, malformed or beyond the decoder's
+            /// limits.
+            pub fn decode(decoder: &mut Decoder, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
+                match key {
+                    $(ApiKey::$name => <$message as Message>::decode(decoder, version).map(Self::$name),)*
+                }
+            }
+
+            /// Encodes the body.
+            ///
+            /// # Errors
+            /// Fails if `version` is not supported, a field is too long, or the body contains a field or a null that
+            /// `version` does not allow.
+            pub fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {
+                match self {
+                    $(Self::$name(body) => body.encode(encoder, version),)*
+                }
+            }
+
+            /// The API of the message.
+            pub const fn key(&self) -> ApiKey {
+                match self {
+                    $(Self::$name(_) => ApiKey::$name,)*
+                }
+            }
+
+            /// The message for this key with default values.
+            pub fn default_of(key: ApiKey) -> Self {
+                match key {
+                    $(ApiKey::$name => Self::$name($message::default()),)*
+                }
+            }
+
+            /// A random message that this version supports.
+            #[cfg(feature = "generate")]
+            #[inline]
+            pub fn generate(source: &mut crate::generate::Source, key: ApiKey, version: i16) -> Self {
+                match key {
+                    $(ApiKey::$name => Self::$name(crate::generate::Generate::generate(source, version)),)*
+                }
+            }
+
+            /// Output of `toString` of Kafka's generated class.
+            #[cfg(feature = "generate")]
+            #[inline]
+            pub fn print_like_kafka(&self) -> String {
+                let mut out = String::new();
+                match self {
+                    $(Self::$name(body) => crate::generate::Generate::print_like_kafka(body, &mut out),)*
+                }
+                out
+            }
+        }
+
+        $(
+            impl From<$message> for $any {
+                fn from(body: $message) -> Self {
+                    Self::$name(body)
+                }
+            }
+        )*
+    };
+}
+
 /// Generates modules, `ApiKey`, the `Request` implementations, `AnyRequest` and `AnyResponse` from the list of
 /// keys.
 macro_rules! apis {
@@ -138,149 +216,10 @@ macro_rules! apis {
                     && <$request as Message>::MAX_VERSION == <$response as Message>::MAX_VERSION,
                 "a request and its response have the same versions"
             );
-
-            impl From<$request> for AnyRequest {
-                fn from(request: $request) -> Self {
-                    Self::$name(request)
-                }
-            }
-
-            impl From<$response> for AnyResponse {
-                fn from(response: $response) -> Self {
-                    Self::$name(response)
-                }
-            }
         )*
 
-        /// The body of any request. A `match` on it covers all APIs.
-        #[derive(Clone, Debug, PartialEq)]
-        #[allow(missing_docs, clippy::large_enum_variant)]
-        pub enum AnyRequest {
-            $($name($request),)*
-        }
-
-        impl AnyRequest {
-            /// Decodes the body.
-            ///
-            /// # Errors
-            /// Fails if `version` is not supported, or if the body is truncated, malformed or beyond the decoder's
-            /// limits.
-            pub fn decode(decoder: &mut Decoder, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
-                match key {
-                    $(ApiKey::$name => <$request as Message>::decode(decoder, version).map(Self::$name),)*
-                }
-            }
-
-            /// Encodes the body.
-            ///
-            /// # Errors
-            /// Fails if `version` is not supported, a field is too long, or the body contains a field or a null that
-            /// `version` does not allow.
-            pub fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {
-                match self {
-                    $(Self::$name(request) => request.encode(encoder, version),)*
-                }
-            }
-
-            /// The API of the request.
-            pub const fn key(&self) -> ApiKey {
-                match self {
-                    $(Self::$name(_) => ApiKey::$name,)*
-                }
-            }
-
-            /// The request for this key with default values.
-            pub fn default_of(key: ApiKey) -> Self {
-                match key {
-                    $(ApiKey::$name => Self::$name($request::default()),)*
-                }
-            }
-
-            /// A random request that this version supports.
-            #[cfg(feature = "generate")]
-            #[inline]
-            pub fn generate(source: &mut crate::generate::Source, key: ApiKey, version: i16) -> Self {
-                match key {
-                    $(ApiKey::$name => Self::$name(crate::generate::Generate::generate(source, version)),)*
-                }
-            }
-
-            /// Output of `toString` of Kafka's generated class.
-            #[cfg(feature = "generate")]
-            #[inline]
-            pub fn print_like_kafka(&self) -> String {
-                let mut out = String::new();
-                match self {
-                    $(Self::$name(request) => crate::generate::Generate::print_like_kafka(request, &mut out),)*
-                }
-                out
-            }
-        }
-
-        /// The body of any response.
-        #[derive(Clone, Debug, PartialEq)]
-        #[allow(missing_docs, clippy::large_enum_variant)]
-        pub enum AnyResponse {
-            $($name($response),)*
-        }
-
-        impl AnyResponse {
-            /// Decodes the body.
-            ///
-            /// # Errors
-            /// Fails if `version` is not supported, or if the body is truncated, malformed or beyond the decoder's
-            /// limits.
-            pub fn decode(decoder: &mut Decoder, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
-                match key {
-                    $(ApiKey::$name => <$response as Message>::decode(decoder, version).map(Self::$name),)*
-                }
-            }
-
-            /// Encodes the body.
-            ///
-            /// # Errors
-            /// Fails if `version` is not supported, a field is too long, or the body contains a field or a null that
-            /// `version` does not allow.
-            pub fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {
-                match self {
-                    $(Self::$name(response) => response.encode(encoder, version),)*
-                }
-            }
-
-            /// The API of the response.
-            pub const fn key(&self) -> ApiKey {
-                match self {
-                    $(Self::$name(_) => ApiKey::$name,)*
-                }
-            }
-
-            /// The response for this key with default values.
-            pub fn default_of(key: ApiKey) -> Self {
-                match key {
-                    $(ApiKey::$name => Self::$name($response::default()),)*
-                }
-            }
-
-            /// A random response that this version supports.
-            #[cfg(feature = "generate")]
-            #[inline]
-            pub fn generate(source: &mut crate::generate::Source, key: ApiKey, version: i16) -> Self {
-                match key {
-                    $(ApiKey::$name => Self::$name(crate::generate::Generate::generate(source, version)),)*
-                }
-            }
-
-            /// Output of `toString` of Kafka's generated class.
-            #[cfg(feature = "generate")]
-            #[inline]
-            pub fn print_like_kafka(&self) -> String {
-                let mut out = String::new();
-                match self {
-                    $(Self::$name(response) => crate::generate::Generate::print_like_kafka(response, &mut out),)*
-                }
-                out
-            }
-        }
+        any_message!("The body of any request. A `match` on it covers all APIs.", AnyRequest, $($name $request)*);
+        any_message!("The body of any response.", AnyResponse, $($name $response)*);
     };
 }
 
