@@ -46,8 +46,7 @@ async fn reconcile_now(test: &TestEnvironment) {
 async fn a_certificate_is_renewed_before_it_expires(test: TestEnvironment) {
     let secure = small_cluster("c").replace("type: internal", "type: internal, tls: true");
     test.create::<Cluster>(&secure).await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "CertificatesValid"), "True/Valid");
     let secrets = test.api::<Secret>();
     let authority = secrets.get("c-cluster-ca").await.unwrap();
@@ -86,8 +85,7 @@ async fn a_foreign_secret_is_not_taken_over(test: TestEnvironment) {
     }
     test.create::<Cluster>(&small_cluster("c")).await;
     test.reconcile("c").await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     for condition in ["Stalled", "CertificatesValid", "ConfigurationApplied"] {
         assert!(cluster_condition(&cluster, condition).ends_with("/NameTaken"), "{condition}");
     }
@@ -133,7 +131,6 @@ async fn an_invalid_step_of_a_replacement_is_reported(test: TestEnvironment) {
     test.create::<Cluster>(&small_cluster("c")).await;
     let annotate = Patch::Merge(json!({"metadata": {"annotations": {"odradek.dev/replace-cluster-ca": "now"}}}));
     test.api::<Cluster>().patch("c", &PatchParams::default(), &annotate).await.unwrap();
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "ConfigurationApplied"), "False/InvalidAnnotation");
 }

@@ -12,8 +12,8 @@ use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, PropagationPolicy};
-use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, names};
 use odradek_e2e::control_plane::{ControlPlane, ControlPlaneOptions};
 use odradek_operator::controllers::{self, Scope};
@@ -21,7 +21,7 @@ use serde_json::json;
 
 use crate::scenario::scenario;
 use crate::support::{
-    Requests, TestEnvironment, assert_idle, cluster_condition, install_definitions, small_cluster, until,
+    Namespaced, Requests, TestEnvironment, assert_idle, cluster_condition, install_definitions, small_cluster, until,
 };
 use crate::{findings, tiered_storage, volume_growth};
 
@@ -63,13 +63,7 @@ async fn clusters() {
 
 /// Resource versions of all objects in the namespace that the operator may write.
 async fn versions(test: &TestEnvironment) -> BTreeMap<String, String> {
-    async fn of<K>(test: &TestEnvironment, all: &mut BTreeMap<String, String>)
-    where
-        K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-            + Clone
-            + std::fmt::Debug
-            + serde::de::DeserializeOwned,
-    {
+    async fn of<K: Namespaced>(test: &TestEnvironment, all: &mut BTreeMap<String, String>) {
         for object in test.api::<K>().list(&ListParams::default()).await.unwrap() {
             all.insert(format!("{} {}", K::kind(&()), object.name_any()), object.resource_version().unwrap());
         }
@@ -94,8 +88,7 @@ async fn a_cluster_becomes_ready_and_is_then_not_written_again(test: TestEnviron
         "  resources: {requests: {cpu: '0.5', memory: 1024Mi}, limits: {memory: 1.5Gi}}\n  replicas: 1",
     );
     test.create::<Cluster>(&yaml).await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Ready"), "False/Pending");
     assert_eq!(cluster_condition(&cluster, "Reconciling"), "True/Pending");
     assert_eq!(cluster_condition(&cluster, "Stalled"), "False/Progressing");
@@ -117,8 +110,7 @@ async fn a_cluster_becomes_ready_and_is_then_not_written_again(test: TestEnviron
     assert_eq!(cluster_condition(&cluster, "BrokersReady"), "True/Ready");
 
     test.kafka.serve(&test.namespace, "c");
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
     assert_eq!(cluster_condition(&cluster, "Available"), "True/PartitionsOnline");
     assert_eq!(cluster_condition(&cluster, "Reconciling"), "False/Reconciled");
@@ -161,8 +153,7 @@ async fn a_foreign_object_is_not_taken_over(test: TestEnvironment) {
     test.create::<ConfigMap>(config_map).await;
     test.create::<Cluster>(&small_cluster("c")).await;
     test.reconcile("c").await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Stalled"), "True/NameTaken");
     assert_eq!(cluster_condition(&cluster, "ConfigurationApplied"), "False/NameTaken");
     let message =
@@ -176,8 +167,7 @@ async fn a_foreign_object_is_not_taken_over(test: TestEnvironment) {
     // After the conflicting objects are deleted, the reconciliation succeeds.
     test.api::<Service>().delete("c-bootstrap", &DeleteParams::default()).await.unwrap();
     test.api::<ConfigMap>().delete("c-0", &DeleteParams::default()).await.unwrap();
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "ConfigurationApplied"), "True/Applied");
     assert_eq!(cluster_condition(&cluster, "Stalled"), "False/Progressing");
 }
@@ -186,8 +176,7 @@ async fn volumes_without_a_cluster_id_are_adopted_at_request(test: TestEnvironme
     let claim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data-c-0}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 5Gi}}}}";
     let claim = test.create::<PersistentVolumeClaim>(claim).await;
     test.create::<Cluster>(&small_cluster("c")).await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Stalled"), "True/VolumesFound");
     let message = &crate::support::condition(&cluster.status.as_ref().unwrap().conditions, "Stalled").message;
     assert!(message.contains("data-c-0") && message.contains("kubectl annotate odc c"), "{message}");
@@ -196,8 +185,7 @@ async fn volumes_without_a_cluster_id_are_adopted_at_request(test: TestEnvironme
 
     let annotate = Patch::Merge(json!({"metadata": {"annotations": {names::ADOPT_VOLUMES_ANNOTATION: "true"}}}));
     test.api::<Cluster>().patch("c", &PatchParams::default(), &annotate).await.unwrap();
-    test.reconcile("c").await;
-    assert_eq!(cluster_condition(&test.cluster("c").await, "Reconciling"), "True/ReadingVolume");
+    assert_eq!(cluster_condition(&test.reconciled("c").await, "Reconciling"), "True/ReadingVolume");
     // What the kubelet reports.
     let read = json!({"exitCode": 0, "message": r#"{"clusterId":"earlier","brokerId":0,"directoryId":"d"}"#});
     let status = json!({"status": {"phase": "Succeeded", "containerStatuses": [{
@@ -205,14 +193,13 @@ async fn volumes_without_a_cluster_id_are_adopted_at_request(test: TestEnvironme
     }]}});
     let reader = names::volume_reader("c");
     test.api::<Pod>().patch_status(&reader, &PatchParams::default(), &Patch::Merge(&status)).await.unwrap();
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster.status.unwrap().cluster_id.as_deref(), Some("earlier"));
     let adopted = test.api::<PersistentVolumeClaim>().get("data-c-0").await.unwrap();
     assert_eq!(adopted.annotations()[names::CLUSTER_ID_ANNOTATION], "earlier");
     let config = test.api::<ConfigMap>().get("c-0").await.unwrap().data.unwrap();
     assert!(config["broker.yaml"].contains("clusterId: earlier"), "{config:?}");
-    wait_until_deleted::<Pod>(&test, &reader).await;
+    test.until_deleted::<Pod>(&reader).await;
 }
 
 async fn objects_that_have_lost_their_owner_are_adopted(test: TestEnvironment) {
@@ -220,18 +207,16 @@ async fn objects_that_have_lost_their_owner_are_adopted(test: TestEnvironment) {
     test.kafka.serve(&test.namespace, "c");
     test.reconcile("c").await;
     test.start_fake_pod("c").await;
-    test.reconcile("c").await;
-    assert_eq!(cluster_condition(&test.cluster("c").await, "Ready"), "True/Reconciled");
+    assert_eq!(cluster_condition(&test.reconciled("c").await, "Ready"), "True/Reconciled");
     let first = test.api::<StatefulSet>().get("c-0").await.unwrap();
     let pod = test.api::<Pod>().get("c-0-0").await.unwrap();
 
     let orphan = DeleteParams { propagation_policy: Some(PropagationPolicy::Orphan), ..DeleteParams::default() };
     test.api::<Cluster>().delete("c", &orphan).await.unwrap();
-    wait_until_deleted::<Cluster>(&test, "c").await;
+    test.until_deleted::<Cluster>("c").await;
     assert!(test.api::<Service>().get("c-0").await.unwrap().owner_references().is_empty());
     let again: Cluster = test.create(&small_cluster("c")).await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
     assert_eq!(cluster_condition(&cluster, "CertificatesValid"), "True/Valid");
     let adopted = test.api::<StatefulSet>().get("c-0").await.unwrap();
@@ -245,26 +230,12 @@ async fn objects_that_have_lost_their_owner_are_adopted(test: TestEnvironment) {
     }
 }
 
-async fn wait_until_deleted<K>(test: &TestEnvironment, name: &str)
-where
-    K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-        + Clone
-        + std::fmt::Debug
-        + serde::de::DeserializeOwned,
-{
-    until(&format!("{} {name} is deleted", K::kind(&())), async || {
-        test.api::<K>().get_opt(name).await.unwrap().is_none().then_some(())
-    })
-    .await;
-}
-
 async fn deleting_keeps_the_volume_and_creating_again_adopts_it(test: TestEnvironment) {
     test.create::<Cluster>(&small_cluster("c")).await;
     test.kafka.serve(&test.namespace, "c");
     test.reconcile("c").await;
     test.start_fake_pod("c").await;
-    test.reconcile("c").await;
-    let first = test.cluster("c").await;
+    let first = test.reconciled("c").await;
     let cluster_id = first.status.as_ref().unwrap().cluster_id.clone().unwrap();
     let claim = test.api::<PersistentVolumeClaim>().get("data-c-0").await.unwrap();
     assert!(first.finalizers().is_empty(), "Retain needs no finalizer");
@@ -274,8 +245,7 @@ async fn deleting_keeps_the_volume_and_creating_again_adopts_it(test: TestEnviro
     let again: Cluster = test.create(&small_cluster("c")).await;
     assert_ne!(again.uid(), first.uid());
     until("the objects have been deleted and re-created", async || {
-        test.reconcile("c").await;
-        let cluster = test.cluster("c").await;
+        let cluster = test.reconciled("c").await;
         (cluster_condition(&cluster, "ConfigurationApplied") == "True/Applied").then_some(())
     })
     .await;
@@ -302,8 +272,7 @@ spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}
         .await;
     }
     test.create::<Cluster>(&small_cluster("c")).await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Stalled"), "True/VolumesFound");
     let message = &crate::support::condition(&cluster.status.as_ref().unwrap().conditions, "Stalled").message;
     assert!(message.contains("set spec.replicas to 3"), "{message}");
@@ -315,8 +284,7 @@ async fn a_new_configuration_restarts_the_pod_and_removed_fields_are_removed(tes
     test.kafka.serve(&test.namespace, "c");
     test.reconcile("c").await;
     test.start_fake_pod("c").await;
-    test.reconcile("c").await;
-    assert_eq!(cluster_condition(&test.cluster("c").await, "Ready"), "True/Reconciled");
+    assert_eq!(cluster_condition(&test.reconciled("c").await, "Ready"), "True/Reconciled");
     let first = test.api::<Pod>().get("c-0-0").await.unwrap();
 
     let clusters = test.api::<Cluster>();
@@ -330,12 +298,11 @@ async fn a_new_configuration_restarts_the_pod_and_removed_fields_are_removed(tes
 
     test.update_fake_stateful_set_status("c").await;
     test.reconcile("c").await;
-    wait_until_deleted::<Pod>(&test, "c-0-0").await;
+    test.until_deleted::<Pod>("c-0-0").await;
     test.reconcile("c").await;
     assert_eq!(test.cluster("c").await.status.unwrap().rollout.unwrap().reason, "Rolling");
     test.start_fake_pod("c").await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
     assert_eq!(cluster.status.unwrap().rollout.unwrap().updated, 1);
 
@@ -360,7 +327,7 @@ async fn the_delete_policy_deletes_the_volume_only_once_no_pod_mounts_it(test: T
     .await;
     test.api::<Cluster>().delete("c", &DeleteParams::default()).await.unwrap();
     test.reconcile("c").await;
-    wait_until_deleted::<StatefulSet>(&test, "c-0").await;
+    test.until_deleted::<StatefulSet>("c-0").await;
     test.reconcile("c").await;
     let claim = test.api::<PersistentVolumeClaim>().get("data-c-0").await.unwrap();
     assert!(claim.metadata.deletion_timestamp.is_none(), "a mounted volume is not deleted");
@@ -375,11 +342,11 @@ async fn the_delete_policy_deletes_the_volume_only_once_no_pod_mounts_it(test: T
     test.reconcile("c").await;
     assert_eq!(versions(&test).await, before, "written only once");
     test.api::<Pod>().delete("backup", &DeleteParams::default().grace_period(0)).await.unwrap();
-    wait_until_deleted::<Pod>(&test, "backup").await;
+    test.until_deleted::<Pod>("backup").await;
     test.reconcile("c").await;
     let claim = test.api::<PersistentVolumeClaim>().get_opt("data-c-0").await.unwrap();
     assert!(claim.is_none_or(|claim| claim.metadata.deletion_timestamp.is_some()));
-    wait_until_deleted::<Cluster>(&test, "c").await;
+    test.until_deleted::<Cluster>("c").await;
 }
 
 async fn a_lost_volume_is_not_replaced_by_an_empty_one(test: TestEnvironment) {
@@ -387,8 +354,7 @@ async fn a_lost_volume_is_not_replaced_by_an_empty_one(test: TestEnvironment) {
     test.kafka.serve(&test.namespace, "c");
     test.reconcile("c").await;
     test.start_fake_pod_on("c", Some("node")).await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
     let cluster_id = cluster.status.unwrap().cluster_id.unwrap();
     let claims = test.api::<PersistentVolumeClaim>();
@@ -417,13 +383,12 @@ async fn a_lost_volume_is_not_replaced_by_an_empty_one(test: TestEnvironment) {
     // The claim is lost. The operator creates no empty one, and starts no broker without it.
     let unprotect = Patch::Merge(json!({"metadata": {"finalizers": null}}));
     claims.patch("data-c-0", &PatchParams::default(), &unprotect).await.unwrap();
-    wait_until_deleted::<PersistentVolumeClaim>(&test, "data-c-0").await;
+    test.until_deleted::<PersistentVolumeClaim>("data-c-0").await;
     test.reconcile("c").await;
     assert_eq!(pods.get("c-0-0").await.unwrap().uid(), pod.uid(), "the running pod was restarted");
     pods.delete("c-0-0", &DeleteParams::default().grace_period(0)).await.unwrap();
-    wait_until_deleted::<Pod>(&test, "c-0-0").await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    test.until_deleted::<Pod>("c-0-0").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Stalled"), "True/VolumeMissing");
     assert_eq!(cluster.status.as_ref().unwrap().cluster_id.as_ref(), Some(&cluster_id));
     let message = &crate::support::condition(&cluster.status.as_ref().unwrap().conditions, "Stalled").message;
@@ -438,9 +403,8 @@ async fn a_lost_volume_is_not_replaced_by_an_empty_one(test: TestEnvironment) {
 
     // The StatefulSet is lost too, as after "kubectl delete sts,pvc --all". The status still has the cluster id.
     test.api::<StatefulSet>().delete("c-0", &DeleteParams::default()).await.unwrap();
-    wait_until_deleted::<StatefulSet>(&test, "c-0").await;
-    test.reconcile("c").await;
-    assert_eq!(cluster_condition(&test.cluster("c").await, "Stalled"), "True/VolumeMissing");
+    test.until_deleted::<StatefulSet>("c-0").await;
+    assert_eq!(cluster_condition(&test.reconciled("c").await, "Stalled"), "True/VolumeMissing");
     assert!(claims.get_opt("data-c-0").await.unwrap().is_none());
     assert!(test.api::<StatefulSet>().get_opt("c-0").await.unwrap().is_none());
 
@@ -449,8 +413,7 @@ async fn a_lost_volume_is_not_replaced_by_an_empty_one(test: TestEnvironment) {
         "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data-c-0}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}",
     )
     .await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Stalled"), "True/NameTaken");
     let message = &crate::support::condition(&cluster.status.as_ref().unwrap().conditions, "Stalled").message;
     assert!(message.contains("if it has the records of broker 0, annotate it"), "{message}");
@@ -459,8 +422,7 @@ async fn a_lost_volume_is_not_replaced_by_an_empty_one(test: TestEnvironment) {
     claims.patch("data-c-0", &PatchParams::default(), &annotate).await.unwrap();
     test.reconcile("c").await;
     test.start_fake_pod("c").await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
     assert_eq!(cluster.status.unwrap().cluster_id, Some(cluster_id));
 }
@@ -486,16 +448,15 @@ async fn a_wrong_volume_can_be_corrected(test: TestEnvironment) {
     assert_eq!(cluster_condition(&cluster, "StorageReady"), "False/RecreatingVolume");
     let unprotect = Patch::Merge(json!({"metadata": {"finalizers": null}}));
     claims.patch("data-c-0", &PatchParams::default(), &unprotect).await.unwrap();
-    wait_until_deleted::<PersistentVolumeClaim>(&test, "data-c-0").await;
-    wait_until_deleted::<StatefulSet>(&test, "c-0").await;
+    test.until_deleted::<PersistentVolumeClaim>("data-c-0").await;
+    test.until_deleted::<StatefulSet>("c-0").await;
     test.reconcile("c").await;
     assert_eq!(class().await.as_deref(), Some("fast"));
 
     // A growth that does not end can be taken back, and another class holds for new volumes.
     test.kafka.serve(&test.namespace, "c");
     test.start_fake_pod("c").await;
-    test.reconcile("c").await;
-    assert_eq!(cluster_condition(&test.cluster("c").await, "Ready"), "True/Reconciled");
+    assert_eq!(cluster_condition(&test.reconciled("c").await, "Ready"), "True/Reconciled");
     let growing = edit(json!({"id": 0, "size": "2Gi", "class": "fast"})).await;
     assert_eq!(cluster_condition(&growing, "StorageReady"), "False/Resizing");
     let reverted = edit(json!({"id": 0, "size": "1Gi", "class": "cheap"})).await;
@@ -507,8 +468,7 @@ async fn a_wrong_volume_can_be_corrected(test: TestEnvironment) {
 
 async fn an_unreadable_cluster_keeps_its_status(test: TestEnvironment) {
     test.create::<Cluster>(&small_cluster("c")).await;
-    test.reconcile("c").await;
-    let before = test.cluster("c").await;
+    let before = test.reconciled("c").await;
     odradek_operator::unreadable::report::<Cluster>(&before.metadata, "missing field `x`", &test.context).await;
     let after = test.cluster("c").await;
     assert_eq!(cluster_condition(&after, "Stalled"), "True/Unreadable");
@@ -525,8 +485,7 @@ async fn an_invalid_cluster_reports_all_errors_and_starts_no_broker(test: TestEn
         .replace("replicas: 1", "replicas: 1\n  config: {listeners: x, 'no.such.setting': 1}")
         .replace(env!("CARGO_PKG_VERSION"), "9.9.9");
     test.create::<Cluster>(&yaml).await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Ready"), "False/UnknownVersion");
     assert_eq!(cluster_condition(&cluster, "Stalled"), "True/UnknownVersion");
     assert_eq!(cluster_condition(&cluster, "Reconciling"), "False/Stalled");

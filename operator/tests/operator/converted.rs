@@ -127,8 +127,7 @@ pub(crate) async fn the_commands_of_convert_keep_the_cas_and_passwords(plane: &C
 
     shell(plane, &script, "").await.unwrap();
     shell(plane, "kubectl apply -f -", &conversion.yaml()).await.unwrap();
-    new.reconcile("shop").await;
-    assert_eq!(cluster_condition(&new.cluster("shop").await, "CertificatesValid"), "True/Valid");
+    assert_eq!(cluster_condition(&new.reconciled("shop").await, "CertificatesValid"), "True/Valid");
     shell(plane, CHECK_CAS, "").await.unwrap();
     let password = new.api::<User>().get("app").await.unwrap().spec.authentication.password.unwrap().secret_key_ref;
     let entries = new.api::<Secret>().get(&password.name).await.unwrap().data.unwrap();

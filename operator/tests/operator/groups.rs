@@ -65,10 +65,6 @@ async fn delete(test: &TestEnvironment, name: &str) {
     test.api::<Group>().delete(name, &DeleteParams::default()).await.unwrap();
 }
 
-async fn until_deleted(test: &TestEnvironment, name: &str) {
-    until("the Group is gone", async || test.api::<Group>().get_opt(name).await.unwrap().is_none().then_some(())).await;
-}
-
 /// Waits until the current generation has a true condition with this `type/reason`.
 async fn wait(test: &TestEnvironment, name: &str, expected: &str) {
     let found = eventually_async(PATIENCE, async || {
@@ -148,7 +144,7 @@ async fn a_restored_group_adopts_only_settings_that_it_lists(test: &TestEnvironm
     delete(test, "jobs").await;
     create(test, "jobs", json!({"deletionPolicy": "Delete"}), "Stalled/SettingsNotListed").await;
     delete(test, "jobs").await;
-    until_deleted(test, "jobs").await;
+    test.until_deleted::<Group>("jobs").await;
     assert_eq!(settings(test, "jobs"), config);
     create(test, "jobs", json!({"config": config}), READY).await;
 }
@@ -163,7 +159,7 @@ async fn a_renamed_resource_keeps_the_group(test: &TestEnvironment) {
     // An attempt to delete the group would wait for ever.
     test.kafka.with_group(HOME, "c", NAME, |group| group.has_members = true);
     delete(test, "old").await;
-    until_deleted(test, "old").await;
+    test.until_deleted::<Group>("old").await;
     wait(test, "new", READY).await;
     assert_eq!(settings(test, NAME), json!({LIMIT: "4"}));
 }
@@ -177,7 +173,7 @@ async fn a_status_with_another_name_deletes_no_group(test: &TestEnvironment) {
     let status = Patch::Merge(json!({"status": {"groupName": "jobs"}}));
     test.api::<Group>().patch_status("copy", &PatchParams::default(), &status).await.unwrap();
     delete(test, "copy").await;
-    until_deleted(test, "copy").await;
+    test.until_deleted::<Group>("copy").await;
     assert_eq!(settings(test, "jobs"), config);
 }
 
@@ -191,7 +187,7 @@ async fn a_deletion_waits_for_a_pause_and_for_members(test: &TestEnvironment) {
     wait(test, "busy", "Reconciling/DeletionFailed").await;
     assert_eq!(settings(test, "busy"), json!({LIMIT: "3"}));
     test.kafka.with_group(HOME, "c", "busy", |group| group.has_members = false);
-    until_deleted(test, "busy").await;
+    test.until_deleted::<Group>("busy").await;
     assert_eq!(settings(test, "busy"), json!({}));
     until_event(test, "Deleted").await;
 }
@@ -216,7 +212,7 @@ async fn a_team_needs_the_prefixes_of_group_and_dead_letter_topic(test: &TestEnv
         assert_eq!(&settings(test, "a-jobs"), expected);
     }
     delete(&team, "a-jobs").await;
-    until_deleted(&team, "a-jobs").await;
+    team.until_deleted::<Group>("a-jobs").await;
     assert_eq!(settings(test, "a-jobs"), config, "a team without access has deleted the group");
 }
 

@@ -78,8 +78,7 @@ pub(crate) async fn edit(test: &TestEnvironment, kind: ServiceKind, spec: Value)
     test.api::<Cluster>().patch("c", &PatchParams::default(), &Patch::Merge(json!({"spec": spec}))).await.unwrap();
     // The API server refuses a RoleBinding until its cache has the new Role.
     until("the API server knows the Role", async || {
-        test.reconcile("c").await;
-        let cluster = test.cluster("c").await;
+        let cluster = test.reconciled("c").await;
         assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
         let conditions = cluster.status.unwrap().conditions;
         let found = conditions.iter().find(|condition| condition.type_ == kind.condition());

@@ -16,7 +16,7 @@ use odradek_plan::cluster::certificates::{text_of, tls_identity};
 use serde_json::{Value, json};
 
 use crate::scenario::scenario;
-use crate::support::{TestEnvironment, cluster_condition, condition, install_definitions, small_cluster, until};
+use crate::support::{TestEnvironment, cluster_condition, condition, install_definitions, small_cluster};
 
 const BROKER: &str = "c-web-0-external";
 const BOOTSTRAP: &str = "c-web-bootstrap-external";
@@ -146,11 +146,9 @@ async fn a_load_balancer_is_advertised_once_it_has_an_address(test: &TestEnviron
     assert!(hosts.contains("b0.example.com") && hosts.contains("kafka.example.com"), "{hosts:?}");
     test.update_fake_stateful_set_status("c").await;
     test.reconcile("c").await;
-    until("the pod is restarted", async || test.api::<Pod>().get_opt("c-0-0").await.unwrap().is_none().then_some(()))
-        .await;
+    test.until_deleted::<Pod>("c-0-0").await;
     test.start_fake_pod("c").await;
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
     let listener = &cluster.status.unwrap().listeners[1];
     assert_eq!((&*listener.bootstrap_servers, &listener.blocked_by), ("kafka.example.com:9094", &None));

@@ -87,8 +87,7 @@ async fn additions_stay_while_others_are_refused_and_can_be_removed(test: &TestE
     // The namespace enforces the restricted Pod Security Standard.
     test.start_fake_pod("c").await;
     test.kafka.serve(&test.namespace, "c");
-    test.reconcile("c").await;
-    assert_eq!(cluster_condition(&test.cluster("c").await, "Ready"), "True/Reconciled");
+    assert_eq!(cluster_condition(&test.reconciled("c").await, "Ready"), "True/Reconciled");
     let writes = test.context.metrics.write_count("Cluster");
     test.reconcile("c").await;
     assert_eq!(test.context.metrics.write_count("Cluster"), writes, "nothing is written again");

@@ -51,8 +51,7 @@ async fn restored_keys_wait_for_their_volumes(original: &TestEnvironment) {
     }
     test.create::<Cluster>(&small_cluster("c")).await;
     for _ in 0..2 {
-        test.reconcile("c").await;
-        assert_eq!(cluster_condition(&test.cluster("c").await, "Stalled"), "True/VolumesNotRestored");
+        assert_eq!(cluster_condition(&test.reconciled("c").await, "Stalled"), "True/VolumesNotRestored");
     }
     assert_eq!(test.api::<PersistentVolumeClaim>().list(&ListParams::default()).await.unwrap().items, []);
 

@@ -24,7 +24,9 @@ use serde_json::{Value, json};
 use crate::histories::balancing;
 use crate::scenario;
 use crate::support::writes::{Stop, Writes};
-use crate::support::{PATIENCE, TestEnvironment, cluster_condition, install_definitions, nodes, small_cluster};
+use crate::support::{
+    Namespaced, PATIENCE, TestEnvironment, cluster_condition, install_definitions, nodes, small_cluster,
+};
 
 pub(crate) const BROKERS: usize = 3;
 /// Rollouts that run at the same time, each in its namespace. They mostly wait for the controllers.
@@ -234,26 +236,13 @@ async fn check_no_data_is_lost(test: &TestEnvironment) {
     }
 }
 
-pub(crate) async fn uids<K>(test: &TestEnvironment) -> BTreeSet<String>
-where
-    K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-        + Clone
-        + std::fmt::Debug
-        + serde::de::DeserializeOwned,
-{
+pub(crate) async fn uids<K: Namespaced>(test: &TestEnvironment) -> BTreeSet<String> {
     test.api::<K>().list(&ListParams::default()).await.unwrap().iter().filter_map(ResourceExt::uid).collect()
 }
 
 /// The Cluster and its objects, without what differs between namespaces and times.
 async fn objects(test: &TestEnvironment) -> Vec<Value> {
-    async fn list<K>(test: &TestEnvironment) -> Vec<Value>
-    where
-        K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-            + Clone
-            + std::fmt::Debug
-            + serde::Serialize
-            + serde::de::DeserializeOwned,
-    {
+    async fn list<K: Namespaced>(test: &TestEnvironment) -> Vec<Value> {
         let objects = test.api::<K>().list(&ListParams::default()).await.unwrap();
         objects.iter().map(|object| serde_json::to_value(object).unwrap()).collect()
     }

@@ -40,8 +40,7 @@ async fn patch(test: &TestEnvironment, spec: Value) -> kube::Result<Cluster> {
 /// Changes the spec and reconciles once. Returns `ConfigurationApplied` and `Ready`.
 async fn edit(test: &TestEnvironment, spec: Value) -> [String; 2] {
     patch(test, spec).await.unwrap();
-    test.reconcile("c").await;
-    let cluster = test.cluster("c").await;
+    let cluster = test.reconciled("c").await;
     ["ConfigurationApplied", "Ready"].map(|type_| cluster_condition(&cluster, type_))
 }
 

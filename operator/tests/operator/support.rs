@@ -7,10 +7,12 @@ pub(crate) mod nodes;
 pub(crate) mod plain_install;
 pub(crate) mod writes;
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
@@ -29,6 +31,8 @@ use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::fingerprint;
 use odradek_plan::kafka::Kafka;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 pub(crate) use self::kafka::{FakeKafka, WriteHook, key, loads, users};
@@ -75,6 +79,17 @@ pub(crate) fn operator_settings() -> OperatorSettings {
     }
 }
 
+/// A kind of object in a namespace, which tests read and write.
+pub(crate) trait Namespaced:
+    kube::Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned
+{
+}
+
+impl<K> Namespaced for K where
+    K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned
+{
+}
+
 /// A namespace for a test, with the operator's context.
 pub(crate) struct TestEnvironment {
     pub(crate) client: Client,
@@ -111,20 +126,13 @@ impl TestEnvironment {
 
     pub(crate) fn api<K>(&self) -> Api<K>
     where
-        K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
+        K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
     /// Creates an object from YAML.
-    pub(crate) async fn create<K>(&self, yaml: &str) -> K
-    where
-        K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-            + Clone
-            + std::fmt::Debug
-            + serde::Serialize
-            + serde::de::DeserializeOwned,
-    {
+    pub(crate) async fn create<K: Namespaced>(&self, yaml: &str) -> K {
         let object: K = serde_yaml::from_str(yaml).unwrap();
         self.api::<K>().create(&PostParams::default(), &object).await.unwrap()
     }
@@ -133,6 +141,18 @@ impl TestEnvironment {
     pub(crate) async fn reconcile(&self, name: &str) {
         let cluster = self.api::<Cluster>().get(name).await.unwrap();
         Box::pin(cluster::reconcile(Arc::new(cluster), Arc::clone(&self.context))).await.unwrap();
+    }
+
+    /// Reconciles the Cluster once, and returns it with its new status.
+    pub(crate) async fn reconciled(&self, name: &str) -> Cluster {
+        self.reconcile(name).await;
+        self.cluster(name).await
+    }
+
+    /// Waits until an object no longer exists.
+    pub(crate) async fn until_deleted<K: Namespaced>(&self, name: &str) {
+        let what = format!("{} {name} is deleted", K::kind(&()));
+        until(&what, async || self.api::<K>().get_opt(name).await.unwrap().is_none().then_some(())).await;
     }
 
     pub(crate) async fn cluster(&self, name: &str) -> Cluster {
@@ -311,13 +331,7 @@ pub(crate) async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T
 }
 
 /// Waits until the operator's watch has received the latest version of a resource.
-pub(crate) async fn until_cached<K>(test: &TestEnvironment, cache: &Cache<K>, name: &str)
-where
-    K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-        + Clone
-        + std::fmt::Debug
-        + serde::de::DeserializeOwned,
-{
+pub(crate) async fn until_cached<K: Namespaced>(test: &TestEnvironment, cache: &Cache<K>, name: &str) {
     until(&format!("the operator has the latest version of {name}"), async || {
         let live = test.api::<K>().get(name).await.unwrap().resource_version();
         cache.select(|cached| cached.resource_version() == live).pop()

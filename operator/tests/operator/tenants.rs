@@ -19,7 +19,7 @@ use crate::support::{
     TestEnvironment, api_of, cluster_condition, condition, install_definitions, small_cluster, topic_condition, until,
     until_cached,
 };
-use crate::users::{AUTHORIZATION, DONE, edit, scram, until_deleted, user, wait};
+use crate::users::{AUTHORIZATION, DONE, edit, scram, user, wait};
 
 /// Runs the operator for named namespaces, which has a cache for each of them.
 #[tokio::test]
@@ -178,7 +178,7 @@ async fn attacks_are_refused(kafka: &TestEnvironment, [team, rival]: &[TestEnvir
     let message = &condition(&refused.status.as_ref().unwrap().conditions, "Stalled").message;
     assert!(message.contains("managed by User team-shop in namespace team-a"), "{message}");
     rival.api::<User>().delete("team-shop", &DeleteParams::default()).await.unwrap();
-    until_deleted(rival, "team-shop").await;
+    rival.until_deleted::<User>("team-shop").await;
     let known = kafka.kafka.user_of("kafka", "c", "team-shop").unwrap();
     assert_eq!((known.acls.len(), known.passwords.len()), (1, 0));
 }

@@ -28,8 +28,7 @@ pub(crate) async fn a_failing_store_leaves_the_cluster_ready(test: TestEnvironme
             ..TieredStorageReport::default()
         };
         test.kafka.report_bucket(&test.namespace, "c", report);
-        test.reconcile("c").await;
-        let cluster = test.cluster("c").await;
+        let cluster = test.reconciled("c").await;
         assert_eq!(cluster_condition(&cluster, "TieredStorageReady"), expected);
         assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
         cluster.status

@@ -242,17 +242,10 @@ async fn a_partition_without_a_leader_blocks_no_topic(test: &TestEnvironment) {
     wait(test, "other", "Ready", "True/Reconciled").await;
     // The deletion may be the only remedy.
     test.api::<Topic>().delete("leaderless", &DeleteParams::default()).await.unwrap();
-    until_deleted(test, "leaderless").await;
+    test.until_deleted::<Topic>("leaderless").await;
     assert!(test.kafka.topic_of(&test.namespace, "c", "leaderless").is_none());
     test.kafka.lose_leaders(&test.namespace, "c", &[]);
     test.reconcile("c").await;
-}
-
-async fn until_deleted(test: &TestEnvironment, name: &str) {
-    until(&format!("{name} is deleted"), async || {
-        test.api::<Topic>().get_opt(name).await.unwrap().is_none().then_some(())
-    })
-    .await;
 }
 
 async fn a_thousand_topics_are_created_at_once(test: &TestEnvironment) {
@@ -281,7 +274,7 @@ async fn the_older_of_two_conflicting_topics_wins(test: &TestEnvironment) {
     assert!(message.contains("managed by Topic first"), "{message}");
     // The younger one must not delete the topic.
     test.api::<Topic>().delete("second", &DeleteParams::default()).await.unwrap();
-    until_deleted(test, "second").await;
+    test.until_deleted::<Topic>("second").await;
     assert!(test.kafka.topic_of(&test.namespace, "c", "shared").is_some());
 
     // When the older one is deleted, the younger one manages the topic.
@@ -331,7 +324,7 @@ async fn a_restored_loser_deletes_no_records(test: &TestEnvironment) {
     topics.patch("kept", &params, &Patch::Merge(restored)).await.unwrap();
     wait(test, "kept", "Stalled", "True/WouldDeleteRecords").await;
     topics.delete("kept", &DeleteParams::default()).await.unwrap();
-    until_deleted(test, "kept").await;
+    test.until_deleted::<Topic>("kept").await;
     assert!(test.kafka.topic_of(&test.namespace, "c", "kept").is_some());
 }
 
@@ -345,7 +338,7 @@ async fn deletion_follows_the_policy(test: &TestEnvironment) {
     test.api::<Topic>().patch("goes", &PatchParams::default(), &too_large).await.unwrap();
     wait(test, "goes", "Stalled", "True/TooLarge").await;
     test.api::<Topic>().delete("goes", &DeleteParams::default()).await.unwrap();
-    until_deleted(test, "goes").await;
+    test.until_deleted::<Topic>("goes").await;
     assert!(test.kafka.topic_of(&test.namespace, "c", "goes").is_none());
 
     test.api::<Topic>().delete("existing", &DeleteParams::default()).await.unwrap();
@@ -361,7 +354,7 @@ async fn a_newer_topic_with_the_same_name_is_not_deleted(test: &TestEnvironment)
     let view = TopicView { id: "others".into(), partitions: 1, replicas: 1, ..TopicView::default() };
     test.kafka.put_topic(&test.namespace, "c", "mine", view);
     test.api::<Topic>().delete("mine", &DeleteParams::default()).await.unwrap();
-    until_deleted(test, "mine").await;
+    test.until_deleted::<Topic>("mine").await;
     assert!(test.kafka.topic_of(&test.namespace, "c", "mine").is_some());
 }
 
@@ -384,7 +377,7 @@ async fn a_deletion_waits_for_unavailable_brokers(test: &TestEnvironment) {
 
     test.kafka.serve(&test.namespace, "c");
     test.report_fake_pod_ready(&pod).await.unwrap();
-    until_deleted(test, "waits").await;
+    test.until_deleted::<Topic>("waits").await;
     assert!(test.kafka.topic_of(&test.namespace, "c", "waits").is_none());
 }
 
@@ -394,5 +387,5 @@ async fn a_topic_can_be_deleted_after_its_cluster(test: &TestEnvironment) {
     test.api::<Cluster>().delete("c", &DeleteParams::default()).await.unwrap();
     wait(test, "last", "Ready", "False/ClusterNotFound").await;
     test.api::<Topic>().delete("last", &DeleteParams::default()).await.unwrap();
-    until_deleted(test, "last").await;
+    test.until_deleted::<Topic>("last").await;
 }

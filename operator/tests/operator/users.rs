@@ -119,13 +119,6 @@ async fn annotate(test: &TestEnvironment, name: &str, annotation: &str, value: &
     test.api::<User>().patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
 }
 
-pub(crate) async fn until_deleted(test: &TestEnvironment, name: &str) {
-    until(&format!("{name} is deleted"), async || {
-        test.api::<User>().get_opt(name).await.unwrap().is_none().then_some(())
-    })
-    .await;
-}
-
 const RIGHTS: &str = "  authorization:
     type: simple
     acls:
@@ -388,7 +381,7 @@ async fn a_certificate_is_signed_and_replaced_on_request(test: &TestEnvironment)
 
 async fn deletion_revokes_the_access(test: &TestEnvironment) {
     test.api::<User>().delete("changes", &DeleteParams::default()).await.unwrap();
-    until_deleted(test, "changes").await;
+    test.until_deleted::<User>("changes").await;
     until("the access is revoked", async || in_kafka(test, "changes").is_none().then_some(())).await;
     assert!(in_kafka(test, "shop").is_some());
 }
@@ -420,7 +413,7 @@ async fn a_deletion_does_not_wait_for_the_brokers(test: &TestEnvironment) {
     test.kafka.disconnect(&test.namespace, "c");
     for name in ["leaves", "returns"] {
         test.api::<User>().delete(name, &DeleteParams::default()).await.unwrap();
-        until_deleted(test, name).await;
+        test.until_deleted::<User>(name).await;
         // There is no garbage collector here.
         test.api::<Secret>().delete(name, &DeleteParams::default()).await.unwrap();
     }
@@ -461,5 +454,5 @@ async fn a_user_can_be_deleted_after_its_cluster(test: &TestEnvironment) {
     test.api::<Cluster>().delete("c", &DeleteParams::default()).await.unwrap();
     wait(test, "shop", ("Ready", "False/ClusterNotFound")).await;
     test.api::<User>().delete("shop", &DeleteParams::default()).await.unwrap();
-    until_deleted(test, "shop").await;
+    test.until_deleted::<User>("shop").await;
 }
