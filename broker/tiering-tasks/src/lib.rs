@@ -22,6 +22,8 @@ pub mod reads;
 mod restore;
 mod scheduler;
 mod steps;
+#[cfg(test)]
+mod test_platform;
 mod tiering;
 mod uploads;
 

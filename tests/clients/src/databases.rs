@@ -238,12 +238,7 @@ impl SqlSession {
         let stdout = client.stdout.take().context("stdout is a pipe")?;
         let (sender, rows) = sync_channel(WAITING_ROWS);
         std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines() {
-                let Ok(line) = line else { break };
-                if sender.send(line).is_err() {
-                    break;
-                }
-            }
+            BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
         Ok(Self { client, statements, rows, errors })
     }

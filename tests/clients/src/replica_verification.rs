@@ -30,12 +30,7 @@ pub fn replica_verification(bootstrap: &str, topics: &str) -> Result<u32> {
     let stdout = process.stdout.take().context("stdout is a pipe")?;
     let (sender, lines) = channel();
     std::thread::spawn(move || {
-        for line in BufReader::new(stdout).lines() {
-            let Ok(line) = line else { break };
-            if sender.send(line).is_err() {
-                break;
-            }
-        }
+        BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
     let deadline = Instant::now() + TIMEOUT;
     let mut output = Vec::new();

@@ -79,12 +79,7 @@ impl JavaTools {
         // line at most.
         let (sender, responses) = channel();
         std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines() {
-                let Ok(line) = line else { break };
-                if sender.send(line).is_err() {
-                    break;
-                }
-            }
+            BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
         Ok(Self { process, commands, responses, folder, runs: 0 })
     }

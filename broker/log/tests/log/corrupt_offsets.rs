@@ -2,12 +2,12 @@
 //! Whichever batch has a corrupt base offset, and in whichever direction: each read returns the right records, or an error.
 //! The largest sweeps try a sample of their cases, unless `ODRADEK_LOG_SEEDS` is set, as in `make log-model`.
 
-use crate::harness::{DIR, NOW_MS, abort, new_log, open, options, produced, records, transactional, try_open};
+use crate::harness::{NOW_MS, abort, files, new_log, open, options, produced, records, transactional, try_open};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{Log, LogError, LogReader, LogSettings, ReadError};
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression, TransactionMarker};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Sizes of the log, so that its last batch has an index entry in one of them.
 const BATCHES: [i64; 3] = [28, 29, 30];
@@ -62,11 +62,6 @@ fn copy_batch(log: &mut Log, base: Offset) {
     bytes[..8].copy_from_slice(&base.to_be_bytes());
     log.record_gaps(if base > log.log_end_offset() { base } else { 0 }, 0).expect("stored");
     log.append_replicated(&bytes, NOW_MS).expect("copied");
-}
-
-fn files(disk: &SimulatedDisk, extension: &str) -> Vec<PathBuf> {
-    let paths = disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| Path::new(DIR).join(entry.name));
-    paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
 }
 
 fn remove_files(disk: &SimulatedDisk, extensions: &[&str]) {

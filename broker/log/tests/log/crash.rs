@@ -3,16 +3,12 @@
 //! has all flushed records and only appended ones, in order, and correct producer state.
 
 use crate::harness::{
-    DIR, NOW_MS, batch, new_disk, new_log, open, options, produced, read_all, small_settings, try_open,
+    DIR, NOW_MS, batch, new_disk, new_log, open, options, path, produced, read_all, small_settings, try_open,
 };
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk};
 use odradek_log::{AppendError, LogSettings};
 use odradek_model::Offset;
-use std::path::{Path, PathBuf};
-
-fn path(name: &str) -> PathBuf {
-    Path::new(DIR).join(name)
-}
+use std::path::Path;
 
 fn file_bytes(disk: &SimulatedDisk, name: &str) -> Vec<u8> {
     odradek_disk::read_small_file(disk, &path(name), 1 << 20).expect("read").expect("there")

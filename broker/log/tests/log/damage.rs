@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Each start reports a damaged log until the marker is removed, also if an earlier start was interrupted.
 
-use crate::harness::{DIR, NOW_MS, batch, new_log, open, options, read_all, small_settings, try_open};
+use crate::harness::{DIR, NOW_MS, batch, new_log, open, options, path, read_all, small_settings, try_open};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk};
 use odradek_log::{ExpectedLog, LogOptions, LogSettings, remove_damage_marker};
 use odradek_model::Offset;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Number of records in each log.
 const END: Offset = 80;
@@ -27,10 +27,6 @@ enum Harm {
 
 impl Harm {
     const ALL: [Self; 5] = [Self::Flipped, Self::Lengthened, Self::Hole, Self::Short, Self::Gone];
-}
-
-fn path(name: &str) -> PathBuf {
-    Path::new(DIR).join(name)
 }
 
 fn expecting(end_offset: Offset, writes_survived: bool) -> LogOptions {

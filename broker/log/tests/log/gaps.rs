@@ -3,23 +3,19 @@
 //! The tests filter the segments by hand, by the rules in `docs/protocol/replication.md`, "Compacted logs".
 
 use crate::harness::{
-    DIR, NOW_MS, batch, new_disk, new_log, open, options, produced, read_all, small_settings, try_open,
+    DIR, NOW_MS, batch, new_disk, new_log, open, options, path, produced, read_all, small_settings, try_open,
 };
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{AppendError, ExpectedLog, Log, LogOptions, LogSettings};
 use odradek_model::{Offset, TimestampType};
 use odradek_records::{Batch, BatchBuilder, BatchHeader, BatchOptions, Batches, HEADER_BYTES};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Records in each batch.
 const RECORDS: i64 = 3;
 /// Log end offset of [`cleaned_log`].
 const END: Offset = 60 * RECORDS;
-
-fn path(name: &str) -> PathBuf {
-    Path::new(DIR).join(name)
-}
 
 fn file_bytes(disk: &SimulatedDisk, name: &str) -> Vec<u8> {
     read_small_file(disk, &path(name), 1 << 20).expect("read").expect("there")

@@ -5,12 +5,23 @@ use odradek_disk::{Disk, SimulatedDisk};
 use odradek_log::{Log, LogError, LogOptions, LogReader, LogRecoveryReport, LogSettings, SegmentCache};
 use odradek_model::{Offset, ProducerIdAndEpoch, TopicId, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression, TransactionMarker, ValidatedBatch};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(crate) const DIR: &str = "/data/topic-0";
 /// Current time at the start of a test.
 pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
+
+/// The path of a file of the log.
+pub(crate) fn path(name: &str) -> PathBuf {
+    Path::new(DIR).join(name)
+}
+
+/// The paths of the log's files with this extension, oldest first.
+pub(crate) fn files(disk: &SimulatedDisk, extension: &str) -> Vec<PathBuf> {
+    let paths = disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| path(&entry.name));
+    paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
+}
 
 pub(crate) fn topic_id() -> TopicId {
     "AAAAAAAAAAAAAAAAAAAAAQ".parse().expect("an id")

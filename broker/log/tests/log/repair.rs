@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The repair of damaged segments from another replica: the result is the log as it was, after any damage and any crash.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{AbortedTransaction, Log, LogError, LogSettings, ReadError, RewriteProgress, VerificationStep};
@@ -9,7 +9,7 @@ use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker};
 
 use crate::cleaner::passes::{clean, compacted, put};
-use crate::harness::{DIR, NOW_MS, new_disk, open, options, small_settings};
+use crate::harness::{DIR, NOW_MS, files, new_disk, open, options, small_settings};
 
 /// A flushed log of several segments and leader epochs. Its transactions span segments, and every second one is aborted.
 fn new_replica(seed: u64, settings: LogSettings) -> (SimulatedDisk, Log) {
@@ -35,18 +35,13 @@ fn new_replica(seed: u64, settings: LogSettings) -> (SimulatedDisk, Log) {
     (disk, log)
 }
 
-fn segments(disk: &SimulatedDisk) -> Vec<PathBuf> {
-    let paths = disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| Path::new(DIR).join(entry.name));
-    paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect()
-}
-
 fn read_file(disk: &SimulatedDisk, path: &Path) -> Vec<u8> {
     read_small_file(disk, path, 1 << 20).expect("readable").expect("it is listed")
 }
 
 /// All batches, and the aborted transactions.
 fn content(disk: &SimulatedDisk, log: &Log) -> (Vec<u8>, Vec<AbortedTransaction>) {
-    let bytes = segments(disk).iter().flat_map(|path| read_file(disk, path)).collect();
+    let bytes = files(disk, "log").iter().flat_map(|path| read_file(disk, path)).collect();
     (bytes, log.reader().aborted_transactions(0, Offset::MAX).expect("readable"))
 }
 
@@ -96,7 +91,7 @@ fn a_flipped_bit_in_any_byte_of_a_segment_is_patched() {
             clean(&mut log, NOW_MS);
             (disk, log)
         });
-        let (before, path) = (content(&disk, &log), segments(&disk).swap_remove(1));
+        let (before, path) = (content(&disk, &log), files(&disk, "log").swap_remove(1));
         for position in 0..read_file(&disk, &path).len() as u64 {
             // A high bit, so that no batch moves within a gap, which nothing could detect.
             disk.corrupt(&path, position, 0x40);
@@ -111,7 +106,7 @@ fn a_flipped_bit_in_any_byte_of_a_segment_is_patched() {
 #[test]
 fn two_replicas_with_damage_in_neighbouring_batches_repair_each_other() {
     let [(one_disk, mut one), (other_disk, mut other)] = [1, 2].map(|seed| new_replica(seed, small_settings()));
-    let (before, path) = (content(&one_disk, &one), segments(&one_disk).swap_remove(1));
+    let (before, path) = (content(&one_disk, &one), files(&one_disk, "log").swap_remove(1));
     one_disk.corrupt(&path, 100, 1);
     other_disk.corrupt(&path, 350, 1);
     scrub(&mut one);
@@ -124,7 +119,7 @@ fn two_replicas_with_damage_in_neighbouring_batches_repair_each_other() {
 #[test]
 fn a_read_that_overlaps_with_a_repair_skips_no_record() {
     let [(_, source), (disk, log)] = [1, 2].map(|seed| new_replica(seed, small_settings()));
-    odradek_disk::remove_if_exists(&disk, &segments(&disk)[1]).expect("removed");
+    odradek_disk::remove_if_exists(&disk, &files(&disk, "log")[1]).expect("removed");
     let mut log = restart(&disk, log, Outage::ProcessDeath);
     let lost = log.reader().damage()[0].offsets.start;
     let snapshot = log.reader().snapshot(log.reader().generation());
@@ -140,11 +135,11 @@ fn a_crash_at_any_disk_call_of_a_repair_of_lost_segments_loses_nothing() {
     for outage in [Outage::PowerLoss, Outage::PowerLossOfAllUnsynced, Outage::ProcessDeath] {
         for at in 0.. {
             let (disk, log) = new_replica(at, small_settings());
-            let (before, files) = (content(&disk, &log), segments(&disk));
-            disk.open(&files[1], OpenMode::ReadWrite)
+            let (before, segments) = (content(&disk, &log), files(&disk, "log"));
+            disk.open(&segments[1], OpenMode::ReadWrite)
                 .and_then(|file| file.truncate(500).and(file.sync()))
                 .expect("cut");
-            for lost in &files[2..4] {
+            for lost in &segments[2..4] {
                 disk.remove_file(lost).expect("removed");
             }
             disk.sync_dir(Path::new(DIR)).expect("synced");
@@ -156,7 +151,7 @@ fn a_crash_at_any_disk_call_of_a_repair_of_lost_segments_loses_nothing() {
             assert!(repair(&mut log, &source).expect("repaired"), "call {at}, {outage:?}");
             assert!(content(&disk, &log) == before, "call {at}, {outage:?}");
             scrub(&mut log);
-            assert_eq!((log.reader().damage(), segments(&disk)), (Vec::new(), files), "call {at}, {outage:?}");
+            assert_eq!((log.reader().damage(), files(&disk, "log")), (Vec::new(), segments), "call {at}, {outage:?}");
             if is_done {
                 assert!(at > 50, "the repair does too little");
                 break;
@@ -170,7 +165,7 @@ fn a_compacted_log_takes_no_batches_that_it_had_removed() {
     let (_, source) = new_replica(1, compacted());
     let (disk, mut log) = new_replica(2, compacted());
     clean(&mut log, NOW_MS).expect("there are dirty segments");
-    let path = segments(&disk).swap_remove(1);
+    let path = files(&disk, "log").swap_remove(1);
     let (before, len) = (content(&disk, &log), read_file(&disk, &path).len() as u64);
     // The source still has the replaced and the aborted records.
     disk.corrupt(&path, len / 2, 1);
@@ -189,7 +184,7 @@ fn a_replica_that_has_diverged_is_no_source() {
     let [(_, mut source), (disk, mut log)] = [1, 2].map(|seed| new_replica(seed, small_settings()));
     put(&mut source, 3, NOW_MS, "key", Some(b"never committed"));
     put(&mut log, 4, NOW_MS, "key", Some(b"committed"));
-    let active = segments(&disk).pop().expect("a segment");
+    let active = files(&disk, "log").pop().expect("a segment");
     disk.corrupt(&active, read_file(&disk, &active).len() as u64 - 2, 1);
     scrub(&mut log);
     assert!(!repair(&mut log, &source).expect("no error"));

@@ -8,8 +8,8 @@ use odradek_log::ProducerSnapshot;
 use odradek_metadata::records::{PartitionRecord, TieredClusterRecord, TieredPartitionRecord, TopicRecord};
 use odradek_metadata::{Record, bootstrap};
 use odradek_model::{
-    FORMAT_VERSION, LogStart, MonotonicTime, ObjectEntry, ObjectName, SnapshotName, TieredObjects, TieredPhase,
-    TieredState, TopicId, TopicIdPartition,
+    FORMAT_VERSION, LogStart, ObjectEntry, ObjectName, SnapshotName, TieredObjects, TieredPhase, TieredState, TopicId,
+    TopicIdPartition,
 };
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Random;
@@ -17,33 +17,15 @@ use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_tiering::bucket_manager::encode_snapshot;
 use odradek_tiering::keys::{object_key, snapshot_key};
 use odradek_tiering::{FooterState, ObjectBuilder, ObjectList, TRAILER_BYTES};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::walk::{Target, Transfer};
 use super::*;
 use crate::chain;
 use crate::format_check::FormatCheck;
+use crate::test_platform::Platform;
 
 pub(crate) const RECOVERY_POINT_MS: Timestamp = 77;
-
-#[derive(Debug)]
-pub(crate) struct Platform(Instant, AtomicU64);
-
-impl Clock for Platform {
-    fn now_ms(&self) -> Timestamp {
-        self.0.elapsed().as_millis() as Timestamp
-    }
-
-    fn monotonic(&self) -> MonotonicTime {
-        MonotonicTime(self.now_ms())
-    }
-}
-
-impl Random for Platform {
-    fn bytes(&self) -> [u8; 16] {
-        u128::from(self.1.fetch_add(1, Ordering::Relaxed)).to_le_bytes()
-    }
-}
 
 /// The metadata of a new cluster.
 pub(crate) fn new_image(cluster: &str) -> Image {
@@ -71,7 +53,7 @@ impl Source {
 
     /// Each footer contains these producers.
     fn with_producers(topic: &str, phase: TieredPhase, producers: &ProducerSnapshot) -> Self {
-        let (store, platform) = (MemoryStore::new(1), Arc::new(Platform(Instant::now(), AtomicU64::new(1))));
+        let (store, platform) = (MemoryStore::new(1), Platform::start());
         store.set_faults(StoreFaults { has_short_pages: true, ..StoreFaults::default() });
         let key = TopicIdPartition { topic: TopicId(platform.uuid()), partition: 0 };
         let mut source = Self { store, platform, image: new_image("old"), key, entries: Vec::new() };

@@ -3,7 +3,6 @@
 mod backup;
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,45 +14,24 @@ use odradek_metadata::{
     decide,
 };
 use odradek_model::{
-    ClusterId, DELETED_TOPIC_RETENTION, LogStart, ObjectName, Offset, TieredObjects, TieredPhase, TieredState,
-    Timestamp, TopicId, TopicIdPartition,
+    ClusterId, DELETED_TOPIC_RETENTION, LogStart, ObjectName, Offset, TieredObjects, TieredPhase, TieredState, TopicId,
+    TopicIdPartition,
 };
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NodeEvent, channel};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_tiering::keys::object_key;
 use odradek_tiering::{Footer, FooterState, ObjectBuilder, ObjectList};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use self::backup::Leaders;
 use super::*;
+use crate::test_platform::Platform;
 
 /// `remote.log.delete.delay.ms`, in seconds.
 const DELAY: u64 = 100;
 /// `remote.log.full.listing.interval.ms`, in seconds.
 const FULL_INTERVAL: u64 = 1000;
-
-#[derive(Debug)]
-struct Platform {
-    origin: Instant,
-    numbers: AtomicU64,
-}
-
-impl Clock for Platform {
-    fn now_ms(&self) -> Timestamp {
-        self.origin.elapsed().as_millis() as Timestamp
-    }
-
-    fn monotonic(&self) -> MonotonicTime {
-        MonotonicTime(self.now_ms())
-    }
-}
-
-impl Random for Platform {
-    fn bytes(&self) -> [u8; 16] {
-        u128::from(self.numbers.fetch_add(1, Ordering::Relaxed)).to_le_bytes()
-    }
-}
 
 struct Test {
     store: MemoryStore,
@@ -85,7 +63,7 @@ impl Test {
         let further = further_settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
         let settings = Arc::new(BrokerSettings::parse(settings.into_iter().chain(further).collect()).unwrap());
         let leaders = Arc::new(Leaders::default());
-        let platform = Arc::new(Platform { origin: Instant::now(), numbers: AtomicU64::new(1) });
+        let platform = Platform::start();
         let key = TopicIdPartition { topic: TopicId(platform.uuid()), partition: 0 };
         let (store, cluster) = (MemoryStore::new(1), ClusterId::new("c").unwrap());
         store.set_faults(StoreFaults { has_short_pages: true, ..StoreFaults::default() });

@@ -5,29 +5,17 @@ use std::time::Duration;
 
 use odradek_log::AbortedTransaction;
 use odradek_metadata::BrokerSettings;
-use odradek_model::{ClusterId, LogStart, MonotonicTime, TieredObjects, TieredPhase, Timestamp};
+use odradek_model::{ClusterId, LogStart, TieredObjects, TieredPhase, Timestamp};
 use odradek_objects::{MemoryStore, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Clock;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_tiering::{FooterState, ObjectBuilder};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::*;
+use crate::test_platform::Platform;
 
 pub(crate) const KEY: TopicIdPartition = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
-
-#[derive(Debug)]
-struct TokioClock(Instant);
-
-impl Clock for TokioClock {
-    fn now_ms(&self) -> Timestamp {
-        self.0.elapsed().as_millis() as Timestamp
-    }
-
-    fn monotonic(&self) -> MonotonicTime {
-        MonotonicTime(self.now_ms())
-    }
-}
 
 /// Timestamps are out of order, and some occur twice.
 pub(crate) fn timestamp(offset: Offset) -> Timestamp {
@@ -52,7 +40,7 @@ pub(crate) struct Chain {
 
 impl Chain {
     pub(crate) fn new(objects: usize) -> Self {
-        let (store, clock) = (MemoryStore::new(1), Arc::new(TokioClock(Instant::now())));
+        let (store, clock) = (MemoryStore::new(1), Platform::start());
         store.set_faults(StoreFaults { has_short_pages: true, ..StoreFaults::default() });
         let cluster = ClusterId::new("c").unwrap();
         let bucket = Bucket::new(Arc::new(store.clone()), &cluster, &BrokerSettings::default(), clock.clone());

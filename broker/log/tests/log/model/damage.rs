@@ -13,7 +13,7 @@ use odradek_log::{ExpectedLog, LogError, LogOptions, LogRecoveryReport, ReadErro
 use odradek_model::Offset;
 use odradek_records::Batches;
 
-use crate::harness::{DIR, topic_id};
+use crate::harness::{DIR, path, topic_id};
 use crate::model::Verdict;
 use crate::model::compare::compare_epochs;
 use crate::model::history::{History, Process};
@@ -27,10 +27,6 @@ enum Harm {
     ZeroBlock,
     FlipBit,
     OlderCopy,
-}
-
-fn path(name: &str) -> PathBuf {
-    Path::new(DIR).join(name)
 }
 
 fn ends_after_gap(segment: &str, content: &[u8]) -> bool {
