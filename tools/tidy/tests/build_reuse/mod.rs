@@ -79,7 +79,8 @@ impl Checkout {
     fn command(&self, program: &Path, subcommand: &str) -> Command {
         let mut command = Command::new(program);
         command.args([subcommand, "--offline", "--color=never"]).current_dir(&self.root);
-        command.env("CARGO_TARGET_DIR", &self.target).env("RUSTC_WRAPPER", "").env_remove("ODRADEK_COMPILE_TIMES");
+        command.env("CARGO_TARGET_DIR", &self.target).env("RUSTC_WRAPPER", "").env("CARGO_INCREMENTAL", "1");
+        command.env_remove("ODRADEK_COMPILE_TIMES").env_remove("ODRADEK_INCREMENTAL");
         command
     }
 
@@ -129,6 +130,20 @@ fn changed_and_reverted_files_are_compiled_whatever_their_times() {
     first.expect("one next false", 1);
     first.write_old("program/a text", "text");
     first.expect(ORIGINAL, 1);
+}
+
+#[test]
+fn only_an_edit_fills_the_incremental_cache() {
+    let machine = Machine::new();
+    let checkout = machine.checkout("first");
+    let caches = || fs::read_dir(checkout.target.join("debug/incremental")).unwrap().count();
+    checkout.expect(ORIGINAL, 2);
+    checkout.write("program/a text", "next");
+    assert_eq!(outcome(checkout.cargo("run").env("ODRADEK_INCREMENTAL", "0")).unwrap().1, 1);
+    assert_eq!(caches(), 0);
+    checkout.write("program/a text", "last");
+    checkout.expect("one last false", 1);
+    assert_eq!(caches(), 1);
 }
 
 #[test]
