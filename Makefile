@@ -18,6 +18,8 @@ EVERYDAY_TARGETS = run test test-all e2e check-due lint format generate docs kin
 
 .PHONY: run
 run: setup-base ## Builds and starts a broker on this machine (odradek dev); ends with Ctrl-C.
+	@test -x $(CARGO_TARGET_DIR)/debug/odradek || \
+		echo "run: the first build takes up to 15 minutes on two slow cores. Cargo names each crate that it starts; odradek is the last one."
 	@$(BUILD) build_dev
 	@exec $(CARGO_TARGET_DIR)/debug/odradek dev $(ARGS)
 
