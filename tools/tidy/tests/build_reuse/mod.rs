@@ -4,9 +4,10 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs::{self, File};
+use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
@@ -22,9 +23,9 @@ const FILES: &[(&str, &str)] = &[
     ),
     (
         "program/src/main.rs",
-        "fn main() { print!(\"{} {} {}\", library::word::WORD, include_str!(\"../a text\"), library::EXTRA) }",
+        "fn main() { print!(\"{} {} {}\", library::word::WORD, include_str!(\"../../a text\"), library::EXTRA) }",
     ),
-    ("program/a text", "text"),
+    ("a text", "text"),
 ];
 const ORIGINAL: &str = "one text false";
 const WORD: &str = "library/src/word.rs";
@@ -80,7 +81,10 @@ impl Checkout {
         let mut command = Command::new(program);
         command.args([subcommand, "--offline", "--color=never"]).current_dir(&self.root);
         command.env("CARGO_TARGET_DIR", &self.target).env("RUSTC_WRAPPER", "").env("CARGO_INCREMENTAL", "1");
-        command.env_remove("ODRADEK_COMPILE_TIMES").env_remove("ODRADEK_INCREMENTAL");
+        command
+            .env_remove("CARGO_BUILD_BUILD_DIR")
+            .env_remove("ODRADEK_COMPILE_TIMES")
+            .env_remove("ODRADEK_INCREMENTAL");
         command
     }
 
@@ -126,9 +130,9 @@ fn changed_and_reverted_files_are_compiled_whatever_their_times() {
     second.expect("two text false", 2);
     first.expect(ORIGINAL, 2);
 
-    first.write_old("program/a text", "next");
+    first.write_old("a text", "next");
     first.expect("one next false", 1);
-    first.write_old("program/a text", "text");
+    first.write_old("a text", "text");
     first.expect(ORIGINAL, 1);
 }
 
@@ -138,10 +142,10 @@ fn only_an_edit_fills_the_incremental_cache() {
     let checkout = machine.checkout("first");
     let caches = || fs::read_dir(checkout.target.join("debug/incremental")).unwrap().count();
     checkout.expect(ORIGINAL, 2);
-    checkout.write("program/a text", "next");
+    checkout.write("a text", "next");
     assert_eq!(outcome(checkout.cargo("run").env("ODRADEK_INCREMENTAL", "0")).unwrap().1, 1);
     assert_eq!(caches(), 0);
-    checkout.write("program/a text", "last");
+    checkout.write("a text", "last");
     checkout.expect("one last false", 1);
     assert_eq!(caches(), 1);
 }
@@ -159,7 +163,7 @@ fn added_and_removed_files_are_noticed() {
 
     let incomplete = machine.checkout("incomplete");
     incomplete.expect(ORIGINAL, 2);
-    fs::remove_file(incomplete.root.join("program/a text")).unwrap();
+    fs::remove_file(incomplete.root.join("a text")).unwrap();
     assert!(outcome(&mut incomplete.cargo("run")).unwrap_err().contains("a text"));
 }
 
@@ -193,6 +197,10 @@ fn another_feature_flag_or_compiler_is_noticed() {
     assert_eq!(outcome(checkout.cargo("run").env("RUSTFLAGS", "--cfg extra")), expected);
     assert_eq!(outcome(checkout.cargo("run").env("RUSTC", compiler)), expected);
     assert_eq!(outcome(&mut checkout.cargo("run")).unwrap().0, ORIGINAL);
+    for (flags, printed) in [("", ORIGINAL), ("--cfg extra", "one text true")] {
+        let wrapper = checkout.write_script("wrapper", &format!("exec \"$@\" {flags}"));
+        assert_eq!(outcome(checkout.cargo("run").env("RUSTC_WORKSPACE_WRAPPER", wrapper)).unwrap().0, printed);
+    }
 }
 
 #[test]
@@ -220,6 +228,47 @@ fn a_copy_of_the_build_directory_starts_its_own_programs() {
 }
 
 #[test]
+fn a_rebuilt_library_is_noticed_after_the_clock_was_set_back() {
+    let machine = Machine::new();
+    let checkout = machine.checkout("first");
+    checkout.expect(ORIGINAL, 2);
+    for entry in fs::read_dir(checkout.target.join("debug/deps")).unwrap().map(Result::unwrap) {
+        if entry.file_name().to_string_lossy().starts_with("odradek_program") {
+            File::open(entry.path()).unwrap().set_modified(SystemTime::now() + Duration::from_hours(1)).unwrap();
+        }
+    }
+    checkout.write(WORD, "pub const WORD: &str = \"a much longer word than before\";");
+    assert_eq!(outcome(checkout.cargo("build").arg("--lib")).unwrap().1, 1);
+    checkout.expect("a much longer word than before text false", 1);
+}
+
+#[test]
+fn other_directories_of_cargo_are_checked_too() {
+    for (variable, value) in [("CARGO_BUILD_BUILD_DIR", "../elsewhere"), ("CARGO_BUILD_TARGET", "host-tuple")] {
+        let machine = Machine::new();
+        let (first, second) = (machine.checkout("first"), machine.checkout("second"));
+        second.write_old(WORD, OTHER_WORD);
+        assert_eq!(outcome(first.cargo("run").env(variable, value)).unwrap().0, ORIGINAL);
+        assert_eq!(outcome(second.cargo("run").env(variable, value)).unwrap().0, "two text false");
+    }
+}
+
+#[test]
+fn a_second_checkout_is_rejected_while_the_first_uses_the_build_directory() {
+    let machine = Machine::new();
+    let (first, second) = (machine.checkout("first"), machine.checkout("second"));
+    let waits = "fn main() { println!(); std::io::stdin().read_line(&mut String::new()).unwrap(); }";
+    first.write("program/src/main.rs", waits);
+    let mut running =
+        first.cargo("run").stderr(Stdio::null()).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    running.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    assert_eq!(outcome(&mut first.cargo("build")).unwrap().1, 0);
+    assert!(outcome(&mut second.cargo("build")).unwrap_err().contains("/first is using"));
+    assert!(running.wait().unwrap().success());
+    second.expect(ORIGINAL, 1);
+}
+
+#[test]
 fn the_build_of_a_plain_cargo_is_not_trusted() {
     let machine = Machine::new();
     let (first, second) = (machine.checkout("first"), machine.checkout("second"));
@@ -233,13 +282,16 @@ fn the_build_of_a_plain_cargo_is_not_trusted() {
 
 #[test]
 fn a_file_that_changes_while_it_is_compiled_is_compiled_again() {
-    let machine = Machine::new();
-    let checkout = machine.checkout("first");
-    checkout.write("edited", OTHER_WORD);
-    let edit = format!("case \"$*\" in *library/src/lib.rs*) cp edited {WORD} && touch -d @0 {WORD} ;; esac");
-    let wrapper = checkout.write_script("wrapper", &format!("\"$@\" || exit\n{edit}"));
-    assert_eq!(outcome(checkout.cargo("run").env("RUSTC_WRAPPER", wrapper)).unwrap().0, ORIGINAL);
-    checkout.expect("two text false", 2);
+    for edit in ["cp -p edited/word.rs library/src", "mv library/src before && mv edited library/src"] {
+        let machine = Machine::new();
+        let checkout = machine.checkout("first");
+        checkout.write_old("edited/lib.rs", &fs::read_to_string(checkout.root.join("library/src/lib.rs")).unwrap());
+        checkout.write_old("edited/word.rs", OTHER_WORD);
+        let script = format!("\"$@\" || exit\ncase \"$*\" in *library/src/lib.rs*) {edit} ;; esac");
+        let wrapper = checkout.write_script("wrapper", &script);
+        assert_eq!(outcome(checkout.cargo("run").env("RUSTC_WRAPPER", wrapper)).unwrap().0, ORIGINAL);
+        checkout.expect("two text false", 2);
+    }
 }
 
 #[test]
