@@ -30,6 +30,9 @@ class ClassResults:
     def selected(self):
         return {name: test for name, test in self.tests.items() if name == WHOLE_CLASS or re.search(self.only, name)}
 
+    def has_crashed(self):
+        return any(test["message"].startswith(CRASH) for test in self.selected().values())
+
     def record(self, name, result, details=""):
         if name in self.retried and result["verdict"] == NOT_APPLICABLE:
             result = result | {"verdict": FAILED, "message": f"failed, then not applicable: {result['message']}"}

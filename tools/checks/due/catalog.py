@@ -124,7 +124,8 @@ SIMULATIONS = [
     }, **SIM, days=30),
     # libFuzzer draws a fresh seed itself, and continues from the inputs of its earlier runs.
     *target("fuzz", {"a-to-q": fuzz("a-q"), "r-to-z": fuzz("!a-q")},
-            setup="make setup-base", build="tools/checks/fuzz --build", evidence=r"^fuzz: \S+: no finding"),
+            setup="make setup-base", build="tools/checks/fuzz --build", evidence=r"^fuzz: \S+: no finding",
+            failure=r"^fuzz: \S+: FINDING$"),
 ]
 
 
@@ -209,7 +210,7 @@ WITH_CLIENTS = [
             "make check-console ARGS='first-day first-day-kafka shop hostile accounts accounts-kafka layout failures clients'",
             20, build="build_programs odradek", needs=GO),
         "speed": part("make check-console ARGS='special-records speed'", 8, build="build_dist odradek", needs_idle_machine=True),
-    }, setup="make setup-console", days=14, evidence=r"^check-console: passed"),
+    }, setup="make setup-console", days=14, evidence=r"^check-console: passed", failure=r"^ *✖ |  MISSED$|^check-console: failed"),
 ]
 
 KAFKA_SUITE = target("check-kafka-suite", {
@@ -229,7 +230,8 @@ KAFKA_SUITE = target("check-kafka-suite", {
     "streams-a-to-j": kafka_suite("streams", 15, "A-J"),
     "streams-k-to-q": kafka_suite("streams", 15, "K-Q"),
     "streams-r-to-z": kafka_suite("streams", 15, "R-Z"),
-}, setup="tools/setup/install base kafka-suite", build="build_programs odradek", days=30, evidence=r"^\S+: [1-9][0-9]* passed")
+}, setup="tools/setup/install base kafka-suite", build="build_programs odradek", days=30,
+    evidence=r"^\S+: [1-9][0-9]* passed", failure=r"^(new failure: |FAIL$)")
 
 
 # The operator, and Kubernetes
@@ -294,7 +296,9 @@ WITH_OPERATOR = [
         "others": part(scenarios("--ignored " + skip(*sum(SCENARIOS.values(), ()))), 15),
     }, setup="make setup-minio setup-e2e", needs=("root", "go", "micromamba"), days=14,
         build="make e2e-images ARGS=--include-ignored && cargo_test --no-run --test scenarios"),
-    Check("demo", "make demo", 6, days=30, setup="make setup-e2e", build="tools/checks/test-programs", needs=("root", "go"), evidence=""),
+    # After a failure, the demonstration saves the state of its cluster before it removes the cluster and ends.
+    Check("demo", "make demo", 6, days=30, setup="make setup-e2e", build="tools/checks/test-programs", needs=("root", "go"), evidence="",
+          failure=r"^(logs, events and resources|saving the state of the cluster failed|odradek-demo): "),
     Check("e2e-kind", "make e2e-kind", 20, days=30, setup="make setup-clients setup-images",
           build="make e2e-images && cargo_test --no-run --test scenarios", needs=("root", "docker", "kind", "kubectl", "helm")),
 ]
@@ -312,9 +316,10 @@ SPEED = [
     }, setup="make setup-test-all", build=f"cargo_test --no-run --test outages && {DIST_BUILD}",
         needs=("root", "go", "micromamba"), needs_idle_machine=True, days=14),
     Check("check-clients-failover", "make check-clients-failover", 6, days=14, needs=GO, needs_idle_machine=True, evidence="",
-          setup="make setup-clients && tools/setup/failover-writers", build=f"{DIST_BUILD} odradek-failover"),
+          setup="make setup-clients && tools/setup/failover-writers", build=f"{DIST_BUILD} odradek-failover",
+          failure=r"^odradek-failover: "),
     Check("check-isolation", "make check-isolation", 25, days=14, needs_idle_machine=True, evidence="",
-          setup="make setup-base", build=f"{DIST_BUILD} odradek-isolation"),
+          setup="make setup-base", build=f"{DIST_BUILD} odradek-isolation", failure=r"^\d+/\d+ (?!.*: ok$)|^odradek-isolation: "),
     *target("check-speed", {
         "broker": part(
             "cargo_test_optimised --test assembly --test server -- --ignored --nocapture --test-threads=1",

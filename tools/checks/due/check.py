@@ -5,6 +5,10 @@ from typing import Optional
 
 # The summary of a test program that has run at least one test.
 A_TEST_PASSED = r"^test result: ok\. [1-9]"
+# How libtest reports a failed test, and how simulations and sweeps report a failed seed or case before they go on to the next.
+# With `--nocapture`, the first line of a test follows its name. The searches for planted bugs begin their lines with the bug,
+# and the goals of balancing indent the seeds that may miss them. A panic is no failure, since planted bugs cause panics.
+A_TEST_FAILED = r"^(test .* \.\.\. )?(FAILED$|(\d+/\d+ )?FAILED: |seed \d+(:| failed))"
 
 
 @dataclass(frozen=True)
@@ -44,6 +48,8 @@ class Check:
     needs_idle_machine: bool = False
     # A regex for a line that the output must contain. Without it, exit code 0 could mean that nothing was selected.
     evidence: str = A_TEST_PASSED
+    # A regex for a line that shows a failure even if the command is stopped afterwards. No line of a passing run may match it.
+    failure: str = A_TEST_FAILED
 
     @property
     def target(self):

@@ -24,6 +24,8 @@ POLL_SECONDS = 0.1
 # A process with this value gets a tenth of the CPU time of a normal one. With 19, brokers would miss their own timeouts.
 NICE = 10
 PR_SET_CHILD_SUBREAPER = 36
+# The guard writes this line to the log before it sends SIGTERM. Failures after it are caused by the stop.
+STOP_LINE = "check-due: stopping the command"
 
 
 def run(command, directory, environment, log, *, has_low_priority, grace_seconds, should_stop):
@@ -41,6 +43,9 @@ def run(command, directory, environment, log, *, has_low_priority, grace_seconds
                 child = subprocess.Popen(arguments, cwd=directory, env=environment, preexec_fn=os.setpgrp, **streams)
             try:
                 code = wait_for_end(child.pid, stop_reader)
+                if code is None:
+                    with open(log, "a") as output:
+                        output.write(f"\n{STOP_LINE}\n")
             finally:
                 stop_descendants(child.pid, grace_seconds)
             if code is not None:

@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs checks one after another within the given time, and records each result as soon as it is known."""
 import contextlib
+import json
 import math
 import re
 import signal
 import sys
 import time
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Optional
 
 import job
@@ -26,8 +28,6 @@ IDLE_TIMEOUT = 600
 # A check that was stopped at the end of MINUTES is next started with this much more time, so that it cannot use up every run.
 STOPPED_FACTOR = 1.25
 COMMIT_LENGTH = 10
-# How libtest reports a failed test, with and without `--nocapture`.
-A_TEST_FAILED = r"^(test .* \.\.\. )?FAILED$"
 
 
 @dataclass
@@ -48,8 +48,9 @@ class Outcome:
 class NoResult(Exception):
     """Ends the attempt at a check without a result for the table."""
 
-    def __init__(self, outcome, detail="", log="", command=""):
+    def __init__(self, outcome, detail="", log="", command="", has_failed_under_load=False):
         super().__init__(outcome)
+        self.has_failed_under_load = has_failed_under_load
         self.fields = dict(outcome=outcome, detail=detail, log=str(log), repeat=command and with_build_functions(command))
 
 
@@ -63,17 +64,28 @@ def with_build_functions(command):
     return f"(. tools/checks/build.sh && {command})"
 
 
-def contains(log, pattern, max_bytes=math.inf):
-    """Whether a line within the first `max_bytes` of the log matches."""
-    regex = re.compile(pattern)
-    with open(log, "rb") as lines:
-        for line in lines:
-            max_bytes -= len(line)
-            if max_bytes < 0:
-                break
-            if regex.search(line.decode(errors="replace")):
-                return True
-    return False
+def contains(log, pattern):
+    return LogSearch(log, pattern).has_match()
+
+
+class LogSearch:
+    """Searches a growing log for a line that the command printed before it was stopped."""
+
+    def __init__(self, log, pattern):
+        self.log, self.regex, self.offset = log, re.compile(pattern), 0
+
+    def has_match(self):
+        with open(self.log, "rb") as lines:
+            lines.seek(self.offset)
+            for line in lines:
+                text = line.decode(errors="replace").rstrip("\n")
+                # The rest of an incomplete line may change its meaning.
+                if text == job.STOP_LINE or not line.endswith(b"\n"):
+                    break
+                if self.regex.search(text):
+                    return True
+                self.offset += len(line)
+        return False
 
 
 class Runner:
@@ -82,6 +94,7 @@ class Runner:
         self.grace_seconds = min(MAX_GRACE_SECONDS, 60 * minutes / 10)
         self.deadline = time.monotonic() + 60 * minutes - self.grace_seconds
         self.commit = workspace.head()
+        self.sources = workspace.sources(self.commit)
         self.is_interrupted = False
         self.has_copied_builds = False
         # The last successful set-up and build. Only the last one counts, since different builds write the same images.
@@ -95,9 +108,10 @@ class Runner:
             # Under `nohup`, a closed terminal must not end the run.
             if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
                 signal.signal(number, self.interrupt)
+        self.record_earlier_failure()
         self.workspace.remove_old_logs()
         say(f"checking commit {self.commit[:COMMIT_LENGTH]} in {self.workspace.checkout}")
-        if not self.workspace.has_same_sources(self.commit):
+        if self.workspace.has_uncommitted_changes():
             say("your uncommitted changes are not checked")
         queue = table.in_order(checks, self.results.read())
         outcomes = {check.name: self.attempt(check, idle_timeout=0) for check in queue}
@@ -111,6 +125,22 @@ class Runner:
                 if second.outcome not in (NO_TIME, BUSY):
                     outcomes[check.name] = second
         return list(outcomes.values())
+
+    def save_unrecorded(self, check, row, log, has_failed):
+        """`row` is the one that the table gets if the slice has failed, or if its log shows a failure."""
+        saved = dict(row=table.format_row(check.name, row), log=str(log), failure=check.failure, has_failed=has_failed)
+        table.write_atomically(self.workspace.unrecorded, json.dumps(saved))
+
+    def record_earlier_failure(self):
+        """Records a failure of the previous run, if that run was killed or could not write the table."""
+        if not self.workspace.unrecorded.exists():
+            return
+        saved = json.loads(self.workspace.unrecorded.read_text())
+        (name, row), log = table.parse_row(saved["row"]), Path(saved["log"])
+        if saved["has_failed"] or (log.exists() and contains(log, saved["failure"])):
+            say(f"{name}: failed in the previous run, which could not record it\n  log: {log}")
+            self.results.update({name: row})
+        self.workspace.unrecorded.unlink()
 
     def interrupt(self, *_):
         self.is_interrupted = True
@@ -132,7 +162,7 @@ class Runner:
                 build_seconds = 0
         except NoResult as ended:
             outcome = replace(outcome, **ended.fields)
-            self.note_attempt(check, outcome)
+            self.note_attempt(check, outcome, ended.has_failed_under_load)
         if outcome.outcome != NO_TIME:
             say(f"{check.name}: {outcome.outcome}" + (f" ({outcome.detail})" if outcome.detail else ""))
         if outcome.repeat or outcome.outcome in (STOPPED, DISTURBED):
@@ -141,11 +171,11 @@ class Runner:
             say(f"  repeat it: {outcome.repeat}")
         return outcome
 
-    def note_attempt(self, check, outcome):
+    def note_attempt(self, check, outcome, has_failed_under_load):
         row = self.results.read()[check.name]
         if outcome.outcome in (SETUP_FAILED, BUILD_FAILED, NO_TEST, DISTURBED, STOPPED) and not self.is_interrupted:
             reason = f"{outcome.outcome} at {self.commit[:COMMIT_LENGTH]} ({outcome.detail})"
-            self.results.update({check.name: table.after_attempt(row, reason)})
+            self.results.update({check.name: table.after_attempt(row, reason, has_failed_under_load)})
         # A check that runs on another machine needs no explanation.
         elif outcome.outcome == IMPOSSIBLE and row.result == table.NEVER_RUN and not row.notes:
             self.results.update({check.name: table.after_attempt(row, outcome.detail)})
@@ -178,7 +208,7 @@ class Runner:
         started, workspace = time.monotonic(), self.workspace
         say(f"{check.name}: building; logs are in {logs}")
         if not self.has_copied_builds:
-            self.run_preparation(workspace.copy_builds_command(self.commit), workspace.directory, logs / "setup.log", SETUP_FAILED)
+            self.run_preparation(workspace.copy_builds_command(self.sources), workspace.directory, logs / "setup.log", SETUP_FAILED)
             self.has_copied_builds = True
         # Each time, since a check may have changed files.
         self.run_preparation(workspace.checkout_command(self.commit), workspace.directory, logs / "setup.log", SETUP_FAILED)
@@ -220,41 +250,60 @@ class Runner:
         with_seeds = f" seeds {format_seeds(seeds)}" if seeds else ""
         built = f" after {build_seconds} s of building" if build_seconds else ""
         say(f"{check.name}: running{with_seeds}{built}; about {math.ceil(self.workspace.slice_seconds(check) / 60)} min")
-        started, meter = time.monotonic(), machine.LoadMeter()
-        has_passed = self.judge(check, check.command_for(seeds), log, meter)
+        new = Row(FAILED, self.commit[:COMMIT_LENGTH], table.now(), seeds, 0, build_seconds, sources=self.sources)
+        self.save_unrecorded(check, new, log, has_failed=False)
+        started, meter, command = time.monotonic(), machine.LoadMeter(), check.command_for(seeds)
+        try:
+            has_passed = self.judge(check, command, log, meter)
+        except NoResult:
+            self.workspace.unrecorded.unlink()
+            raise
         seconds = time.monotonic() - started
 
-        new = Row(FAILED, self.commit[:COMMIT_LENGTH], table.now(), seeds, round(seconds), build_seconds)
+        new = replace(new, date=table.now(), seconds=round(seconds))
         if has_passed:
+            self.workspace.unrecorded.unlink()
             self.workspace.save_slice_seconds(check, seconds)
-            row = self.results.read()[check.name]
-            new = table.after_pass(check, row, new, bool(row.commit) and self.workspace.has_same_sources(row.commit, self.commit))
-        elif meter.was_busy:
-            new = replace(new, notes=("other programs kept the machine busy",))
-        self.results.update({check.name: new})
-        repeat = with_build_functions(check.command_for(seeds)) if new.result == FAILED else ""
+            new = table.after_pass(check, self.results.read()[check.name], new)
+            self.results.update({check.name: new})
+        else:
+            if meter.was_busy and not check.needs_idle_machine:
+                new = replace(new, notes=("other programs kept the machine busy",))
+            self.record_failure(check, new, log)
+        repeat = with_build_functions(command) if new.result == FAILED else ""
         total = so_far.seconds + round(seconds)
         return Outcome(check.name, new.result, "; ".join(new.notes), new.seeds, total, so_far.build_seconds, str(log), repeat)
 
+    def record_failure(self, check, row, log):
+        try:
+            self.save_unrecorded(check, row, log, has_failed=True)
+            self.results.update({check.name: row})
+        except (table.TableError, OSError):
+            say(f"{check.name}: failed, and the next run must record it\n  log: {log}")
+            say(f"  repeat it: {with_build_functions(check.command_for(row.seeds))}")
+            raise
+        self.workspace.unrecorded.unlink()
+
     def judge(self, check, command, log, meter):
         """Runs the command of a check, and returns whether it has passed."""
-        started, bytes_before_stop = time.monotonic(), 0
+        started, failure, has_failed_while_idle = time.monotonic(), LogSearch(log, check.failure), False
         log.touch()
 
-        def is_disturbed():
-            nonlocal bytes_before_stop
-            bytes_before_stop = log.stat().st_size
-            meter.sample()
+        def is_disturbed(is_last=False):
+            nonlocal has_failed_while_idle
+            # The first failure ends the window of the meter, so that later load cannot excuse it.
+            is_first_failure = check.needs_idle_machine and not has_failed_while_idle and failure.has_match()
+            meter.sample(is_last or is_first_failure)
+            has_failed_while_idle |= is_first_failure and not meter.was_busy
             return check.needs_idle_machine and meter.was_busy
 
         code = self.execute(command, self.workspace.checkout, log, not check.needs_idle_machine, is_disturbed)
-        meter.sample(is_last=True)
-        if check.needs_idle_machine and meter.was_busy:
-            raise NoResult(DISTURBED, "other programs used the processors", log)
+        if is_disturbed(is_last=True) and not has_failed_while_idle:
+            raise NoResult(DISTURBED, "other programs used the processors", log, has_failed_under_load=bool(code) or failure.has_match())
+        # A test that has failed may not fail again, so neither a stop nor the exit code overrules it.
+        if failure.has_match():
+            return False
         if code is None:
-            # A test that has failed before the stop may not fail again. Later failures are caused by the stop.
-            if contains(log, A_TEST_FAILED, bytes_before_stop):
-                return False
             seconds = time.monotonic() - started
             if not self.is_interrupted:
                 self.workspace.save_slice_seconds(check, max(STOPPED_FACTOR * seconds, self.workspace.slice_seconds(check)))
@@ -263,9 +312,8 @@ class Runner:
             if check.evidence and not contains(log, check.evidence):
                 raise NoResult(NO_TEST, "its output does not show that a test has passed", log, command)
             return True
-        if not contains(log, A_TEST_FAILED):
-            if contains(log, r"^no test matches: "):
-                raise NoResult(NO_TEST, "a filter selects no test", log, command)
-            if contains(log, r"^error: could not compile "):
-                raise NoResult(BUILD_FAILED, "within the command of the check", log, command)
+        if contains(log, r"^no test matches: "):
+            raise NoResult(NO_TEST, "a filter selects no test", log, command)
+        if contains(log, r"^error: could not compile "):
+            raise NoResult(BUILD_FAILED, "within the command of the check", log, command)
         return False

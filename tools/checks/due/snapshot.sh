@@ -14,13 +14,17 @@ checkout() {
   cd "$copy"
   # The caller is the only user of the copy, so a lock can only be left over from a crash.
   rm -f .git/*.lock
-  git -c protocol.version=2 fetch --quiet --update-shallow --no-auto-gc "$repository" "$commit"
+  # The user may have rebased the commit away since the first check of this run.
+  [ "$(git rev-parse --quiet --verify HEAD)" = "$commit" ] ||
+    git -c protocol.version=2 fetch --quiet --update-shallow --no-auto-gc "$repository" "$commit"
   git -c core.hooksPath=/dev/null checkout --quiet --force --detach "$commit"
   # The findings of the fuzzer stay, so that its next run tries them first.
   git clean --quiet -ffdx --exclude=/target --exclude=/tests/fuzz/corpus
 }
 
-# The build need not match the commit: tools/checks/cargo compares the content of the sources before it reuses a crate.
+# The build need not match the commit: tools/checks/cargo compares the content of the sources before it reuses a crate. It
+# also compares the times and sizes of libraries, so the copy must keep them. Its file checkout.lock lies outside of the
+# profiles, so the copy gets a lock of its own, and the two checkouts can build at the same time.
 builds() {
   local target="$1" copy="$2" renew="${3:-}" profile
   mkdir -p "$copy"

@@ -12,12 +12,14 @@ from check import format_seeds
 
 PAGE = "docs/design/long-checks.md"
 BEGIN, END = "<!-- long-checks:begin -->\n", "<!-- long-checks:end -->\n"
-HEADER = "| check | result | commit | date (UTC) | seeds | duration | build | notes |\n|--|--|--|--|--|--|--|--|\n"
+HEADER = "| check | result | commit | sources | date (UTC) | seeds | duration | build | notes |\n|--|--|--|--|--|--|--|--|--|\n"
 DATE_FORMAT = "%Y-%m-%d %H:%M"
 
 NEVER_RUN, PASSED, PARTIAL, FAILED = "never run", "passed", "partial", "failed"
 # Begins the note about an attempt that gave no result.
 ATTEMPT = "no result on"
+# The note about a measurement that failed only after other programs had begun to disturb it. It is no result.
+FAILED_UNDER_LOAD = "failed on a busy machine"
 
 
 class TableError(Exception):
@@ -37,6 +39,8 @@ class Row:
     # Includes the installation of tools.
     build_seconds: int = 0
     notes: tuple = ()
+    # A hash of the files of the commit. Unlike the commit, it still identifies them after a rebase.
+    sources: str = ""
 
     def is_overdue(self, check):
         return self.result in (NEVER_RUN, PARTIAL) or self.due_date(check) <= now()
@@ -70,8 +74,9 @@ def next_seeds(check, row, skipped_runs=0):
     return range(start, start + check.seeds.size)
 
 
-def after_pass(check, row, new, has_same_sources):
+def after_pass(check, row, new):
     """The row after a slice has passed. `new` describes only that slice."""
+    has_same_sources = row.sources == new.sources
     if row.result == FAILED and has_same_sources:
         return replace(row, date=new.date, notes=("passed when repeated with the same sources, so the failure depends on timing",))
     if row.result == FAILED:
@@ -85,12 +90,15 @@ def after_pass(check, row, new, has_same_sources):
             build_seconds=row.build_seconds + new.build_seconds,
             notes=lasting_notes(row) + earlier_commit,
         )
+    if FAILED_UNDER_LOAD in row.notes:
+        new = replace(new, notes=(*new.notes, "failed before, on a busy machine"))
     return replace(new, result=PARTIAL if check.seeds and len(new.seeds) < check.seeds.per_run else PASSED)
 
 
-def after_attempt(row, reason):
+def after_attempt(row, reason, has_failed_under_load=False):
     """The row after an attempt without a result, which changes neither the last result nor the place in the queue."""
-    return replace(row, notes=lasting_notes(row) + (f"{ATTEMPT} {now():%Y-%m-%d}: {reason}",))
+    under_load = (FAILED_UNDER_LOAD,) if has_failed_under_load and FAILED_UNDER_LOAD not in row.notes else ()
+    return replace(row, notes=lasting_notes(row) + under_load + (f"{ATTEMPT} {now():%Y-%m-%d}: {reason}",))
 
 
 def lasting_notes(row):
@@ -139,15 +147,18 @@ class Table:
 def format_row(name, row):
     result = f"**{FAILED}**" if row.result == FAILED else row.result
     durations = [f"{seconds} s" if row.date else "" for seconds in (row.seconds, row.build_seconds)]
-    cells = [name, result, row.commit, format_date(row.date), format_seeds(row.seeds), *durations, "; ".join(row.notes)]
+    cells = [name, result, row.commit, row.sources, format_date(row.date), format_seeds(row.seeds), *durations, "; ".join(row.notes)]
     return "|" + "".join(f" {cell} |" if cell else " |" for cell in cells) + "\n"
 
 
 def parse_row(line):
-    _, name, result, commit, date, seeds, seconds, build_seconds, notes, _ = (cell.strip() for cell in line.split("|"))
+    _, name, result, commit, sources, date, seeds, seconds, build_seconds, notes, _ = (cell.strip() for cell in line.split("|"))
     result = result.strip("*")
     if result not in (NEVER_RUN, PASSED, PARTIAL, FAILED):
         raise ValueError(result)
+    # Without its sources, any pass would clear the failure.
+    if result == FAILED and not sources:
+        raise ValueError(line)
     start, _, stop = seeds.partition("..")
     return name, Row(
         result,
@@ -157,6 +168,7 @@ def parse_row(line):
         int(seconds.rstrip("s") or 0),
         int(build_seconds.rstrip("s") or 0),
         tuple(filter(None, notes.split("; "))),
+        sources,
     )
 
 

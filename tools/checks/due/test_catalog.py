@@ -57,6 +57,28 @@ class CatalogTest(unittest.TestCase):
             for name in variables + [name for word in filters for name in word.split("::")]:
                 self.assertTrue(name in names, f"{check.name}: {name}")
 
+    def test_failures_are_told_from_the_lines_of_passing_runs(self):
+        # For each check, lines that show a failure, and similar lines of a passing run.
+        samples = {
+            "sim/cluster": (
+                ["test a::b ... FAILED", "FAILED", "seed 7: an assertion failed", "test a::b ... seed 7: a record is lost"],
+                ["test a::b ... ok", "Bug: seed 7, found by a lost record", "Bug: seed 7: lost", "thread 'a' panicked at a.rs:1:1:"],
+            ),
+            "check-operator/histories": (["seed 7 failed []: a", "seed 7 failed: a"], ["seed 7 is clean", "Bug: seed 7 finds it: a"]),
+            "check-balancing/goals": ([], ["  seed 7: too many moves", "test a ...   seed 7: too many moves", "seed 7"]),
+            "check-volumes/one-broker": (["3/90 FAILED: a record is lost"], ["connector a is FAILED"]),
+            "check-backups/sweep": (["FAILED: a: no object was damaged"], ["passed with 2 damaged objects: a"]),
+            "fuzz/a-to-q": (["fuzz: a: FINDING"], ["fuzz: a: no finding; #9 DONE"]),
+            "check-console/speed": (["  ✖ a step", "a  9 ms  goal 5 ms  MISSED"], ["  ✔ a step", "a  4 ms  goal 5 ms", "ℹ fail 0"]),
+            "check-kafka-suite/admin": (["new failure: ATest b()", "FAIL"], ["ATest: 3 passed, 1 failed (9 s, 2 classes wait)"]),
+            "check-isolation": (["3/90 a/b: the broker ended"], ["3/90 a/b: ok"]),
+            "check-clients-failover": (["odradek-failover: limits were exceeded:"], ["java: 2 records failed, the first one: a"]),
+            "demo": (["logs, events and resources: /a"], ["# Kill it"]),
+        }
+        patterns = {check.name: check.failure for check in CHECKS}
+        for name, (failing, passing) in samples.items():
+            self.assertEqual([line for line in failing + passing if re.search(patterns[name], line)], failing, name)
+
     def test_the_parts_cover_all_searches_of_the_model(self):
         large = read("tests/sim/tests/sim/model.rs").partition("fn large()")[2].partition("\n}")[0]
         searches, selected = re.findall(r'\("(.+?)",', large), re.findall(r"ODRADEK_SEARCH='(.+?)'", commands("model"))

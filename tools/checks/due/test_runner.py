@@ -23,6 +23,7 @@ from table import FAILED, NEVER_RUN, PARTIAL, PASSED, Row
 HERE = Path(__file__).resolve().parent
 TIMEOUT = 120
 PASS = "echo 'test result: ok. 1 passed'"
+FAIL = "echo 'test one ... FAILED'"
 # Blocks until the test creates the file `go`.
 WAIT = 'touch "$OUT/waiting"; until [ -e "$OUT/go" ]; do sleep 0.05; done'
 
@@ -74,6 +75,12 @@ class RunnerTest(unittest.TestCase):
         self.write(self.root / "source", source)
         self.git("add", ".")
         self.git("commit", "--message", source)
+
+    def remove_last_commit(self):
+        """Replaces it by one with the same sources."""
+        self.git("commit", "--amend", "--message", "reworded")
+        self.git("reflog", "expire", "--expire=now", "--all")
+        self.git("gc", "--prune=now")
 
     def start(self, *arguments):
         environment = {**self.environment, "CHECKS": f"[{', '.join(self.checks)}]", "CHANGES": self.changes}
@@ -173,13 +180,82 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(self.row("a").result, NEVER_RUN)
         self.assertIn("stopped", self.row("a").notes[0])
 
-    def test_a_test_that_failed_before_an_interruption_counts(self):
-        self.changes = (
-            "contains = lambda: any('FAILED' in log.read_text() for log in busy.parent.glob('cache/due/logs/*/check.log'))\n"
-            "seen = itertools.count(); runner.Runner.seconds_left = lambda _: 0 if contains() and next(seen) else 1000"
-        )
-        self.checks = [check("a", f"echo 'test one ... FAILED'; {WAIT}")]
+    def test_only_a_failure_before_an_interruption_counts(self):
+        line, fields = "echo 'fuzz: a: FINDING'", dict(failure="FINDING$")
+        for command, code, result in (f'trap "{line}; exit 1" TERM', 130, NEVER_RUN), (line, 1, FAILED):
+            self.checks = [check("a", f"{command}; {WAIT}", **fields)]
+            process = self.start()
+            self.wait_for("waiting")
+            process.send_signal(signal.SIGINT)
+            self.finish(process, code)
+            self.assertEqual(self.row("a").result, result)
+
+    def test_the_next_run_records_a_failure_before_a_sigkill(self):
+        for name, command, result in ("after", f'trap "{FAIL}; exit 1" TERM', NEVER_RUN), ("before", FAIL, FAILED):
+            self.checks = [check(name, f"{command}; {WAIT}", seeds=(10, 10)), check("other")]
+            process = self.start(name)
+            self.wait_for("waiting")
+            process.kill()
+            self.finish(process, -signal.SIGKILL)
+            self.run_due("other")
+            self.assertEqual(self.row(name).result, result)
+        self.assertEqual(self.row("before").seeds, range(10, 20))
+        self.checks = [check("before", seeds=(10, 10))]
+        self.assertEqual(self.outcomes(code=1), {"before": FAILED})
+
+    def test_a_failure_is_printed_and_kept_while_the_table_is_damaged(self):
+        self.checks, page = [check("a", f"{WAIT}; false"), check("other")], self.root / table.PAGE
+        text, process = page.read_text(), self.start()
+        self.wait_for("waiting")
+        page.write_text(text.replace(table.END, f"<<<<<<< HEAD\n{table.END}"))
+        (self.out / "go").touch()
+        self.assertRegex(process.communicate(timeout=TIMEOUT)[1], r"a: failed.*\n +log: .*\n.*repeat it: ")
+        self.assertEqual(process.returncode, 3)
+        self.run_due("other", code=3)
+        page.write_text(text)
+        self.assertIn("FAILING", self.run_due("other"))
+        self.assertEqual(self.row("a").result, FAILED)
+
+    def test_a_failure_survives_the_loss_of_its_commit(self):
+        self.checks = [check("a", "false")]
+        self.run_due(code=1)
+        self.remove_last_commit()
+        self.checks = [check("a")]
         self.assertEqual(self.outcomes(code=1), {"a": FAILED})
+        self.commit("fixed")
+        self.assertEqual(self.outcomes(), {"a": PASSED})
+
+    def test_a_run_survives_the_loss_of_its_commit(self):
+        self.checks = [check("a", f"{WAIT}; {PASS}"), check("b")]
+        process = self.start()
+        self.wait_for("waiting")
+        self.remove_last_commit()
+        (self.out / "go").touch()
+        self.finish(process)
+        self.assertEqual(self.row("b").result, PASSED)
+
+    def test_load_does_not_excuse_an_earlier_failure(self):
+        # The load begins as soon as the runner has measured the time up to the failure.
+        self.changes = (
+            "sample = machine.LoadMeter.sample\n"
+            "machine.LoadMeter.sample = lambda self, is_last=False: (sample(self, is_last), is_last and busy.touch())"
+        )
+        self.checks = [check("speed", f"{FAIL}; {WAIT}", needs_idle_machine=True)]
+        self.assertEqual((self.outcomes(code=1), self.ran()), ({"speed": FAILED}, ["speed"]))
+
+    def test_a_failure_under_load_leaves_a_note(self):
+        first_time = f'[ -e "$OUT/go" ] || {{ touch "$OUT/busy"; {FAIL}; exit 1; }}'
+        # Only a failure or the end of the command ends a window, so the runner cannot stop the command before its failure.
+        self.changes = (
+            "sample = machine.LoadMeter.sample; runner.Runner.require_turn = lambda *_: None\n"
+            "machine.LoadMeter.sample = lambda self, is_last=False: is_last and sample(self, is_last)"
+        )
+        self.checks = [
+            check("speed", f"{first_time}; {PASS}", needs_idle_machine=True),
+            check("other", f'rm "$OUT/busy"; touch "$OUT/go"; {PASS}'),
+        ]
+        self.run_due()
+        self.assertEqual((self.row("speed").result, self.row("speed").notes), (PASSED, ("failed before, on a busy machine",)))
 
     def test_failed_seeds_are_repeated_until_they_pass_with_other_sources(self):
         self.checks = [check("a", f'[[ {{seed}} != 10 || -e "$OUT/go" ]] || {{ echo lost a record; exit 1; }}; {PASS}', seeds=(0, 10, 2))]
@@ -242,7 +318,11 @@ class RunnerTest(unittest.TestCase):
         for name in "deps/crate", "incremental/state":
             self.write(original / name, "first")
         self.checks = [check("a", build='touch "$CARGO_TARGET_DIR/debug/own"')]
-        self.run_due()
+        # A build of the user holds this lock. It must neither delay the copy nor reach it.
+        with open(self.out / "target/checkout.lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH)
+            self.run_due()
+        self.assertFalse(copy.with_name("checkout.lock").exists())
         self.assertEqual((copy / "deps/crate").stat().st_mtime_ns, (original / "deps/crate").stat().st_mtime_ns)
         self.assertEqual([(copy / "incremental").exists(), (copy / "own").exists(), (original / "own").exists()], [False, True, False])
         self.write(original / "deps/crate", "second")

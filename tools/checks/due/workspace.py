@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The runner's directory in the cache: its lock, the copies of the sources and of the build, logs, and measured durations."""
 import fcntl
+import hashlib
 import json
 import os
 import shlex
@@ -12,6 +13,9 @@ from pathlib import Path
 import table
 
 MAX_LOG_DAYS = 30
+HASH_LENGTH = 10
+# The output must be the same on each machine, whatever the configuration of Git.
+LIST_FILES = ("-c", "core.quotePath=true", "ls-tree", "-r", "--full-tree")
 # These variables would change what a check runs, or lead it to the user's own programs, repository or cluster.
 REMOVED_PREFIXES = ("ODRADEK_", "E2E_", "MAKE", "GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
 REMOVED_VARIABLES = {"MFLAGS", "ARGS", "MINUTES", "SEEDS", "FROM", "FUZZ_SECONDS", "KEEP", "RELEASE", "REGISTRY", "PROGRAMS", "OTHER"}
@@ -33,6 +37,8 @@ class Workspace:
         self.directory = cache / "due"
         self.checkout, self.target = self.directory / "checkout", self.directory / "target"
         self.durations = self.directory / "durations.json"
+        # Describes the running slice until its result is in the table, so that the next run can record a failure instead.
+        self.unrecorded = self.directory / "unrecorded.json"
         self._lock = None
 
     def lock(self):
@@ -51,17 +57,19 @@ class Workspace:
     def head(self):
         return git(self.root, "rev-parse", "HEAD", check=True).stdout.strip()
 
-    def has_same_sources(self, *commits):
-        """Whether two commits, or one and the working tree, differ in nothing but the page with the table."""
-        return git(self.root, "diff", "--quiet", *commits, "--", ".", f":!{table.PAGE}").returncode == 0
+    def sources(self, commit):
+        return hash_sources(git(self.root, *LIST_FILES, commit, check=True).stdout)
+
+    def has_uncommitted_changes(self):
+        return git(self.root, "diff", "--quiet", "HEAD", "--", ".", f":!{table.PAGE}").returncode != 0
 
     def checkout_command(self, commit):
         return snapshot("checkout", self.root, commit, self.checkout)
 
-    def copy_builds_command(self, commit):
+    def copy_builds_command(self, sources):
         """After a change of the sources, the user's newer build probably has more of them than the one of the previous run."""
-        previous = git(self.directory, "--git-dir", self.checkout / ".git", "rev-parse", "HEAD")
-        is_current = previous.returncode == 0 and self.has_same_sources(previous.stdout.strip(), commit)
+        previous = git(self.directory, "--git-dir", self.checkout / ".git", *LIST_FILES, "HEAD")
+        is_current = hash_sources(previous.stdout) == sources
         return snapshot("builds", self.users_target, self.target, *([] if is_current else ["--renew"]))
 
     def environment(self, log):
@@ -71,6 +79,7 @@ class Workspace:
         inherited = {name: value for name, value in os.environ.items() if is_inherited(name)}
         # The runner searches the output, so it must have no colours.
         own = dict(CARGO_TARGET_DIR=str(self.target), E2E_ARTIFACTS=str(log.with_name("e2e-failures")), CARGO_TERM_COLOR="never")
+        inherited.pop("FORCE_COLOR", None)
         return {**inherited, **own}
 
     def new_log_directory(self, name):
@@ -95,6 +104,12 @@ class Workspace:
             return json.loads(self.durations.read_text())
         except (FileNotFoundError, ValueError):
             return {}
+
+
+def hash_sources(tree):
+    """A hash of the output of `git ls-tree -r`. It leaves out the page with the table, since a commit of results fixes nothing."""
+    files = [line for line in tree.splitlines() if not line.endswith(f"\t{table.PAGE}")]
+    return hashlib.sha256("\n".join(files).encode()).hexdigest()[:HASH_LENGTH]
 
 
 def git(directory, *arguments, check=False):
