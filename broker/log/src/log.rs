@@ -500,11 +500,6 @@ impl Log {
 // === impl Log: flush ===
 
 impl Log {
-    /// Whether `flush.messages` requires a flush.
-    pub fn needs_flush(&self) -> bool {
-        self.settings.flush_messages.is_some_and(|limit| (self.end - self.recovery_point) as u64 >= limit)
-    }
-
     /// Whether sealed segments have not been flushed. A background flush raises the recovery point, which shortens
     /// recovery after a crash.
     pub fn has_unflushed_segments(&self) -> bool {

@@ -19,8 +19,6 @@ pub struct LogSettings {
     pub retention_bytes: Option<u64>,
     /// `message.timestamp.type`: with `LogAppendTime` the broker sets the timestamp.
     pub timestamp_type: TimestampType,
-    /// `flush.messages`: number of unflushed records that requires a flush ([`crate::Log::needs_flush`]).
-    pub flush_messages: Option<u64>,
     /// `index.interval.bytes`: bytes between two index entries.
     pub index_interval_bytes: u32,
     /// `segment.index.bytes`: index size at which a segment is rolled.
@@ -71,7 +69,6 @@ impl LogSettings {
             retention_ms: settings.retention_ms.filter(|_| deletes),
             retention_bytes: settings.retention_bytes.filter(|_| deletes),
             timestamp_type: settings.timestamp_type,
-            flush_messages: settings.flush_messages,
             index_interval_bytes: settings.index_interval_bytes,
             segment_index_bytes: settings.segment_index_bytes,
             compaction,

@@ -137,13 +137,12 @@ fn log_append_time_sets_the_timestamp_and_create_time_does_not() {
 }
 
 #[test]
-fn flush_messages_requires_flushes_and_appends_do_not_sync() {
-    let (disk, mut log) = new_log(LogSettings { flush_messages: Some(3), ..LogSettings::default() });
+fn appends_do_not_sync_and_a_flush_raises_the_recovery_point() {
+    let (disk, mut log) = new_log(LogSettings::default());
     append(&mut log, NOW_MS, b"warm up: the epoch is stored");
     log.flush().expect("flushed");
     let before = disk.counts();
-    for i in 0..3 {
-        assert!(!log.needs_flush(), "{i} unflushed");
+    for _ in 0..3 {
         append(&mut log, NOW_MS, b"x");
     }
     let after = disk.counts();
@@ -152,12 +151,12 @@ fn flush_messages_requires_flushes_and_appends_do_not_sync() {
         (3, 0, 0)
     );
     assert_eq!(after.mutations - before.mutations, 3, "one call per append and no other");
-    assert!(log.needs_flush());
+    assert_eq!(log.recovery_point(), 1);
     let handle = log.flush_handle();
     append(&mut log, NOW_MS, b"meanwhile");
     let flushed = handle.run().expect("synced");
     log.record_flush(flushed);
-    assert_eq!((log.recovery_point(), log.needs_flush()), (4, false));
+    assert_eq!(log.recovery_point(), 4);
     disk.restart(Outage::PowerLossOfAllUnsynced);
     let (log, _) = open(&disk, options(LogSettings::default(), false, 4, 0));
     assert_eq!(log.log_end_offset(), 5, "the fsync ran after the last append and includes it");
