@@ -5,8 +5,9 @@
 use odradek_model::Principal;
 use odradek_net::{CloseReason, ConnectionContext, RequestOutcome, StartedRequest};
 use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_security::acl::{Operation, ResourceType};
 use odradek_wire::messages::{
-    AclCreation, CreatableTopic, CreateAclsRequest, CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest,
+    CreatableTopic, CreateAclsRequest, CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest,
     DescribeLogDirsRequest, FetchPartition, FetchRequest, FetchTopic, HeartbeatRequest, ListOffsetsPartition,
     ListOffsetsRequest, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic, OffsetFetchRequest,
     OffsetFetchRequestGroup, ProduceRequest,
@@ -15,6 +16,7 @@ use odradek_wire::{ErrorCode, Message as _, Request};
 
 use crate::support::cluster::Cluster;
 use crate::support::replicated_cluster::{answered, produce};
+use crate::support::requests::allow;
 use crate::support::{Folder, ManualClock, connection_from, decode, start, start_from};
 
 pub(crate) const SETTINGS: [(&str, &str); 2] = [
@@ -28,17 +30,9 @@ async fn cluster() -> Cluster {
     for name in ["open", "closed"] {
         cluster.topic(name, &[&[0]]).await;
     }
-    // Kafka's numbers: a topic, literal, to read and to write, allowed.
-    let acl = |operation| AclCreation {
-        resource_type: 2,
-        resource_name: "open".into(),
-        resource_pattern_type: 3,
-        principal: "User:alice".into(),
-        host: "*".into(),
-        operation,
-        permission_type: 3,
-    };
-    let created = cluster.ask(&CreateAclsRequest { creations: vec![acl(3), acl(4)] }, 3).await;
+    let acl = |operation| allow("alice", operation, ResourceType::Topic, "open");
+    let created =
+        cluster.ask(&CreateAclsRequest { creations: vec![acl(Operation::Read), acl(Operation::Write)] }, 3).await;
     assert!(created.results.iter().all(|result| result.error_code == 0), "{created:?}");
     cluster
 }
@@ -202,15 +196,7 @@ async fn a_batch_that_is_refused_before_its_partition_is_not_overtaken() {
     assert_eq!(send("bob", "open", 3, 0, false).await, ErrorCode::TopicAuthorizationFailed.code());
     assert_eq!(send("bob", "open", 4, 0, false).await, ErrorCode::TopicAuthorizationFailed.code());
     assert_eq!(send("alice", "open", 4, 9, false).await, 0, "a refusal concerns only its own principal");
-    let acl = AclCreation {
-        resource_type: 2,
-        resource_name: "open".into(),
-        resource_pattern_type: 3,
-        principal: "User:bob".into(),
-        host: "*".into(),
-        operation: 4,
-        permission_type: 3,
-    };
+    let acl = allow("bob", Operation::Write, ResourceType::Topic, "open");
     assert_eq!(cluster.ask(&CreateAclsRequest { creations: vec![acl] }, 3).await.results[0].error_code, 0);
     for (user, topic, producer) in [("alice", "open", 1), ("ANONYMOUS", "new", 2), ("bob", "open", 3)] {
         for (sequence, code) in [(1, ErrorCode::OutOfOrderSequenceNumber.code()), (0, 0), (1, 0)] {

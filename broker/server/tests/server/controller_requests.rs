@@ -34,11 +34,17 @@ fn following(epoch: i64, controller: i32) -> ControllerStatus {
     ControllerStatus { epoch, controller: Some(BrokerId(controller)), ..ControllerStatus::default() }
 }
 
+/// Brokers 1 and 2. The first takes the second for the controller of this epoch, whose part the test then plays.
+async fn one_following_two(epoch: i64) -> (TestBroker, TestBroker) {
+    let (mut one, two) = (TestBroker::start(1).await, TestBroker::start(2).await);
+    one.connect_to(&[&two]);
+    one.run_controller(following(epoch, 2), |_| {});
+    (one, two)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_registers_and_reopens_closed_connections() {
-    let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
-    one.connect_to(&[&two]);
-    one.run_controller(following(1, 2), |_| {});
+    let (one, mut two) = one_following_two(1).await;
     two.run_controller(leading(1), |ask| {
         let NodeEvent::Command(command, answer) = ask else { return };
         let ControllerCommand::RegisterBroker(command) = *command else { panic!("{command:?}") };
@@ -81,9 +87,7 @@ fn created(name: &str) -> ControllerReply {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_request_takes_effect_before_its_response() {
-    let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
-    one.connect_to(&[&two]);
-    one.run_controller(following(3, 2), |_| {});
+    let (one, mut two) = one_following_two(3).await;
     let (follower, controller) = (Arc::downgrade(&one.broker), Arc::downgrade(&two.broker));
     let runtime = Handle::current();
     two.run_controller(leading(3), move |ask| {
@@ -139,9 +143,7 @@ async fn a_request_reaches_the_successor_of_a_controller_that_steps_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_is_not_repeated_at_a_controller_that_rejects_it_and_stays() {
-    let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
-    one.connect_to(&[&two]);
-    one.run_controller(following(1, 2), |_| {});
+    let (one, mut two) = one_following_two(1).await;
     let (attempt, attempts) = std::sync::mpsc::sync_channel(1000);
     two.run_controller(leading(1), move |ask| {
         let NodeEvent::Command(_, answer) = ask else { return };
@@ -155,9 +157,7 @@ async fn a_request_is_not_repeated_at_a_controller_that_rejects_it_and_stays() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_quota_of_the_controller_throttles_the_connection_to_another_broker() {
-    let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
-    one.connect_to(&[&two]);
-    one.run_controller(following(3, 2), |_| {});
+    let (one, mut two) = one_following_two(3).await;
     two.run_controller(leading(3), |ask| {
         let NodeEvent::Command(command, answer) = ask else { return };
         let ControllerCommand::CreateTopics(command) = *command else { panic!("{command:?}") };
@@ -182,9 +182,7 @@ async fn the_quota_of_the_controller_throttles_the_connection_to_another_broker(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_controller_creates_missing_topics_automatically() {
-    let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
-    one.connect_to(&[&two]);
-    one.run_controller(following(3, 2), |_| {});
+    let (one, mut two) = one_following_two(3).await;
     let asked = Arc::<Mutex<Vec<ControllerCommand>>>::default();
     let seen = Arc::clone(&asked);
     two.run_controller(leading(3), move |ask| {
@@ -206,9 +204,7 @@ async fn the_controller_creates_missing_topics_automatically() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_requests_keep_their_order_only_within_a_connection() {
-    let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
-    one.connect_to(&[&two]);
-    one.run_controller(following(3, 2), |_| {});
+    let (one, mut two) = one_following_two(3).await;
     let order = Arc::<Mutex<Vec<String>>>::default();
     let seen = Arc::clone(&order);
     let commit = CancellationToken::new();
@@ -254,9 +250,7 @@ async fn forwarded_requests_keep_their_order_only_within_a_connection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_envelopes_are_rejected() {
-    let (mut one, mut two) = (TestBroker::start(1).await, TestBroker::start(2).await);
-    one.connect_to(&[&two]);
-    one.run_controller(following(3, 2), |_| {});
+    let (one, mut two) = one_following_two(3).await;
     two.run_controller(following(3, 1), |_| {});
     let peer = odradek_net::ConnectionContext::new("plain".into(), one.plain, CancellationToken::new());
     let short = Duration::from_millis(300);

@@ -177,6 +177,14 @@ async fn clients_are_known_by_their_certificate() {
     }
 }
 
+/// Expects that the server refuses the handshake. With TLS 1.3 the client learns that only when it reads.
+async fn assert_refused(connected: std::io::Result<TlsStream<TcpStream>>, server: &Server) {
+    if let Ok(mut stream) = connected {
+        assert!(identify(&mut stream).await.is_err());
+    }
+    server.wait_for(CloseReason::TlsFailed).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_without_a_valid_certificate_are_refused() {
     let authority = Authority::new();
@@ -184,13 +192,7 @@ async fn clients_without_a_valid_certificate_are_refused() {
     let mut client = Client::new(&authority);
     for identity in [None, Some(Authority::new().sign("foreign"))] {
         client.identity = identity;
-        // With TLS 1.3 the client learns the refusal when it reads.
-        let refused = match client.connect(&server).await {
-            Ok(mut stream) => identify(&mut stream).await.is_err(),
-            Err(_) => true,
-        };
-        assert!(refused);
-        server.wait_for(CloseReason::TlsFailed).await;
+        assert_refused(client.connect(&server).await, &server).await;
         server.seen.0.lock().unwrap().clear();
     }
 }
@@ -210,12 +212,7 @@ async fn a_session_ends_with_its_certificate() {
         assert_eq!(kind == HandshakeKind::Resumed, resumed);
     }
     tokio::time::sleep(Duration::from_secs(12)).await;
-    let refused = match connect_with(config, &server).await {
-        Ok(mut stream) => identify(&mut stream).await.is_err(),
-        Err(_) => true,
-    };
-    assert!(refused);
-    server.wait_for(CloseReason::TlsFailed).await;
+    assert_refused(connect_with(config, &server).await, &server).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -228,12 +225,7 @@ async fn mapping_rules_find_the_user_in_the_certificate() {
     let mut stream = client.connect(&server).await.unwrap();
     assert_eq!(identify(&mut stream).await.unwrap(), "User:ORDERS");
     client.identity = Some(authority.sign("orders"));
-    let refused = match client.connect(&server).await {
-        Ok(mut stream) => identify(&mut stream).await.is_err(),
-        Err(_) => true,
-    };
-    assert!(refused);
-    server.wait_for(CloseReason::TlsFailed).await;
+    assert_refused(client.connect(&server).await, &server).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

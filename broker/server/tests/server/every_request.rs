@@ -11,13 +11,14 @@ use odradek_harness::TIMEOUT;
 use odradek_metadata::{ControllerCommand, ControllerReply, CreateTopics, NewTopic};
 use odradek_model::{Principal, TopicId};
 use odradek_net::{ConnectionContext, RequestOutcome, Service as _};
+use odradek_security::acl::{Operation, ResourceType};
 use odradek_server::dispatch::Dispatcher;
 use odradek_wire::generate::{Source, Vocabulary};
 use odradek_wire::messages::{
-    AclCreation, AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AlterClientQuotasRequest,
-    AlterUserScramCredentialsRequest, AlteredEntity, CreateAclsRequest, EntityData, FindCoordinatorRequest,
-    InitProducerIdRequest, JoinGroupRequest, JoinGroupRequestProtocol, OffsetCommitRequest,
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OpData, ProduceRequest, ScramCredentialUpsertion,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AlterClientQuotasRequest, AlterUserScramCredentialsRequest,
+    AlteredEntity, CreateAclsRequest, EntityData, FindCoordinatorRequest, InitProducerIdRequest, JoinGroupRequest,
+    JoinGroupRequestProtocol, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OpData,
+    ProduceRequest, ScramCredentialUpsertion,
 };
 use odradek_wire::{AnyRequest, ApiKey, Encoder, RequestEffect, RequestHeader, api_versions};
 use tokio::runtime::Handle;
@@ -28,6 +29,7 @@ use uuid::Uuid;
 
 use crate::support::cluster::Cluster;
 use crate::support::replicated_cluster::produce;
+use crate::support::requests::allow;
 use crate::support::{bytes_of, connection_from, start};
 
 const SETTINGS: [(&str, &str); 5] = [
@@ -78,20 +80,17 @@ async fn cluster() -> Cluster {
     let created = cluster.decide(&ControllerCommand::CreateTopics(topics));
     assert!(matches!(&created, ControllerReply::CreateTopics(all) if all.iter().all(|(_, one)| one.is_ok())));
 
-    // Kafka's numbers: topics 2, groups 3, transactional ids 5; all 2, read 3, write 4, describe 8, settings 10; a literal
-    // name 3; allowed 3.
-    let may = |resource_type, name: usize, operation| AclCreation {
-        resource_type,
-        resource_name: NAMES[name].into(),
-        resource_pattern_type: 3,
-        principal: "User:alice".into(),
-        host: "*".into(),
-        operation,
-        permission_type: 3,
-    };
-    let creations =
-        vec![may(2, 0, 3), may(2, 0, 4), may(2, 0, 10), may(3, 0, 3), may(2, 2, 2), may(3, 2, 2), may(5, 0, 8)];
-    let carol = AclCreation { principal: "User:carol".into(), ..may(2, HIDDEN, 3) };
+    let may = |operation, resource_type, name: usize| allow("alice", operation, resource_type, NAMES[name]);
+    let creations = vec![
+        may(Operation::Read, ResourceType::Topic, 0),
+        may(Operation::Write, ResourceType::Topic, 0),
+        may(Operation::DescribeConfigs, ResourceType::Topic, 0),
+        may(Operation::Read, ResourceType::Group, 0),
+        may(Operation::All, ResourceType::Topic, 2),
+        may(Operation::All, ResourceType::Group, 2),
+        may(Operation::Describe, ResourceType::TransactionalId, 0),
+    ];
+    let carol = allow("carol", Operation::Read, ResourceType::Topic, NAMES[HIDDEN]);
     let creations = creations.into_iter().chain([carol]).collect();
     let created = cluster.ask(&CreateAclsRequest { creations }, 3).await;
     assert!(created.results.iter().all(|result| result.error_code == 0), "{created:?}");

@@ -10,17 +10,18 @@ use odradek_metadata::BrokerState;
 use odradek_metadata::records::{RemoveTopicRecord, UnregisterBrokerRecord};
 use odradek_model::{CoordinatorKind, LEADER_RACK, PINNED, Planted, TopicId};
 use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_security::acl::{Operation, ResourceType};
 use odradek_server::broker::Broker;
 use odradek_server::planted::PlantedBug;
 use odradek_wire::messages::{
-    AclCreation, CreateAclsRequest, DescribeLogDirsRequest, LoadAverages, LoadReport, ProduceRequest, TopicLoadReport,
-    TrafficRates,
+    CreateAclsRequest, DescribeLogDirsRequest, LoadAverages, LoadReport, ProduceRequest, TopicLoadReport, TrafficRates,
 };
 use uuid::Uuid;
 
 use crate::authorization::{SETTINGS, ask_as};
 use crate::dead_letters::{reject, wait_for_start, with_dead_letters};
 use crate::support::replicated_cluster::{Cluster, TOPIC, code, fetch, produce};
+use crate::support::requests::allow;
 use crate::support::{self, connection_from, later};
 
 fn request(load_detail: i8) -> DescribeLogDirsRequest {
@@ -206,17 +207,9 @@ async fn the_busiest_come_first_and_only_visible_topics_are_named() {
         cluster.topic(name, &[&[0]]).await;
         write(&cluster.broker, name, value).await;
     }
-    // Kafka's numbers: a topic 2, the cluster 4; a literal name 3; describe 8; allowed 3.
-    let may_describe = |resource_type, name: &str| AclCreation {
-        resource_type,
-        resource_name: name.into(),
-        resource_pattern_type: 3,
-        principal: "User:alice".into(),
-        host: "*".into(),
-        operation: 8,
-        permission_type: 3,
-    };
-    let creations = vec![may_describe(2, "open"), may_describe(4, "kafka-cluster")];
+    let may_describe = |resource_type, name| allow("alice", Operation::Describe, resource_type, name);
+    let creations =
+        vec![may_describe(ResourceType::Topic, "open"), may_describe(ResourceType::Cluster, "kafka-cluster")];
     cluster.ask(&CreateAclsRequest { creations }, 3).await;
     let names = |report: &LoadReport| {
         let busiest = report.busiest_partitions.iter().chain(&report.busiest_topics);

@@ -11,13 +11,14 @@ use odradek_metadata::records::GroupSettingRecord;
 use odradek_model::{SHARE_STATE_TOPIC, TopicId, TopicIdPartition};
 use odradek_net::{CloseReason, Service as _};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression};
+use odradek_security::acl::{self, ResourceType};
 use odradek_server::broker::Broker;
 use odradek_server::dispatch::Dispatcher;
 use odradek_server::queues::client::{delete, execute, initialize, read};
 use odradek_share_state::{EpochOffset, LogEpochs, Operation, ShareKey, StartAt};
 use odradek_wire::messages::AcknowledgeType::{Accept, Release, Renew};
 use odradek_wire::messages::{
-    AclCreation, CreateAclsRequest, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, EndTxnRequest,
+    CreateAclsRequest, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, EndTxnRequest,
     ShareFetchRequest, ShareFetchResponse,
 };
 use odradek_wire::{ErrorCode, Records};
@@ -33,6 +34,7 @@ use crate::settings::alter_one;
 use crate::support::cluster::Cluster;
 use crate::support::later;
 use crate::support::replicated_cluster::{self, KEY, answered, code, produce};
+use crate::support::requests::allow;
 use crate::support::share_worker::{Acquired, LONG_WAIT_MS, Worker, acknowledgement, acquired, fetch_error};
 use crate::transactions::{transactional_produce, with_producer};
 
@@ -337,22 +339,15 @@ async fn workers_need_to_read_the_group_and_the_topic() {
     queue.add(1).await;
     let mut alice = queue.worker("a");
     alice.connection = client("alice");
-    for (resource_type, name, error) in
-        [(3, "g", ErrorCode::GroupAuthorizationFailed), (2, "t", ErrorCode::TopicAuthorizationFailed)]
-    {
+    for (resource_type, name, error) in [
+        (ResourceType::Group, "g", ErrorCode::GroupAuthorizationFailed),
+        (ResourceType::Topic, "t", ErrorCode::TopicAuthorizationFailed),
+    ] {
         alice.epoch = 0;
         assert_eq!(fetch_error(&alice.fetch(LONG_WAIT_MS).await), error);
         assert_eq!(alice.acknowledge(0, 0, Accept).await, error);
-        let acl = AclCreation {
-            resource_type,
-            resource_name: name.into(),
-            resource_pattern_type: 3,
-            principal: "User:alice".into(),
-            host: "*".into(),
-            operation: 3,
-            permission_type: 3,
-        };
-        later(&queue.broker, &CreateAclsRequest { creations: vec![acl] }, 3).await;
+        let creations = vec![allow("alice", acl::Operation::Read, resource_type, name)];
+        later(&queue.broker, &CreateAclsRequest { creations }, 3).await;
     }
     assert_eq!(alice.take().await, [(0, 0, 1)]);
 }

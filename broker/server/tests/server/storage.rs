@@ -154,6 +154,13 @@ impl Rig {
         self.try_start(image).unwrap().0
     }
 
+    /// Starts a broker without topics, which then learns of those in `image` and creates their logs.
+    fn start_and_create(&self, image: &Image) -> Started {
+        let started = self.start(&Image::empty());
+        started.broker.publish(Arc::new(image.clone()));
+        started
+    }
+
     /// Also returns the replicas whose logs are damaged.
     fn try_start(&self, image: &Image) -> Result<(Started, Vec<TopicIdPartition>), DiskError> {
         self.try_start_on("boot", image)
@@ -277,8 +284,7 @@ fn ends_soon<T>(thread: &std::thread::JoinHandle<T>) -> bool {
 fn with_flush_messages_1_surviving_records_are_committed_at_the_start() {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", Some("1"));
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     for sequence in 0..3 {
         append(&first.replica("orders"), sequence);
     }
@@ -300,8 +306,7 @@ fn with_flush_messages_1_surviving_offset_commits_are_loaded() {
     let ask = |started: &Started, request| {
         rig.runtime.block_on(started.broker.groups.coordinators.start("group", request).wait()).unwrap()
     };
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     let partitions = vec![PartitionCommit { partition: 0, offset: 42, leader_epoch: 0, metadata: None }];
     let commit =
         coordinator_commit("group", TopicCommit { topic: "orders".into(), topic_id: TopicId::ZERO, partitions });
@@ -320,8 +325,7 @@ fn with_flush_messages_1_surviving_offset_commits_are_loaded() {
 fn a_failed_fsync_at_the_start_stops_the_broker() {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", Some("1"));
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     append(&first.replica("orders"), 0);
     wait_until("the first process has no fsync in progress", || {
         first.replica("orders").checkpointed_offsets().recovery_point == 1
@@ -340,8 +344,7 @@ fn deleting_a_topic_waits_for_its_fsync_and_ignores_a_failure() {
     for fails in [false, true] {
         let rig = Rig::new();
         let image = with_topic(&Image::empty(), 1, "orders", Some("1"));
-        let started = rig.start(&Image::empty());
-        started.broker.publish(Arc::new(image.clone()));
+        let started = rig.start_and_create(&image);
         rig.gate.set(GateState::Armed);
         let replica = started.replica("orders");
         append(&replica, 0);
@@ -371,8 +374,7 @@ fn deleting_a_topic_waits_for_its_fsync_and_ignores_a_failure() {
 fn a_topic_can_be_recreated_if_its_old_folder_was_not_renamed() {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", None);
-    let started = rig.start(&Image::empty());
-    started.broker.publish(Arc::new(image.clone()));
+    let started = rig.start_and_create(&image);
     append(&started.replica("orders"), 0);
     rig.fail(DiskOperation::Rename, "/data/orders-0");
     let without = without_topic(&image, 1);
@@ -387,8 +389,7 @@ fn a_topic_can_be_recreated_if_its_old_folder_was_not_renamed() {
 fn a_topic_can_be_deleted_on_a_full_disk() {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", None);
-    let started = rig.start(&Image::empty());
-    started.broker.publish(Arc::new(image.clone()));
+    let started = rig.start_and_create(&image);
     append(&started.replica("orders"), 0);
     // A new topic that is not in the checkpoints does not cause a write of them.
     assert!(!rig.disk.exists(Path::new("/data/recovery-point-offset-checkpoint")).unwrap());
@@ -408,8 +409,7 @@ fn a_topic_can_be_deleted_on_a_full_disk() {
 #[test]
 fn an_append_that_cannot_be_undone_stops_the_broker() {
     let rig = Rig::new();
-    let started = rig.start(&Image::empty());
-    started.broker.publish(Arc::new(with_topic(&Image::empty(), 1, "orders", None)));
+    let started = rig.start_and_create(&with_topic(&Image::empty(), 1, "orders", None));
     let replica = started.replica("orders");
     append(&replica, 0);
     rig.fail(DiskOperation::Write, ".log");
@@ -476,8 +476,7 @@ fn stalled_appends_hold_up_no_other_partition() {
 #[test]
 fn a_batch_is_not_acknowledged_if_its_replica_closes_during_the_write() {
     let rig = Rig::new();
-    let started = rig.start(&Image::empty());
-    started.broker.publish(Arc::new(with_topic(&Image::empty(), 1, "slow", None)));
+    let started = rig.start_and_create(&with_topic(&Image::empty(), 1, "slow", None));
     let replica = started.replica("slow");
     append(&replica, 0);
     let mut batch = BatchBuilder::new(BatchOptions::default());
@@ -495,8 +494,7 @@ fn a_batch_is_not_acknowledged_if_its_replica_closes_during_the_write() {
 #[test]
 fn at_most_one_fsync_waits_for_a_thread() {
     let rig = Rig::new();
-    let started = rig.start(&Image::empty());
-    started.broker.publish(Arc::new(with_topic(&Image::empty(), 1, "orders", Some("1"))));
+    let started = rig.start_and_create(&with_topic(&Image::empty(), 1, "orders", Some("1")));
     let busy = Arc::new(Mutex::new(()));
     let release = busy.lock().unwrap();
     for _ in 0..THREADS {
@@ -518,8 +516,7 @@ fn at_most_one_fsync_waits_for_a_thread() {
 fn a_clean_stop_waits_for_an_fsync_and_fails_with_it() {
     for fails in [false, true] {
         let rig = Rig::new();
-        let started = rig.start(&Image::empty());
-        started.broker.publish(Arc::new(with_topic(&Image::empty(), 1, "orders", Some("1"))));
+        let started = rig.start_and_create(&with_topic(&Image::empty(), 1, "orders", Some("1")));
         rig.gate.set(GateState::Armed);
         append(&started.replica("orders"), 0);
         rig.gate.wait_until_blocking();

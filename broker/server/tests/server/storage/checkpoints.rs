@@ -6,8 +6,7 @@ use super::*;
 fn a_topic_recreated_while_the_broker_was_down_inherits_no_checkpoints() {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", None);
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     let replica = first.replica("orders");
     for sequence in 0..5 {
         append(&replica, sequence);
@@ -36,8 +35,7 @@ fn a_topic_whose_name_differs_only_in_case_does_not_take_the_folder_of_another()
     let mut rig = Rig::new();
     rig.ignores_case = true;
     let image = with_topic(&Image::empty(), 1, "orders", None);
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     append(&first.replica("orders"), 0);
     // The other two are opened at the same time.
     let image = with_topic(&with_topic(&with_topic(&image, 2, "Orders", None), 3, "bills", None), 4, "Bills", None);
@@ -52,8 +50,7 @@ fn a_topic_whose_name_differs_only_in_case_does_not_take_the_folder_of_another()
 fn deleted_records_do_not_return_after_a_kill() {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", None);
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     for sequence in 0..5 {
         append(&first.replica("orders"), sequence);
     }
@@ -70,8 +67,7 @@ fn deleted_records_do_not_return_after_a_kill() {
 #[test]
 fn a_deletion_fails_if_its_log_start_cannot_be_stored() {
     let rig = Rig::new();
-    let started = rig.start(&Image::empty());
-    started.broker.publish(Arc::new(with_topic(&Image::empty(), 1, "orders", None)));
+    let started = rig.start_and_create(&with_topic(&Image::empty(), 1, "orders", None));
     for sequence in 0..5 {
         append(&started.replica("orders"), sequence);
     }
@@ -92,8 +88,7 @@ fn a_deletion_fails_if_its_log_start_cannot_be_stored() {
 fn a_recovery_point_above_the_log_end_is_corrected_at_the_start() {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", None);
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     append(&first.replica("orders"), 0);
     rig.kill();
     // The state after a kill between a truncation and its checkpoint.
@@ -108,8 +103,7 @@ fn a_recovery_point_above_the_log_end_is_corrected_at_the_start() {
 fn a_partition_that_returns_after_its_removal_is_not_taken_for_lost() {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", None);
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     append(&first.replica("orders"), 0);
     assert!(first.replica("orders").flush());
     first.broker.replicas.write_checkpoints().unwrap();
@@ -124,8 +118,7 @@ fn a_partition_that_returns_after_its_removal_is_not_taken_for_lost() {
 fn checkpoints_keep_the_offsets_of_offline_replicas() {
     let rig = Rig::new();
     let image = with_topic(&with_topic(&Image::empty(), 1, "orders", None), 2, "payments", None);
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     for topic in ["orders", "payments"] {
         for sequence in 0..3 {
             append(&first.replica(topic), sequence);

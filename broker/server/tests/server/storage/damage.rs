@@ -6,8 +6,7 @@ use super::*;
 fn damaged() -> (Rig, Image, TopicIdPartition) {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", None);
-    let first = rig.start(&Image::empty());
-    first.broker.publish(Arc::new(image.clone()));
+    let first = rig.start_and_create(&image);
     for sequence in 0..3 {
         append(&first.replica("orders"), sequence);
     }
@@ -83,8 +82,7 @@ fn a_log_that_lost_its_end_with_the_power_is_not_damaged_after_further_kills() {
     loop {
         let rig = Rig::new();
         let image = with_topic(&Image::empty(), 1, "orders", None);
-        let first = rig.start(&Image::empty());
-        first.broker.publish(Arc::new(image.clone()));
+        let first = rig.start_and_create(&image);
         append(&first.replica("orders"), 0);
         first.broker.replicas.folder.checkpoint_high_watermarks(&*first.broker.replicas).unwrap();
         assert_eq!(rig.checkpoint(HIGH_WATERMARK_CHECKPOINT), BTreeMap::from([(at("orders"), 1)]));
@@ -220,8 +218,7 @@ fn a_new_log_survives_the_loss_of_its_topic_id_once_its_replica_is_listed() {
     let image = with_topic(&Image::empty(), 1, "orders", None);
     for is_listed in [false, true] {
         let rig = Rig::new();
-        let first = rig.start(&Image::empty());
-        first.broker.publish(Arc::new(image.clone()));
+        let first = rig.start_and_create(&image);
         append(&first.replica("orders"), 0);
         if is_listed {
             first.broker.replicas.store_ids();

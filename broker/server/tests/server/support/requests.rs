@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use odradek_groups::{OffsetCommit, TopicCommit};
 use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_security::acl::{Operation, PatternType, Permission, ResourceType};
 use odradek_wire::messages::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, PartitionProduceData, ProduceRequest,
-    TopicProduceData,
+    AclCreation, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, PartitionProduceData,
+    ProduceRequest, TopicProduceData,
 };
 use uuid::Uuid;
 
@@ -53,5 +54,18 @@ pub(crate) fn coordinator_commit(group: &str, topic: TopicCommit) -> OffsetCommi
         retention_time_ms: -1,
         knows_group_id_not_found: true,
         topics: vec![topic],
+    }
+}
+
+/// Allows a user one operation on the resource with exactly this name, from any host.
+pub(crate) fn allow(user: &str, operation: Operation, resource_type: ResourceType, name: &str) -> AclCreation {
+    AclCreation {
+        resource_type: resource_type as i8,
+        resource_name: name.into(),
+        resource_pattern_type: PatternType::Literal as i8,
+        principal: format!("User:{user}").into(),
+        host: "*".into(),
+        operation: operation as i8,
+        permission_type: Permission::Allow as i8,
     }
 }
