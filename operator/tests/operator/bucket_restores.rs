@@ -8,7 +8,6 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
 use kube::api::{ListParams, Patch, PatchParams};
 use odradek_crds::{Cluster, Topic, User, names};
-use odradek_e2e::control_plane::ControlPlane;
 use odradek_operator::controllers::{self, Scope};
 use odradek_operator::user::known_users::revoke_deleted;
 use odradek_plan::kafka::{RestoreView, TopicView};
@@ -16,16 +15,14 @@ use serde_json::{Value, json};
 
 use crate::scenario::scenario;
 use crate::support::nodes::{self, Fault};
-use crate::support::{TestEnvironment, cluster_condition, install_definitions, small_cluster, until};
+use crate::support::{TestEnvironment, cluster_condition, small_cluster, start_api_server, until};
 use crate::topics::{self, topic};
 use crate::users::{self, DONE, in_kafka, password, scram};
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn bucket_restores() {
-    let plane = ControlPlane::start_with(nodes::control_plane_options()).await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(nodes::control_plane_options()).await;
     let test = TestEnvironment::new(&client, "restored").await;
     scenario!(a_correction_replaces_all_pods_and_the_end_replaces_none(&test));
 

@@ -10,21 +10,19 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use odradek_crds::Cluster;
-use odradek_e2e::control_plane::{ControlPlane, ControlPlaneOptions};
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_operator::cluster::certificates::forget;
 use odradek_plan::certificates::{Certificate, CertificateRequest, sign};
 use odradek_plan::cluster::certificates::{authority_identity, tls_identity};
 use serde_json::json;
 
 use crate::scenario::scenario;
-use crate::support::{TestEnvironment, cluster_condition, install_definitions, key, small_cluster, until};
+use crate::support::{TestEnvironment, cluster_condition, key, small_cluster, start_api_server, until};
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn certificates() {
-    let plane = ControlPlane::start_with(ControlPlaneOptions::default().with_garbage_collection()).await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default().with_garbage_collection()).await;
     scenario!(a_certificate_is_renewed_before_it_expires(TestEnvironment::new(&client, "renewed").await));
     scenario!(a_foreign_secret_is_not_taken_over(TestEnvironment::new(&client, "strangers").await));
     scenario!(the_keys_are_deleted_with_the_data(TestEnvironment::new(&client, "deleted").await));

@@ -15,22 +15,20 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, PropagationPolicy};
 use odradek_crds::{Cluster, names};
-use odradek_e2e::control_plane::{ControlPlane, ControlPlaneOptions};
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_operator::controllers::{self, Scope};
 use serde_json::json;
 
 use crate::scenario::scenario;
 use crate::support::{
-    Namespaced, Requests, TestEnvironment, assert_idle, cluster_condition, install_definitions, small_cluster, until,
+    Namespaced, Requests, TestEnvironment, assert_idle, cluster_condition, small_cluster, start_api_server, until,
 };
 use crate::{findings, tiered_storage, volume_growth};
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn clusters() {
-    let plane = ControlPlane::start_with(ControlPlaneOptions::default().with_garbage_collection()).await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default().with_garbage_collection()).await;
     scenario!(a_cluster_becomes_ready_and_is_then_not_written_again(TestEnvironment::new(&client, "reached").await));
     scenario!(a_foreign_object_is_not_taken_over(TestEnvironment::new(&client, "foreign").await));
     scenario!(volumes_without_a_cluster_id_are_adopted_at_request(TestEnvironment::new(&client, "unidentified").await));

@@ -13,16 +13,13 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::support::{PATIENCE, TestEnvironment, install_definitions};
+use crate::support::{PATIENCE, TestEnvironment, start_api_server};
 
 #[tokio::test]
 #[ignore = "needs an API server, Java and kcat: make test-all"]
 async fn the_commands_of_odradek_work_with_the_operator() {
     let controllers = ["statefulset-controller", "disruption-controller"].map(str::to_owned).to_vec();
-    let plane =
-        ControlPlane::start_with(ControlPlaneOptions { controllers, ..ControlPlaneOptions::default() }).await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (plane, client) = start_api_server(ControlPlaneOptions { controllers, ..ControlPlaneOptions::default() }).await;
     let (first, second) = (TestEnvironment::new(&client, "shop").await, TestEnvironment::new(&client, "bank").await);
     Box::pin(requests::run(&first, &Shell::new(&plane, "shop"))).await;
     Box::pin(client_files::run(&second, &Shell::new(&plane, "bank"))).await;

@@ -11,14 +11,14 @@ use k8s_openapi::api::events::v1::Event;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use odradek_crds::{Connect, Connector, ConnectorStatus};
-use odradek_e2e::control_plane::ControlPlane;
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_harness::eventually_async;
 use odradek_operator::controllers::{self, Scope};
 use serde_json::{Value, json};
 
 use self::workers::{SECRET, Workers};
 use crate::scenario::scenario;
-use crate::support::{PATIENCE, TestEnvironment, condition, install_definitions, until};
+use crate::support::{PATIENCE, TestEnvironment, condition, start_api_server, until};
 
 const READY: &str = "Ready/Reconciled";
 
@@ -26,9 +26,7 @@ const READY: &str = "Ready/Reconciled";
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs an API server and Java: make test-all"]
 async fn connectors() {
-    let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     let test = TestEnvironment::new(&client, "shop").await;
     let controllers = tokio::spawn(controllers::run(Scope::All, Arc::clone(&test.context)));
     create(&test, "lines", json!({"class": "Typo"}), "Reconciling/ConnectNotFound: spec.connectRef.name").await;

@@ -6,21 +6,19 @@
 use kube::Client;
 use kube::api::{Api, DynamicObject, PostParams};
 use odradek_crds::{Cluster, Kind, Topic, User};
-use odradek_e2e::control_plane::ControlPlane;
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_harness::checkout;
 
 use crate::converted;
 use crate::scenario::scenario;
 use crate::support::{
-    TestEnvironment, api_of, cluster_condition, install_definitions, small_cluster, topic_condition, user_condition,
+    TestEnvironment, api_of, cluster_condition, small_cluster, start_api_server, topic_condition, user_condition,
 };
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn definitions_are_accepted_and_bad_samples_refused() {
-    let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     let test = TestEnvironment::new(&client, "definitions").await;
 
     scenario!(a_new_resource_has_the_condition_ready_unknown(&test));

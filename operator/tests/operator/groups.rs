@@ -9,13 +9,15 @@ use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams};
 use odradek_crds::{Cluster, Group, Topic};
-use odradek_e2e::control_plane::ControlPlane;
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_harness::eventually_async;
 use odradek_operator::controllers::{self, Scope};
 use serde_json::{Value, json};
 
 use crate::scenario::scenario;
-use crate::support::{PATIENCE, TestEnvironment, install_definitions, small_cluster, topic_condition, until};
+use crate::support::{
+    PATIENCE, TestEnvironment, install_definitions, small_cluster, start_api_server, topic_condition, until,
+};
 
 const HOME: &str = "groups";
 const RESET: &str = "share.auto.offset.reset";
@@ -26,9 +28,7 @@ const READY: &str = "Ready/Reconciled";
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn groups() {
-    let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     let test = TestEnvironment::new(&client, HOME).await;
     Api::<CustomResourceDefinition>::all(client).delete("groups.odradek.dev", &DeleteParams::default()).await.unwrap();
     until("Groups are not served", async || test.api::<Group>().list(&ListParams::default()).await.err()).await;

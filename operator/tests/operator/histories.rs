@@ -42,7 +42,7 @@ use self::generator::{History, generate};
 use self::resources::Namespaces;
 use self::searches::{SEARCHES, Search};
 use self::world::World;
-use crate::support::install_definitions;
+use crate::support::start_api_server;
 
 const STEPS: usize = 20;
 /// The steps of the histories in `make test-all`.
@@ -76,10 +76,7 @@ async fn start_kubernetes() -> (ControlPlane, Client) {
     let mut options = ControlPlaneOptions::default().with_garbage_collection();
     let controllers = ["statefulset", "deployment", "replicaset", "persistentvolumeclaim-protection"];
     options.controllers.extend(controllers.map(|name| format!("{name}-controller")));
-    let plane = ControlPlane::start_with(options).await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
-    (plane, client)
+    start_api_server(options).await
 }
 
 struct Outcome {

@@ -10,13 +10,13 @@ use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use odradek_crds::Cluster;
 use odradek_crds::cluster::ListenerAddress;
 use odradek_e2e::certificates::Authority;
-use odradek_e2e::control_plane::{ControlPlane, ControlPlaneOptions};
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_plan::certificates::Certificate;
 use odradek_plan::cluster::certificates::{text_of, tls_identity};
 use serde_json::{Value, json};
 
 use crate::scenario::scenario;
-use crate::support::{TestEnvironment, cluster_condition, condition, install_definitions, small_cluster};
+use crate::support::{TestEnvironment, cluster_condition, condition, small_cluster, start_api_server};
 
 const BROKER: &str = "c-web-0-external";
 const BOOTSTRAP: &str = "c-web-bootstrap-external";
@@ -24,9 +24,7 @@ const BOOTSTRAP: &str = "c-web-bootstrap-external";
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn listeners_outside_of_kubernetes() {
-    let plane = ControlPlane::start_with(ControlPlaneOptions::default().with_garbage_collection()).await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default().with_garbage_collection()).await;
     let test = TestEnvironment::new(&client, "outside").await;
     let web = ", {name: web, port: 9094, type: nodeport, tls: true}]";
     test.create::<Cluster>(&small_cluster("c").replace("type: internal}]", &format!("type: internal}}{web}"))).await;

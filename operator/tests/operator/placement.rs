@@ -10,19 +10,17 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use odradek_crds::{Cluster, names};
-use odradek_e2e::control_plane::ControlPlane;
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_plan::cluster::omitted::OmittedKinds;
 use serde_json::{Value, json};
 
 use crate::scenario::scenario;
-use crate::support::{TestEnvironment, cluster_condition, condition, install_definitions, small_cluster};
+use crate::support::{TestEnvironment, cluster_condition, condition, small_cluster, start_api_server};
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn placement_of_brokers() {
-    let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     let test = TestEnvironment::new(&client, "placement").await;
     scenario!(a_broker_that_never_started_follows_the_nodes_that_admit_it(&test));
     scenario!(additions_stay_while_others_are_refused_and_can_be_removed(&test));

@@ -6,21 +6,19 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams};
 use odradek_crds::{Cluster, names};
-use odradek_e2e::control_plane::ControlPlane;
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_operator::apply::apply;
 use odradek_plan::cluster::certificates::authority_secret_names;
 use odradek_plan::ownership::Ownership;
 use serde_json::json;
 
 use crate::scenario::scenario;
-use crate::support::{TestEnvironment, cluster_condition, install_definitions, small_cluster};
+use crate::support::{TestEnvironment, cluster_condition, small_cluster, start_api_server};
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn restores() {
-    let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     let original = TestEnvironment::new(&client, "original").await;
     original.create::<Cluster>(&small_cluster("c")).await;
     original.reconcile("c").await;

@@ -9,21 +9,19 @@ use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use odradek_convert::Severity;
 use odradek_crds::Cluster;
-use odradek_e2e::control_plane::{ControlPlane, ControlPlaneOptions};
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_plan::cluster::route::TlsRoute;
 use serde_json::{Value, json};
 
 use crate::converted::convert;
 use crate::listeners::{certified_hosts, change_listener, configuration_file, patch_listeners};
 use crate::scenario::scenario;
-use crate::support::{TestEnvironment, cluster_condition, condition, install_definitions, small_cluster, until};
+use crate::support::{TestEnvironment, cluster_condition, condition, small_cluster, start_api_server, until};
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn listeners_behind_a_gateway() {
-    let plane = ControlPlane::start_with(ControlPlaneOptions::default().with_garbage_collection()).await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default().with_garbage_collection()).await;
     let test = TestEnvironment::new(&client, "routed").await;
     test.create::<Cluster>(&small_cluster("c").replace("internal}]", &format!("internal}}, {}]", web("a")))).await;
     scenario!(brokers_run_without_the_gateway_api(&test));

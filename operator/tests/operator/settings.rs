@@ -7,18 +7,16 @@ use k8s_openapi::api::events::v1::Event;
 use kube::ResourceExt;
 use kube::api::{ListParams, Patch, PatchParams};
 use odradek_crds::Cluster;
-use odradek_e2e::control_plane::{ControlPlane, ControlPlaneOptions};
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use serde_json::{Value, json};
 
 use crate::scenario::scenario;
-use crate::support::{TestEnvironment, cluster_condition, install_definitions, small_cluster};
+use crate::support::{TestEnvironment, cluster_condition, small_cluster, start_api_server};
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn settings() {
-    let plane = ControlPlane::start_with(ControlPlaneOptions::default()).await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     scenario!(dynamic_settings_and_log_levels_restart_no_broker(TestEnvironment::new(&client, "dynamic").await));
     scenario!(the_status_names_what_the_brokers_do_not_obey(TestEnvironment::new(&client, "named").await));
 }

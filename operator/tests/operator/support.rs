@@ -21,6 +21,7 @@ use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Client, ResourceExt};
 use odradek_crds::{Cluster, Kind, Topic, User, names};
+use odradek_e2e::control_plane::{ControlPlane, ControlPlaneOptions};
 use odradek_harness::eventually_async;
 use odradek_operator::caches::Cache;
 use odradek_operator::context::Context;
@@ -40,6 +41,14 @@ pub(crate) use self::kafka::{FakeKafka, WriteHook, key, loads, users};
 /// Timeout of all waits. The garbage collector discovers new kinds only every 30 s, so this is twice that, plus
 /// the delay of a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
+
+/// Starts an API server that serves the definitions. It stops when the [`ControlPlane`] is dropped.
+pub(crate) async fn start_api_server(options: ControlPlaneOptions) -> (ControlPlane, Client) {
+    let plane = ControlPlane::start_with(options).await.unwrap();
+    let client = plane.client().await.unwrap();
+    install_definitions(&client).await;
+    (plane, client)
+}
 
 /// Installs the definitions and waits until the API server serves them.
 pub(crate) async fn install_definitions(client: &Client) {

@@ -9,14 +9,14 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use odradek_crds::{Cluster, Kind, Topic, User, names};
-use odradek_e2e::control_plane::ControlPlane;
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_operator::controllers::{self, Scope};
 use odradek_operator::user::known_users::revoke_deleted;
 use serde_json::json;
 
 use crate::scenario::scenario;
 use crate::support::{
-    TestEnvironment, api_of, cluster_condition, condition, install_definitions, small_cluster, topic_condition, until,
+    TestEnvironment, api_of, cluster_condition, condition, small_cluster, start_api_server, topic_condition, until,
     until_cached,
 };
 use crate::users::{AUTHORIZATION, DONE, edit, scram, user, wait};
@@ -25,9 +25,7 @@ use crate::users::{AUTHORIZATION, DONE, edit, scram, user, wait};
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn other_namespaces_use_a_cluster_within_their_prefixes() {
-    let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     let kafka = TestEnvironment::new(&client, "kafka").await;
     let teams = [kafka.beside("team-a").await, kafka.beside("team-b").await];
     let scopes = [&kafka, &teams[0], &teams[1]].map(|test| Scope::Namespace(test.namespace.clone()));

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use odradek_crds::{Cluster, Topic, names};
-use odradek_e2e::control_plane::ControlPlane;
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_harness::eventually_async;
 use odradek_operator::controllers::{self, Scope};
 use odradek_plan::kafka::{Kafka as _, TopicView};
@@ -20,16 +20,14 @@ use serde_json::json;
 
 use crate::scenario::scenario;
 use crate::support::{
-    PATIENCE, TestEnvironment, assert_idle, cluster_condition, condition, install_definitions, key, small_cluster,
+    PATIENCE, TestEnvironment, assert_idle, cluster_condition, condition, key, small_cluster, start_api_server,
     topic_condition, until, until_all, until_cached,
 };
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn topics() {
-    let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     let test = TestEnvironment::new(&client, "topics").await;
     let controllers =
         tokio::spawn(controllers::run(Scope::Namespace(test.namespace.clone()), Arc::clone(&test.context)));

@@ -12,7 +12,7 @@ use k8s_openapi::api::events::v1::Event;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use odradek_crds::{Cluster, User, names};
-use odradek_e2e::control_plane::ControlPlane;
+use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_harness::eventually_async;
 use odradek_operator::controllers::{self, Scope};
 use odradek_operator::user::known_users::revoke_deleted;
@@ -27,7 +27,7 @@ use serde_json::json;
 use crate::scenario::scenario;
 use crate::support::users::FakeUser;
 use crate::support::{
-    PATIENCE, TestEnvironment, condition, install_definitions, small_cluster, until, until_all, until_cached,
+    PATIENCE, TestEnvironment, condition, small_cluster, start_api_server, until, until_all, until_cached,
     user_condition,
 };
 
@@ -38,9 +38,7 @@ pub(crate) const DONE: (&str, &str) = ("Ready", "True/Reconciled");
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn users() {
-    let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     let test = TestEnvironment::new(&client, "users").await;
     let controllers =
         tokio::spawn(controllers::run(Scope::Namespace(test.namespace.clone()), Arc::clone(&test.context)));
@@ -68,9 +66,7 @@ async fn users() {
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
 async fn many_users() {
-    let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(ControlPlaneOptions::default()).await;
     let test = TestEnvironment::new(&client, "users").await;
     let controllers =
         tokio::spawn(controllers::run(Scope::Namespace(test.namespace.clone()), Arc::clone(&test.context)));

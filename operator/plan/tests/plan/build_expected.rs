@@ -8,7 +8,6 @@ use k8s_openapi::jiff::Timestamp;
 use odradek_crds::{Cluster, names};
 use odradek_harness::checkout;
 use odradek_plan::cluster::build::{self, BrokerObjects, Workload};
-use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, validate, volume};
@@ -16,14 +15,10 @@ use serde::Serialize;
 
 fn settings() -> OperatorSettings {
     OperatorSettings {
-        version: env!("CARGO_PKG_VERSION").into(),
         repository: "registry.example/odradek-broker".into(),
         console_repository: "localhost/odradek".into(),
-        connect_repository: "apache/kafka".into(),
         pull_policy: Some("IfNotPresent".into()),
-        namespace: "odradek-system".into(),
-        assigns_users: false,
-        omitted: OmittedKinds::default(),
+        ..crate::planned::settings()
     }
 }
 

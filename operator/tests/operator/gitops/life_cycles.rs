@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use futures::StreamExt as _;
 use kube::Client;
 use odradek_crds::Kind;
-use odradek_e2e::control_plane::ControlPlane;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -17,7 +16,7 @@ use super::kubectl::{elements, objects};
 use super::recording::{Expectation, Manifests, Recording, Step, Versions, describe, is_observed};
 use super::scripts;
 use crate::scenario;
-use crate::support::{install_definitions, nodes};
+use crate::support::{nodes, start_api_server};
 
 /// Life cycles that run at the same time. They mostly wait.
 const CONCURRENT: usize = 5;
@@ -66,9 +65,7 @@ async fn argo_cd_and_kstatus_report_the_expected_results_for_connect_and_connect
 
 /// Runs and checks the life cycles. Returns the test data for the health script.
 async fn judge(table: &Table) -> BTreeMap<String, Value> {
-    let plane = ControlPlane::start_with(nodes::control_plane_options()).await.unwrap();
-    let client = plane.client().await.unwrap();
-    install_definitions(&client).await;
+    let (_plane, client) = start_api_server(nodes::control_plane_options()).await;
     let cycles = table.cycles.keys().map(|name| scenario::run(name, Box::pin(record(&client, table, name))));
     let recorded: Vec<_> = futures::stream::iter(cycles).buffer_unordered(CONCURRENT).collect().await;
 
