@@ -96,14 +96,9 @@ pub(crate) fn partition_id() -> NamedPartition {
     NamedPartition { id: TopicId::ZERO, topic_partition: TopicPartition { topic, partition: 0 } }
 }
 
-/// Opens the partition's log, as after a killed process.
-pub(crate) fn open_log(disk: &SimulatedDisk, settings: LogSettings) -> Log {
-    open_log_with_cache(disk, settings, Arc::default())
-}
-
-fn open_log_with_cache(disk: &SimulatedDisk, settings: LogSettings, cache: Arc<SegmentCache>) -> Log {
-    disk.create_dir_all(Path::new("/data")).expect("created");
-    let options = LogOptions {
+/// The options of the partition's log after a killed process that has left no checkpoints.
+pub(crate) fn log_options(settings: LogSettings) -> LogOptions {
+    LogOptions {
         dir: LOG_DIR.into(),
         topic_id: TopicId::ZERO,
         settings,
@@ -112,8 +107,17 @@ fn open_log_with_cache(disk: &SimulatedDisk, settings: LogSettings, cache: Arc<S
         log_start_offset: 0,
         expected: None,
         reserve: None,
-    };
-    Log::open(Arc::new(disk.clone()), cache, options, NOW, &mut |_| {}).expect("opened").0
+    }
+}
+
+/// Opens the partition's log, as after a killed process.
+pub(crate) fn open_log(disk: &SimulatedDisk, settings: LogSettings) -> Log {
+    open_log_with_cache(disk, settings, Arc::default())
+}
+
+fn open_log_with_cache(disk: &SimulatedDisk, settings: LogSettings, cache: Arc<SegmentCache>) -> Log {
+    disk.create_dir_all(Path::new("/data")).expect("created");
+    Log::open(Arc::new(disk.clone()), cache, log_options(settings), NOW, &mut |_| {}).expect("opened").0
 }
 
 impl Replicas {

@@ -18,7 +18,8 @@ use odradek_records::{
     BatchBuilder, BatchOptions, Batches, Compression, ProduceRules, ValidatedBatch, validate_produced,
 };
 
-const NOW: i64 = 1_700_000_000_000;
+use crate::harness::{NOW, log_options};
+
 const READ: Isolation = Isolation::ReadUncommitted;
 
 fn open(dir: &Path, settings: &TopicSettings, clean: bool, recovery_point: Offset) -> Partition {
@@ -27,12 +28,9 @@ fn open(dir: &Path, settings: &TopicSettings, clean: bool, recovery_point: Offse
     let options = LogOptions {
         dir: dir.join("orders-0"),
         topic_id: id.id,
-        settings: LogSettings::new(settings),
         had_clean_shutdown: clean,
         recovery_point,
-        log_start_offset: 0,
-        expected: None,
-        reserve: None,
+        ..log_options(LogSettings::new(settings))
     };
     let cache = Arc::new(SegmentCache::new(16, 1 << 20));
     let (log, _) = Log::open(Arc::new(RealDisk), cache, options, NOW, &mut |_| {}).expect("opens");
@@ -163,16 +161,8 @@ fn retention_deletes_committed_records_and_reads_of_them_are_out_of_range() {
 #[test]
 fn new_topic_settings_keep_the_brokers_own_settings() {
     let dir = tempfile::tempdir().expect("a folder");
-    let options = LogOptions {
-        dir: dir.path().join("orders-0"),
-        topic_id: TopicId::ZERO,
-        settings: LogSettings { producer_id_expiration_ms: 1_000, ..LogSettings::default() },
-        had_clean_shutdown: false,
-        recovery_point: 0,
-        log_start_offset: 0,
-        expected: None,
-        reserve: None,
-    };
+    let log_settings = LogSettings { producer_id_expiration_ms: 1_000, ..LogSettings::default() };
+    let options = LogOptions { dir: dir.path().join("orders-0"), ..log_options(log_settings) };
     let (mut log, _) = Log::open(Arc::new(RealDisk), Arc::default(), options, NOW, &mut |_| {}).expect("opens");
     let settings = TopicSettings { retention_ms: Some(5), ..TopicSettings::default() };
     log.set_topic_settings(&settings);

@@ -130,7 +130,7 @@ fn a_leader_appends_nothing_before_its_epoch_is_stored() {
 
 #[test]
 fn too_few_in_sync_replicas_refuse_appends_and_stop_the_high_watermark() {
-    let settings = PartitionSettings { min_insync_replicas: 2, flush_messages: None, unclean_leader_election: false };
+    let settings = PartitionSettings { min_insync_replicas: 2, ..PLAIN };
     // With one replica the effective minimum is one.
     let (mut partition, _) = leading(settings);
     append(&mut partition, 1);
@@ -149,8 +149,7 @@ fn too_few_in_sync_replicas_refuse_appends_and_stop_the_high_watermark() {
 
 #[test]
 fn with_flush_messages_1_only_flushed_records_are_acknowledged() {
-    let (mut partition, _) =
-        leading(PartitionSettings { min_insync_replicas: 1, flush_messages: Some(1), unclean_leader_election: false });
+    let (mut partition, _) = leading(PartitionSettings { flush_messages: Some(1), ..PLAIN });
     assert_eq!(append(&mut partition, 2), [PartitionEffect::Flush]);
     assert_eq!(partition.high_watermark(), 0);
     assert_eq!(partition.wait_produce(WaitToken(1), 2), Ok(ProduceWait::Registered));
@@ -173,8 +172,7 @@ fn with_flush_messages_1_only_flushed_records_are_acknowledged() {
 
 #[test]
 fn with_larger_flush_messages_acknowledgements_do_not_wait_for_the_flush() {
-    let (mut partition, _) =
-        leading(PartitionSettings { min_insync_replicas: 1, flush_messages: Some(3), unclean_leader_election: false });
+    let (mut partition, _) = leading(PartitionSettings { flush_messages: Some(3), ..PLAIN });
     assert_eq!(append(&mut partition, 2), []);
     assert_eq!(append(&mut partition, 1), [PartitionEffect::Flush]);
     assert_eq!(partition.high_watermark(), 3);
@@ -200,8 +198,7 @@ fn closed_segments_are_flushed_in_the_background() {
 
 #[test]
 fn a_flush_that_cannot_open_a_file_is_retried() {
-    let (mut partition, disk) =
-        leading(PartitionSettings { min_insync_replicas: 1, flush_messages: Some(1), unclean_leader_election: false });
+    let (mut partition, disk) = leading(PartitionSettings { flush_messages: Some(1), ..PLAIN });
     append(&mut partition, 1);
     disk.set_shortage(Some(Shortage { resource: Resource::OpenFiles, after: 0, times: 1 }));
     for high_watermark in [0, 1] {
@@ -213,8 +210,7 @@ fn a_flush_that_cannot_open_a_file_is_retried() {
 
 #[test]
 fn a_failed_flush_closes_the_replica() {
-    let (mut partition, disk) =
-        leading(PartitionSettings { min_insync_replicas: 1, flush_messages: Some(1), unclean_leader_election: false });
+    let (mut partition, disk) = leading(PartitionSettings { flush_messages: Some(1), ..PLAIN });
     append(&mut partition, 1);
     assert_eq!(partition.wait_produce(WaitToken(1), 1), Ok(ProduceWait::Registered));
     assert_eq!(partition.wait_fetch(WaitToken(2), 0, 0, 1, READ), Ok(Waiting::Registered));
@@ -399,11 +395,7 @@ fn offsets_are_listed_by_time_and_position() {
 
 #[test]
 fn a_new_leader_returns_no_end_offset_until_its_log_is_committed() {
-    let (mut partition, _) = new_partition(PartitionSettings {
-        min_insync_replicas: 2,
-        flush_messages: None,
-        unclean_leader_election: false,
-    });
+    let (mut partition, _) = new_partition(PartitionSettings { min_insync_replicas: 2, ..PLAIN });
     partition.become_leader(leadership(1, 1, 2, 1), START).expect("leads");
     partition.append(batch(3, NOW), Acks::Leader, None, NOW).expect("acks=1");
     partition.become_leader(leadership(2, 2, 2, 1), START).expect("leads");
@@ -439,8 +431,7 @@ fn fetches_wait_for_min_bytes() {
 
 #[test]
 fn closing_wakes_all_requests_and_refuses_new_ones() {
-    let (mut partition, _) =
-        leading(PartitionSettings { min_insync_replicas: 1, flush_messages: Some(1), unclean_leader_election: false });
+    let (mut partition, _) = leading(PartitionSettings { flush_messages: Some(1), ..PLAIN });
     append(&mut partition, 1);
     partition.wait_fetch(WaitToken(1), 0, 0, 1, READ).expect("registered");
     partition.wait_fetch(WaitToken(2), 0, 0, 500, READ).expect("registered");
@@ -475,8 +466,7 @@ fn a_closed_replica_deletes_nothing() {
 
 #[test]
 fn a_running_flush_is_known_until_it_is_completed() {
-    let (mut partition, _) =
-        leading(PartitionSettings { min_insync_replicas: 1, flush_messages: Some(1), unclean_leader_election: false });
+    let (mut partition, _) = leading(PartitionSettings { flush_messages: Some(1), ..PLAIN });
     append(&mut partition, 1);
     let job = partition.start_flush().expect("unflushed records");
     partition.close();
@@ -534,7 +524,7 @@ proptest! {
         steps in proptest::collection::vec(step(), 1..80),
         flush in prop_oneof![Just(None), Just(Some(1)), Just(Some(4))],
     ) {
-        let (mut partition, _) = leading(PartitionSettings { min_insync_replicas: 1, flush_messages: flush, unclean_leader_election: false });
+        let (mut partition, _) = leading(PartitionSettings { flush_messages: flush, ..PLAIN });
         let mut appended: Vec<(Offset, u64)> = Vec::new();
         let mut produces: Vec<(WaitToken, Offset)> = Vec::new();
         let mut fetches: Vec<(WaitToken, Offset, u64)> = Vec::new();

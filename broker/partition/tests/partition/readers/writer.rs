@@ -10,13 +10,13 @@ use odradek_disk::Disk;
 use odradek_log::{
     CleanerOptions, CleaningState, CleaningStep, CompactionSettings, Log, LogOptions, LogSettings, SegmentCache,
 };
-use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, ProducerIdAndEpoch, TopicId, TransactionVersion};
+use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_partition::{
     FollowerStep, Followership, LeaderFetchResponse, LeaderOffsets, LocalBroker, MaintenanceJob, Partition,
 };
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker};
 
-use crate::harness::{LAG, LOG_DIR, NOW, Registered, partition_id, plain};
+use crate::harness::{LAG, LOG_DIR, NOW, Registered, log_options, partition_id, plain};
 use crate::readers::interleaving::Random;
 use crate::readers::model::{Content, Model, Record};
 
@@ -57,16 +57,7 @@ fn open(disk: &Arc<dyn Disk>, cache: &Arc<SegmentCache>, plant: fn(&mut Partitio
         compaction: Some(CompactionSettings { delete_retention_ms: 0, ..CompactionSettings::default() }),
         ..LogSettings::default()
     };
-    let options = LogOptions {
-        dir: LOG_DIR.into(),
-        topic_id: TopicId::ZERO,
-        settings,
-        had_clean_shutdown: true,
-        recovery_point: 0,
-        log_start_offset: 0,
-        expected: None,
-        reserve: None,
-    };
+    let options = LogOptions { had_clean_shutdown: true, ..log_options(settings) };
     let (log, _) = Log::open(Arc::clone(disk), Arc::clone(cache), options, NOW, &mut |_| {}).expect("opened");
     let local = LocalBroker { id: BrokerId(1), replica_lag_time_max_ms: LAG, brokers: Arc::<Registered>::default() };
     let mut partition = Partition::new(partition_id(), local, plain(1), log, 0);
