@@ -99,16 +99,7 @@ async fn acknowledged_records_survive_the_death_of_the_leader() {
     let begun = Instant::now();
     cluster.brokers[led as usize].take().unwrap().kill().await;
     let other = (0..3).find(|id| *id != led as usize).unwrap();
-    let mut client = cluster.client(other).await;
-    let next = loop {
-        let seen = metadata(&mut client, "t").await;
-        let leader = seen.topics[0].partitions.iter().find(|p| p.partition_index == 0).unwrap().leader_id;
-        if leader >= 0 && leader != led {
-            break leader;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{seen:?}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    };
+    let next = cluster.partition(other, "t", 0, |seen| seen.leader_id >= 0 && seen.leader_id != led).await.leader_id;
     let mut leader = cluster.client(next as usize).await;
     let after = loop {
         let answer = produce(&mut leader, "t", batch(&[b"two"], now_ms())).await;

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::support::{BY_NAME, batch, connect, create, fetch_request, now_ms, produce, start_with};
+use anyhow::ensure;
 use bytes::Bytes;
-use odradek_harness::TIMEOUT;
+use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
 use odradek_wire::client::Connection;
 use odradek_wire::messages::ConfigResourceType;
@@ -70,26 +71,19 @@ async fn a_compacted_topic_keeps_the_last_record_of_each_key() {
     }
     let expected: BTreeMap<_, _> =
         (54..60i64).map(|at| (format!("key {}", at % 6), (at, (at != 57).then_some(at as u8)))).collect();
-    let begun = Instant::now();
-    loop {
+    let cleaned = eventually_async(TIMEOUT, async || {
         let (last, count) = read_all(&mut client, 60).await;
         assert_eq!(last, expected);
         // The cleaned segments keep 6 records, and the active one has at most 6.
-        if count <= 12 {
-            break;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "the log still has {count} records");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let begun = Instant::now();
+        ensure!(count <= 12, "the log still has {count} records");
+        Ok(())
+    });
+    cleaned.await.unwrap();
     let is_checkpointed = || {
         let checkpoint = std::fs::read_to_string(folder.path().join("cleaner-offset-checkpoint"));
         checkpoint.is_ok_and(|text| text.lines().any(|line| line.starts_with("t 0 ")))
     };
-    while !is_checkpointed() {
-        assert!(begun.elapsed() < TIMEOUT, "the cleaned offset is not stored");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait_until_async("the cleaned offset is stored", is_checkpointed).await;
     broker.shutdown().await;
 
     let broker = start_with(folder.path(), &[]).await;
@@ -125,10 +119,6 @@ async fn changed_settings_interrupt_the_waits_of_the_cleaner() {
     assert_eq!(log_bytes(&partition), written);
 
     set_for_brokers(&mut client, "log.cleaner.io.max.bytes.per.second", "1000000000").await;
-    let begun = Instant::now();
-    while log_bytes(&partition) > 2 << 20 {
-        assert!(begun.elapsed() < TIMEOUT, "the log still has {} bytes", log_bytes(&partition));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_until_async("the log has at most 2 MiB", || log_bytes(&partition) <= 2 << 20).await;
     broker.shutdown().await;
 }

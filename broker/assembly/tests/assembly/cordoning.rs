@@ -3,11 +3,10 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic")]
 #![allow(clippy::print_stdout, reason = "times are read, not only judged")]
 
-use std::time::{Duration, Instant};
-
 use crate::support::cluster::{Cluster, create, get, metadata};
 use crate::support::until_coordinator;
-use odradek_harness::TIMEOUT;
+use anyhow::ensure;
+use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{ConfigResourceType, DescribeLogDirsRequest};
 use odradek_wire::requests;
@@ -51,15 +50,12 @@ async fn a_cordoned_controller_becomes_an_empty_broker_without_a_vote_until_the_
     );
     cluster.until_response(next, &format!("/may-stop?broker={first}"), (200, empty)).await;
     // The view of a broker may be older than the controller's answer.
-    let begun = Instant::now();
-    loop {
+    let emptied = eventually_async(TIMEOUT, async || {
         let (_, view) = get(cluster.brokers[next].as_ref().unwrap(), "/cluster").await;
-        if view.contains("\"cordoned\":true,\"replicas\":0}") {
-            break;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{view}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        ensure!(view.contains("\"cordoned\":true,\"replicas\":0}"), "{view}");
+        Ok(())
+    });
+    emptied.await.unwrap();
     assert_eq!(log_dir(&mut client).await, (path, true));
 
     assert_eq!(create(&mut client, "three").await, 38, "only two brokers can have replicas");

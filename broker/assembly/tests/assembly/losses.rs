@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use crate::support::cluster::{Cluster, create, get};
 use crate::support::{BY_NAME, batch, create_on, fetch_request, now_ms, produce, try_start};
+use anyhow::ensure;
 use odradek_assembly::{HostResources, StartError, VoterExclusionPlan};
-use odradek_harness::TIMEOUT;
+use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
@@ -44,18 +45,13 @@ async fn read(client: &mut Connection, topic: &str, offset: i64) -> (i16, i64, u
 }
 
 pub(crate) async fn producer_id(client: &mut Connection) -> i64 {
-    let begun = Instant::now();
-    loop {
-        let answer = client
-            .call(InitProducerIdRequest { transactional_id: None, ..InitProducerIdRequest::default() })
-            .await
-            .unwrap();
-        if answer.error_code == 0 {
-            return answer.producer_id;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{answer:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let id = eventually_async(TIMEOUT, async || {
+        let request = InitProducerIdRequest { transactional_id: None, ..InitProducerIdRequest::default() };
+        let answer = client.call(request).await.unwrap();
+        ensure!(answer.error_code == 0, "{answer:?}");
+        Ok(answer.producer_id)
+    });
+    id.await.unwrap()
 }
 
 /// Three voters, and the topic `t` with two records.

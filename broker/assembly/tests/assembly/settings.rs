@@ -10,8 +10,9 @@ use crate::support::{
     BY_NAME, batch, commit_request, connect, create, fetch_request, log_start, now_ms, produce, start_with,
     until_coordinator,
 };
-use odradek_harness::TIMEOUT;
+use anyhow::ensure;
 use odradek_harness::http::get_async;
+use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression};
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
@@ -32,15 +33,12 @@ fn bytes_and_segments(partition: &Path) -> (u64, usize) {
 }
 
 async fn wait_for_log_start(client: &mut Connection, topic: &str, wanted: std::ops::RangeInclusive<i64>) {
-    let begun = Instant::now();
-    loop {
+    let reached = eventually_async(TIMEOUT, async || {
         let start = log_start(client, topic).await;
-        if wanted.contains(&start) {
-            return;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{topic} begins at {start}, not in {wanted:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        ensure!(wanted.contains(&start), "{topic} begins at {start}, not in {wanted:?}");
+        Ok(())
+    });
+    reached.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,17 +145,13 @@ async fn with_flush_messages_acknowledged_records_are_fsynced() {
         assert_eq!(produce(&mut client, "synced", batch(&[b"x"], now_ms())).await.error_code, 0);
     }
     // The recovery point is the end offset of the last fsync.
-    let begun = Instant::now();
-    loop {
-        let checkpoint = std::fs::read_to_string(folder.path().join("recovery-point-offset-checkpoint"));
-        let checkpoint = checkpoint.unwrap_or_default();
-        if checkpoint.lines().any(|line| line == "synced 0 3") {
-            assert!(checkpoint.lines().any(|line| line == "lazy 0 0"), "{checkpoint}");
-            break;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{checkpoint}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let synced = eventually_async(TIMEOUT, async || {
+        let checkpoint = std::fs::read_to_string(folder.path().join("recovery-point-offset-checkpoint"))?;
+        ensure!(checkpoint.lines().any(|line| line == "synced 0 3"), "{checkpoint}");
+        assert!(checkpoint.lines().any(|line| line == "lazy 0 0"), "{checkpoint}");
+        Ok(())
+    });
+    synced.await.unwrap();
     broker.shutdown().await;
 }
 
