@@ -288,11 +288,6 @@ fn alter_broker(
         };
         let present = new_settings.get(name).cloned();
         let value = apply_operation(name, operation, present.as_deref(), kind.is_list(), "")?;
-        // A rate is always stored as an integer.
-        let value = value.map(|value| match kind {
-            SettingKind::Rate if value.trim().parse::<i64>().is_err() => kind.normalize(&value).unwrap_or(value),
-            _ => value,
-        });
         if value == present {
             continue;
         }

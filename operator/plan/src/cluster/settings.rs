@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_model::{
-    BACKUP_ENABLE, BrokerSetting, DEAD_LETTER_TOPIC, GroupSetting, SettingKind, TopicDefaults, TopicName,
-    TopicOverrides, TopicSettings, UnusedSetting, check_broker_settings,
+    BACKUP_ENABLE, BrokerSetting, DEAD_LETTER_TOPIC, GroupSetting, TopicDefaults, TopicName, TopicOverrides,
+    TopicSettings, UnusedSetting, check_broker_settings,
 };
 use serde_json::Value;
 
@@ -94,11 +94,7 @@ pub fn broker_setting(name: &str, value: &Value, brokers: i32) -> Result<String,
              or raise spec.replicas"
         ));
     }
-    match setting {
-        // Brokers store a rate as an integer, so any other form would always differ from the stored value.
-        Some(setting) if setting.kind == SettingKind::Rate => setting.normalize(&value),
-        _ => Ok(value),
-    }
+    Ok(value)
 }
 
 /// What determines a setting that `spec.config` must not have.

@@ -65,7 +65,7 @@ fn broker_settings_can_be_read_and_deleted_after_a_rollback() {
     let operations = [("of.a.later.version", SettingOperation::Delete), (rate, set("1.5E7"))];
     assert_eq!(alter(&mut cluster, vec![changes(SettingsResource::Broker(scope), &operations)]), [Ok(())]);
     let settings = cluster.image.broker_settings(scope).expect("given");
-    assert_eq!(settings.iter().collect::<Vec<_>>(), [(&rate.to_owned(), &"15000000".to_owned())]);
+    assert_eq!(settings.iter().collect::<Vec<_>>(), [(&rate.to_owned(), &"1.5E7".to_owned())]);
 }
 
 #[test]

@@ -30,12 +30,6 @@ fn a_setting_is_either_in_the_file_or_changed_at_once() {
 }
 
 #[test]
-fn a_rate_reaches_the_brokers_as_an_integer() {
-    let spec = settings("config: {log.cleaner.io.max.bytes.per.second: '1.5E7'}");
-    assert_eq!(spec.changes(&view("{}")), yaml("{log.cleaner.io.max.bytes.per.second: '15000000'}"));
-}
-
-#[test]
 fn unused_settings_do_not_reach_the_brokers() {
     let spec = settings("config: {replica.selector.class: a.B, metric.reporters: a.C}");
     assert_eq!((spec.refusal(), spec.notices().len()), (None, 2));
