@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Random histories of what people and GitOps tools do. The reconcilers, the API server with its controllers, the brokers, the HTTP
-//! services and the workers are real; only the kubelet is ours. See "Histories of the operator" in docs/design/testing.md.
+//! services and the workers are real; only the kubelet is ours. See docs/design/testing-operator.md.
 //!
 //! `ODRADEK_OPERATOR_SEEDS=3,17,20..30` chooses the histories. A seed gives the same actions, but not the same timing. With
 //! `ODRADEK_SHORTEN=1`, the first history that fails is shortened. `ODRADEK_BUG` chooses planted bugs by parts of their names, with

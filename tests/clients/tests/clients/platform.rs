@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Brokers, registry, REST proxy, console and command line together: each way to read yields the values that each way
-//! has written, and reports any record that it leaves out. See "The whole platform" in `docs/design/testing.md`.
+//! has written, and reports any record that it leaves out. See "The whole platform" in `docs/design/testing-clients.md`.
 //!
 //! `ODRADEK_CHECK_SEED` repeats the schedule of the faults, and `ODRADEK_CHECK_KEEP=1` keeps data and logs.
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The damage sweep: real brokers start on damaged or restored data directories, and everything that they had
-//! acknowledged is read back. `docs/design/testing.md` describes the allowed outcomes and the variables.
+//! acknowledged is read back. `docs/design/testing-storage.md` describes the allowed outcomes and the variables.
 
 mod audit;
 mod backups;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Follows each job of one share partition through the requests that brokers read and the responses that they send.
-//! docs/design/testing.md lists the properties and their exceptions under "Simulation of queues".
+//! docs/design/testing-simulation.md lists the properties and their exceptions under "Simulation of queues".
 //!
 //! This file checks deliveries and acknowledgements. `epochs` tracks resets and deletions, and `backlog` compares the
 //! jobs with the log, the dead letters and the reported counts.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shows a run with backups to its checker. docs/design/testing.md lists the properties under "Simulation of backups".
+//! Shows a run with backups to its checker. docs/design/testing-simulation.md lists the properties.
 //!
 //! A *disaster* is the loss of the whole cluster, or the deletion of a topic. `disasters` leads the run through them and their
 //! restores, `checks` examines what has come back, and `requests` sends the requests that both need. The checkers of records,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Shows the requests to the store and the committed tiered states to the checkers, and watches the tiered replicas.
-//! docs/design/testing.md lists the properties under "Simulation of tiered storage".
+//! docs/design/testing-simulation.md lists the properties under "Simulation of tiered storage".
 //!
 //! `fetches` checks the responses to consumers, `logs` joins the bucket and a local log for the checkers of ordinary partitions,
 //! and `ending` checks the state that the cluster reaches after the faults. `adoption` then restores all volumes in some runs.
