@@ -94,7 +94,9 @@ async fn examine_cluster(
     prefix: &str,
 ) -> Result<Option<String>, std::convert::Infallible> {
     let Ok(cluster) = ClusterId::new(prefix.trim_end_matches('/')) else { return Ok(None) };
-    let format = format_of_snapshots(&backups.reader(&cluster).bucket).await.ok().flatten();
+    let bucket = backups.reader(&cluster).bucket;
+    let max_bytes = max_snapshot_bytes(&Image::empty(), BrokerId(0));
+    let format = stored_format(&bucket, &[SNAPSHOT_PREFIX], max_bytes).await.ok().flatten();
     Ok(format.and_then(|format| describe_refusal(url, &cluster, format)))
 }
 
@@ -105,34 +107,42 @@ fn describe_refusal(url: &StoreUrl, cluster: &ClusterId, format: u32) -> Option<
 
 /// The format below a cluster's prefix; `None` if nothing there is intact. The first objects may precede the first snapshot.
 async fn own_format(bucket: &Bucket) -> Result<Option<u32>, RemoteError> {
-    if let Some(format) = format_of_snapshots(bucket).await? {
-        return Ok(Some(format));
-    }
-    for ListedKey { key, size } in samples(bucket, "").await? {
-        let trailer = unless_lost(bucket.get(&key, size.saturating_sub(TRAILER_BYTES as u64)..size).await)?;
-        if let Some(format) = trailer.and_then(|trailer| FooterHeader::format_of(&trailer)) {
-            return Ok(Some(format));
-        }
-    }
-    Ok(None)
+    stored_format(bucket, &[SNAPSHOT_PREFIX, ""], max_snapshot_bytes(&Image::empty(), BrokerId(0))).await
 }
 
-async fn format_of_snapshots(bucket: &Bucket) -> Result<Option<u32>, RemoteError> {
-    for ListedKey { key, size } in samples(bucket, SNAPSHOT_PREFIX).await? {
-        let header = unless_lost(bucket.get(&key, 0..size.min(SNAPSHOT_HEADER_BYTES as u64)).await)?;
-        if header.is_some_and(|header| decode_snapshot_header(&header).is_ok()) {
-            return Ok(Some(FORMAT_VERSION));
-        }
-        // Only the checksum of the whole snapshot tells another format from a damaged header.
-        if size > max_snapshot_bytes(&Image::empty(), BrokerId(0)) {
-            continue;
-        }
-        let Some(bytes) = unless_lost(bucket.get(&key, 0..size).await)? else { continue };
-        if let Some(format) = on_blocking_thread(move || snapshot_format(&bytes)).await {
-            return Ok(Some(format));
+/// The format of the first intact sample below these prefixes. The store may deny single objects for good, for example after
+/// it has archived them, so a failed read is an error only if no other sample decides.
+async fn stored_format(bucket: &Bucket, prefixes: &[&str], max_bytes: u64) -> Result<Option<u32>, RemoteError> {
+    let mut failure = None;
+    for prefix in prefixes {
+        for sample in samples(bucket, prefix).await? {
+            match format_of_sample(bucket, sample, max_bytes).await {
+                Ok(Some(format)) => return Ok(Some(format)),
+                Ok(None) | Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => {}
+                Err(error @ RemoteError::Unavailable(_)) => failure = Some(error),
+            }
         }
     }
-    Ok(None)
+    failure.map_or(Ok(None), Err)
+}
+
+/// Returns `None` if the sample is damaged, or is a snapshot of more than `max_bytes` without a header in this format.
+async fn format_of_sample(bucket: &Bucket, sample: ListedKey, max_bytes: u64) -> Result<Option<u32>, RemoteError> {
+    let ListedKey { key, size } = sample;
+    if !key.starts_with(SNAPSHOT_PREFIX) {
+        let trailer = bucket.get(&key, size.saturating_sub(TRAILER_BYTES as u64)..size).await?;
+        return Ok(FooterHeader::format_of(&trailer));
+    }
+    let header = bucket.get(&key, 0..size.min(SNAPSHOT_HEADER_BYTES as u64)).await?;
+    if decode_snapshot_header(&header).is_ok() {
+        return Ok(Some(FORMAT_VERSION));
+    }
+    // Only the checksum of the whole snapshot tells another format from a damaged header.
+    if size > max_bytes {
+        return Ok(None);
+    }
+    let bytes = bucket.get(&key, 0..size).await?;
+    Ok(on_blocking_thread(move || snapshot_format(&bytes)).await)
 }
 
 /// The last snapshots or objects on the first page of a listing.
@@ -144,12 +154,4 @@ async fn samples(bucket: &Bucket, prefix: &str) -> Result<Vec<ListedKey>, Remote
         ParsedKey::Probe | ParsedKey::Unknown => false,
     };
     Ok(page.into_iter().rev().filter(is_wanted).take(MAX_SAMPLES).collect())
-}
-
-fn unless_lost<T>(outcome: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
-    match outcome {
-        Ok(value) => Ok(Some(value)),
-        Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => Ok(None),
-        Err(error @ RemoteError::Unavailable(_)) => Err(error),
-    }
 }

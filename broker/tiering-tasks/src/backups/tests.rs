@@ -282,6 +282,29 @@ async fn a_damaged_format_version_is_not_taken_for_another_format() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_format_check_passes_over_a_snapshot_that_cannot_be_read() {
+    for version in [2, FORMAT_VERSION] {
+        let source = Source::new("t", TieredPhase::Active);
+        source.set_format(version);
+        source.store.set_faults(StoreFaults { latency: Duration::from_millis(10), ..StoreFaults::default() });
+        let bucket = source.checked_bucket("old");
+        // Only the second request begins during the outage. It reads the header of the only snapshot.
+        let outage = async {
+            sleep(Duration::from_millis(5)).await;
+            source.store.set_outage(Some(StoreErrorKind::Unavailable));
+            sleep(Duration::from_millis(10)).await;
+            source.store.set_outage(None);
+        };
+        let (outcome, ()) = tokio::join!(bucket.put("probes/0000000000", Bytes::new()), outage);
+        if version == FORMAT_VERSION {
+            outcome.unwrap();
+        } else {
+            assert!(outcome.unwrap_err().to_string().contains("an earlier version"));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tiered_partition_loses_only_the_unreadable_object() {
     for (object, defect) in (0..8).flat_map(|object| ["missing", "block", "footer"].map(|defect| (object, defect))) {
         let source = Source::new("t", TieredPhase::Active);
