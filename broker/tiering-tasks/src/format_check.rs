@@ -5,6 +5,7 @@
 //! and might delete them. Only data with a correct checksum counts as evidence, so damage never leads to a refusal.
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use odradek_metadata::Image;
 use odradek_model::{BrokerId, ClusterId, FORMAT_VERSION, MonotonicTime, check_format};
@@ -26,6 +27,10 @@ use crate::bucket::{Bucket, ListedKey, RemoteError};
 const MAX_SAMPLES: usize = 5;
 /// How long a refusal is remembered. Callers retry much sooner, and each check may read a whole snapshot.
 const REFUSAL_EXPIRY_MS: i64 = 60_000;
+/// The largest snapshot of another cluster that is read whole. Others control these objects, and 32 are read at a time.
+const MAX_NEIGHBOUR_BYTES: u64 = 256 << 10;
+/// How long the other clusters in the store may delay a new cluster's first upload.
+const NEIGHBOURS_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 enum Verdict {
@@ -80,9 +85,13 @@ impl FormatCheck {
 
 /// Explains why a new cluster must not use the store at `url`, if any cluster there has snapshots in another format.
 ///
-/// Failed requests are ignored, since credentials may be limited to a cluster's own prefix. That endangers no data,
-/// because a cluster writes only below that prefix.
+/// Failed requests are ignored, since credentials may be limited to a cluster's own prefix. So are large snapshots and a
+/// slow store. That endangers no data, because a cluster writes only below its own prefix.
 pub async fn find_other_format(backups: &Backups, url: &StoreUrl) -> Option<String> {
+    tokio::time::timeout(NEIGHBOURS_TIMEOUT, examine_clusters(backups, url)).await.ok()?
+}
+
+async fn examine_clusters(backups: &Backups, url: &StoreUrl) -> Option<String> {
     let prefixes = backups.root().list_prefixes(MAX_PREFIXES).await.ok()??;
     let refusals = in_parallel(prefixes.len(), |index| examine_cluster(backups, url, &prefixes[index])).await.ok()?;
     refusals.into_iter().flatten().next()
@@ -95,8 +104,7 @@ async fn examine_cluster(
 ) -> Result<Option<String>, std::convert::Infallible> {
     let Ok(cluster) = ClusterId::new(prefix.trim_end_matches('/')) else { return Ok(None) };
     let bucket = backups.reader(&cluster).bucket;
-    let max_bytes = max_snapshot_bytes(&Image::empty(), BrokerId(0));
-    let format = stored_format(&bucket, &[SNAPSHOT_PREFIX], max_bytes).await.ok().flatten();
+    let format = stored_format(&bucket, &[SNAPSHOT_PREFIX], MAX_NEIGHBOUR_BYTES).await.ok().flatten();
     Ok(format.and_then(|format| describe_refusal(url, &cluster, format)))
 }
 

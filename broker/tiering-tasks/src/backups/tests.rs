@@ -305,6 +305,24 @@ async fn the_format_check_passes_over_a_snapshot_that_cannot_be_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn neighbours_cost_a_new_cluster_little_memory_and_time() {
+    let source = Source::new("t", TieredPhase::Active);
+    source.store.set_faults(StoreFaults::default());
+    let snapshot = snapshot_key(SnapshotName { number: 1, id: 1 });
+    source.store.insert(&format!("large/{snapshot}"), vec![0_u8; 1 << 20].into());
+    source.checked_bucket("first").put("probes/0000000000", Bytes::new()).await.unwrap();
+    assert_eq!(source.store.requests(Operation::Get), 2, "only the header of each snapshot is read");
+
+    for neighbour in 0..900 {
+        source.store.insert(&format!("slow{neighbour}/{snapshot}"), Bytes::from_static(b"damaged"));
+    }
+    source.store.set_faults(StoreFaults { latency: Duration::from_secs(1), ..StoreFaults::default() });
+    let start = tokio::time::Instant::now();
+    source.checked_bucket("second").put("probes/0000000000", Bytes::new()).await.unwrap();
+    assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tiered_partition_loses_only_the_unreadable_object() {
     for (object, defect) in (0..8).flat_map(|object| ["missing", "block", "footer"].map(|defect| (object, defect))) {
         let source = Source::new("t", TieredPhase::Active);
