@@ -15,7 +15,7 @@ use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::bucket_manager::{
     SNAPSHOT_HEADER_BYTES, decode_snapshot_header, max_snapshot_bytes, snapshot_format,
 };
-use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key};
+use odradek_tiering::keys::{PROBE_PREFIX, ParsedKey, SNAPSHOT_PREFIX, parse_key};
 use odradek_tiering::{FooterHeader, TRAILER_BYTES};
 use parking_lot::Mutex;
 
@@ -61,9 +61,15 @@ impl FormatCheck {
             if let Some(known) = self.known_outcome() {
                 return known;
             }
-            let refusal = match own_format(&self.backups.reader(&self.cluster).bucket).await? {
-                Some(format) => describe_refusal(&self.url, &self.cluster, format),
-                None => find_other_format(&self.backups, &self.url).await,
+            let bucket = self.backups.reader(&self.cluster).bucket;
+            let format = own_format(&bucket).await?;
+            let refusal = if let Some(format) = format {
+                describe_refusal(&self.url, &self.cluster, format)
+            } else if bucket.list(PROBE_PREFIX, None).await?.is_empty() {
+                find_other_format(&self.backups, &self.url).await
+            } else {
+                // A broker of this cluster has passed the check before. Neighbours that came later must not stop it.
+                None
             };
             let at = self.clock.monotonic();
             *self.verdict.lock() =

@@ -8,7 +8,8 @@ use uuid::Uuid;
 
 /// The prefix of all snapshots of the metadata.
 pub const SNAPSHOT_PREFIX: &str = "snapshots/";
-const PROBE_PREFIX: &str = "probes/";
+/// The prefix of the objects with which brokers check that the store works.
+pub const PROBE_PREFIX: &str = "probes/";
 
 /// What a key in a listing stands for.
 #[derive(Clone, PartialEq, Eq, Debug)]

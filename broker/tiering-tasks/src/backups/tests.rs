@@ -265,7 +265,12 @@ async fn a_bucket_in_another_format_is_neither_restored_nor_changed() {
         // A cluster that already has data in the store does not depend on its neighbours.
         source.upload_snapshot("new", 1);
         source.checked_bucket("new").put("probes/0000000000", Bytes::new()).await.unwrap();
+        // Nor does a cluster that has only probed the store so far.
+        source.store.insert("idle/probes/0000000001", Bytes::new());
+        source.checked_bucket("idle").put("probes/0000000000", Bytes::new()).await.unwrap();
 
+        // A probe does not hide the cluster's own data in another format.
+        source.store.insert("old/probes/0000000000", Bytes::new());
         source.store.remove(source.store.objects().keys().find(|key| key.starts_with("old/snapshots/")).unwrap());
         source.assert_refused("old", reason).await;
     }
