@@ -279,7 +279,9 @@ fn run_brokers(options: &Options) -> anyhow::Result<ExitCode> {
     let source = options.restore.source(usize::from(brokers))?;
     let outcome = runtime.block_on(async {
         let checks = async {
-            options.tiered_storage.check_format(&folder).await?;
+            if !plan::has_data(&folder) {
+                options.tiered_storage.check_format().await?;
+            }
             restore::check_source(source, &folder).await
         };
         tokio::select! {

@@ -5,8 +5,9 @@
 //! `Bucket::with_retries`.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt::Display;
+use std::fmt::{Debug, Display};
 use std::ops::Range;
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -22,7 +23,12 @@ pub use odradek_tiering::RemoteError;
 use odradek_tiering::keys::{ParsedKey, parse_key};
 use parking_lot::Mutex;
 
-use crate::format_check::FormatCheck;
+/// A condition for listing, writing or deleting objects. It is a trait because its check reads the store through a
+/// [`Bucket`] of its own.
+pub(crate) trait Precondition: Debug + Send + Sync {
+    /// Fails while the condition does not hold, or cannot be checked.
+    fn check(&self) -> Pin<Box<dyn Future<Output = Result<(), RemoteError>> + Send + '_>>;
+}
 
 /// A status lists no more unreadable objects than a person will read.
 const MAX_REPORTS: usize = 10;
@@ -106,7 +112,7 @@ pub struct Bucket {
     /// See [`Self::take_unreadable_offsets`].
     unreadable_offsets: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
     pool: OnceLock<ThreadPool>,
-    format_check: Option<FormatCheck>,
+    format_check: Option<Box<dyn Precondition>>,
 }
 
 impl Bucket {
@@ -139,8 +145,8 @@ impl Bucket {
 
     /// Lets listings, uploads and deletions fail until the check has passed. Reads need no check, since they only follow
     /// a listing or the cluster's own metadata.
-    pub(crate) fn with_format_check(self, format_check: Option<FormatCheck>) -> Self {
-        Self { format_check, ..self }
+    pub(crate) fn with_format_check(self, format_check: Option<impl Precondition + 'static>) -> Self {
+        Self { format_check: format_check.map(|check| Box::new(check) as _), ..self }
     }
 
     /// Uploads an object.
@@ -313,8 +319,8 @@ impl Bucket {
 
     /// A failure counts as a failed request of the operation that it prevents.
     async fn check_format(&self, operation: Operation) -> Result<(), RemoteError> {
-        let Some(check) = &self.format_check else { return Ok(()) };
-        check.run().await.inspect_err(|_| {
+        let Some(format) = &self.format_check else { return Ok(()) };
+        format.check().await.inspect_err(|_| {
             let mut stats = self.stats.lock();
             let counts = stats.counts_mut(operation);
             counts.requests += 1;

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use crate::backups::parallel::in_parallel;
 use crate::backups::{Backups, MAX_PREFIXES};
-use crate::bucket::{Bucket, ListedKey, RemoteError};
+use crate::bucket::{Bucket, ListedKey, Precondition, RemoteError};
 
 /// The number of snapshots, and of objects, that are examined. The first intact one decides.
 const MAX_SAMPLES: usize = 5;
@@ -54,9 +54,21 @@ impl FormatCheck {
         Self { backups, url, cluster, clock, verdict: Mutex::new(Verdict::Unknown) }
     }
 
+    fn known_outcome(&self) -> Option<Result<(), RemoteError>> {
+        match &*self.verdict.lock() {
+            Verdict::Accepted => Some(Ok(())),
+            Verdict::Refused { message, at } if self.clock.monotonic().millis_since(*at) < REFUSAL_EXPIRY_MS => {
+                Some(Err(RemoteError::Unavailable(message.clone())))
+            }
+            Verdict::Unknown | Verdict::Refused { .. } => None,
+        }
+    }
+}
+
+impl Precondition for FormatCheck {
     /// Fails until the store is known to hold no other format. Concurrent callers do not wait for each other, so that a
-    /// store that hangs costs each of them only its own timeouts. The future is boxed, because it calls a [`Bucket`] itself.
-    pub(crate) fn run(&self) -> Pin<Box<dyn Future<Output = Result<(), RemoteError>> + Send + '_>> {
+    /// store that hangs costs each of them only its own timeouts.
+    fn check(&self) -> Pin<Box<dyn Future<Output = Result<(), RemoteError>> + Send + '_>> {
         Box::pin(async move {
             if let Some(known) = self.known_outcome() {
                 return known;
@@ -76,16 +88,6 @@ impl FormatCheck {
                 refusal.clone().map_or(Verdict::Accepted, |message| Verdict::Refused { message, at });
             refusal.map_or(Ok(()), |message| Err(RemoteError::Unavailable(message)))
         })
-    }
-
-    fn known_outcome(&self) -> Option<Result<(), RemoteError>> {
-        match &*self.verdict.lock() {
-            Verdict::Accepted => Some(Ok(())),
-            Verdict::Refused { message, at } if self.clock.monotonic().millis_since(*at) < REFUSAL_EXPIRY_MS => {
-                Some(Err(RemoteError::Unavailable(message.clone())))
-            }
-            Verdict::Unknown | Verdict::Refused { .. } => None,
-        }
     }
 }
 

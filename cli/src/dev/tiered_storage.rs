@@ -13,7 +13,6 @@ use odradek_assembly::{find_other_format, open_backups};
 use odradek_model::TIERED_STORAGE_ENABLE;
 
 use super::PRIVATE_MODE;
-use super::plan::has_data;
 use crate::output::UsageError;
 
 /// Name of the default store within the data directory. It must not be beside the data directory, which may be the only
@@ -82,10 +81,10 @@ impl TieredStorageOptions {
         }
     }
 
-    /// Fails if a new cluster in the data directory `folder` would get a store that holds data in another format. All
-    /// other problems of the store are left to the brokers.
-    pub(super) async fn check_format(&self, folder: &Path) -> Result<()> {
-        let Some(url) = self.url.as_ref().filter(|_| !has_data(folder)) else { return Ok(()) };
+    /// Fails if the store that a new cluster would get holds data in another format. All other problems of the store are
+    /// left to the brokers.
+    pub(super) async fn check_format(&self) -> Result<()> {
+        let Some(url) = &self.url else { return Ok(()) };
         let Ok(backups) = open_backups(&self.given_store(url)) else { return Ok(()) };
         match tokio::time::timeout(FORMAT_CHECK_TIMEOUT, Box::pin(find_other_format(&backups, url))).await {
             Ok(Some(refusal)) => bail!("--tiered-storage: {refusal}"),
