@@ -126,7 +126,7 @@ async fn own_format(bucket: &Bucket) -> Result<Option<u32>, RemoteError> {
     stored_format(bucket, &[SNAPSHOT_PREFIX, ""], max_snapshot_bytes(&Image::empty(), BrokerId(0))).await
 }
 
-/// The format of the first intact sample below these prefixes. The store may deny single objects for good, for example after
+/// The format of the first intact sample below these prefixes. The store may deny single objects permanently, for example after
 /// it has archived them, so a failed read is an error only if no other sample decides.
 async fn stored_format(bucket: &Bucket, prefixes: &[&str], max_bytes: u64) -> Result<Option<u32>, RemoteError> {
     let mut failure = None;
