@@ -30,7 +30,7 @@ const NEWEST: i16 = 1;
 const PREVIOUS_PRODUCER_ID: u32 = 0;
 const NEXT_PRODUCER_ID: u32 = 1;
 const CLIENT_VERSION: u32 = 2;
-/// Our own tag, far above those of Kafka. Kafka's readers skip it.
+/// A tagged field of Odradek. Its number is far above Kafka's tags, and Kafka skips tags that it does not know.
 const LAST_EPOCH: u32 = 10_000;
 
 /// Why a record of the journal cannot be read.

@@ -95,7 +95,7 @@ pub(super) fn decide(
 /// again and again, since it cannot read them.
 fn validate(image: &Image, change: &ScramCredentialChange) -> Result<Option<Record>, AlterScramCredentialsError> {
     let user = &change.user;
-    // The deletion of a name that is too long fails like that of any other unknown user.
+    // A deletion skips the length check, so a name that is too long gets the same error as any unknown user.
     if change.credential.is_some() || user.is_empty() {
         ScramCredential::check_user(user)?;
     }

@@ -36,8 +36,9 @@ pub struct ShareCall {
     /// The leader's log, for an initialisation or a load.
     #[wire(tag = 10, tagged = "0+", nullable = "0+", default = None)]
     pub log: Option<ShareLog>,
-    /// In `INITIALIZE` and `DELETE`, the user whose allowance of the coordinator's memory the state uses. Null for the
-    /// common account. In `FIND_TIME`, the user who is charged for a search of tiered storage.
+    /// The account that the call is charged to; null means the common account. In `INITIALIZE` and `DELETE`, the stored
+    /// state counts against this account's allowance of the coordinator's memory. In `FIND_TIME`, the broker charges the
+    /// search of tiered storage to this account.
     #[wire(nullable = "0+", tag = 30, tagged = "0+", default = None)]
     pub group_account: Option<Text>,
 }
