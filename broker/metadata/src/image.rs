@@ -293,7 +293,7 @@ pub enum BrokerSettingsScope {
     ClientMetrics,
 }
 
-/// Begins the names of the operator's settings in records.
+/// The name prefix of the operator's settings in metadata records.
 const OPERATOR_PREFIX: &str = "operator/";
 /// The name prefix of subscriptions in records.
 const CLIENT_METRICS_PREFIX: &str = "client-metrics/";
