@@ -52,6 +52,7 @@ impl From<&odradek_partition::AppendError> for AppendError {
                 odradek_log::AppendError::InvalidProducerEpoch { .. } => Self::ProducerFenced,
                 odradek_log::AppendError::CoordinatorFenced { .. } => Self::CoordinatorFenced,
                 odradek_log::AppendError::OutOfOrderSequence { .. }
+                | odradek_log::AppendError::SequenceReused { .. }
                 | odradek_log::AppendError::TransactionOpen { .. } => Self::Other,
                 odradek_log::AppendError::UnexpectedAppendOffset { .. }
                 | odradek_log::AppendError::Batch(_)

@@ -90,6 +90,18 @@ pub enum AppendError {
         /// Next sequence number of this producer.
         expected: i32,
     },
+    /// A transactional batch has a sequence number that the producer has used in an earlier transaction with the same epoch
+    /// (UNKNOWN_PRODUCER_ID, 59).
+    #[error(
+        "producer {producer_id} has used sequence number {sequence} in an earlier transaction; abort this transaction and \
+         repeat it"
+    )]
+    SequenceReused {
+        /// Producer id.
+        producer_id: ProducerId,
+        /// First sequence number of the batch.
+        sequence: i32,
+    },
     /// The producer id has a newer epoch (INVALID_PRODUCER_EPOCH, 47).
     #[error("producer {producer_id} is fenced: it has epoch {found}, the current epoch is {current}")]
     InvalidProducerEpoch {

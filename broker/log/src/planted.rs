@@ -19,6 +19,8 @@ pub enum PlantedBug {
     /// A marker of [`TransactionVersion::V2`](odradek_model::TransactionVersion) is refused if the partition has it
     /// (KAFKA-19999).
     RepeatedMarkersRefused,
+    /// A batch is acknowledged as the duplicate of a batch whose transaction has ended, as in Kafka.
+    EndedTransactionsHaveDuplicates,
     /// A truncation drops the index of aborted transactions of its segment.
     AbortedIndexTruncated,
     /// A start does not complete the replacement of segments by a compacted one, which a crash has interrupted.

@@ -16,6 +16,7 @@ pub(crate) use self::entry::{BatchMetadata, ProducerStateEntry};
 pub(crate) use self::replay::ProducerReplay;
 pub use self::unstable::UnstableTransactions;
 
+use self::entry::AfterAbort;
 use crate::aborted::AbortedTransaction;
 use crate::error::AppendError;
 use crate::planted::{Planted, PlantedBug};
@@ -130,6 +131,10 @@ impl ProducerStateManager {
         self.unstable.ended.retain(|(_, marker)| *marker < end);
     }
 
+    pub(crate) fn has_open_transaction(&self, producer: ProducerId) -> bool {
+        self.states.get(&producer).is_some_and(|state| state.has_open_transaction())
+    }
+
     /// The producers with an open transaction in this log.
     pub(crate) fn open_transactions(&self) -> impl Iterator<Item = ProducerIdAndEpoch> {
         let open = self.states.iter().filter(|(_, state)| state.has_open_transaction());
@@ -168,7 +173,7 @@ impl ProducerStateManager {
         match (origin, state) {
             (BatchOrigin::Marker(marker), Some(state)) => check_marker(state, &marker, planted).map(|()| None),
             (BatchOrigin::Coordinator, Some(state)) => check_epoch(state, header).map(|()| None),
-            (BatchOrigin::Client(_), Some(state)) => check_client_batch(state, header),
+            (BatchOrigin::Client(_), Some(state)) => check_client_batch(state, header, planted),
             (BatchOrigin::Client(TransactionVersion::V2), None)
                 if header.is_transactional() && header.base_sequence != 0 =>
             {
@@ -216,6 +221,7 @@ impl ProducerStateManager {
         };
         let state = self.states.entry(header.producer_id);
         let state = state.or_insert_with(|| Box::new(ProducerStateEntry::new(header.producer_epoch)));
+        state.after_abort = if is_abort { AfterAbort::NoBatchYet } else { AfterAbort::Unchecked };
         state.set_epoch(header.producer_epoch);
         state.last_append_ms = appended_ms;
         state.coordinator_epoch = coordinator_epoch;
@@ -251,6 +257,7 @@ impl ProducerStateManager {
         }
         if header.is_transactional() && !state.has_open_transaction() {
             state.transaction_first_offset = header.base_offset;
+            state.note_first_batch(header);
             self.open.insert(header.base_offset, header.producer_id);
             self.update_first_open();
         }
@@ -319,8 +326,17 @@ fn check_epoch(state: &ProducerStateEntry, header: &BatchHeader) -> Result<(), A
     Ok(())
 }
 
-fn check_client_batch(state: &ProducerStateEntry, header: &BatchHeader) -> Result<Option<BatchMetadata>, AppendError> {
+fn check_client_batch(
+    state: &ProducerStateEntry,
+    header: &BatchHeader,
+    planted: Planted,
+) -> Result<Option<BatchMetadata>, AppendError> {
     let (first, last) = (header.base_sequence, header.last_sequence());
+    let is_reused = state.is_sequence_reused(header);
+    let is_reused = is_reused && !planted.has(PlantedBug::EndedTransactionsHaveDuplicates);
+    if is_reused {
+        return Err(AppendError::SequenceReused { producer_id: header.producer_id, sequence: first });
+    }
     if state.epoch == header.producer_epoch
         && let Some(duplicate) = state.find_batch(first, last)
     {

@@ -51,10 +51,10 @@ pub enum AppendError {
         /// The effective minimum.
         required: usize,
     },
-    /// NOT_ENOUGH_REPLICAS 19, which clients retry without new metadata: the producer has no state, and the leader may have
-    /// missed the refusal of an earlier batch. The retry succeeds.
+    /// NOT_ENOUGH_REPLICAS 19, which clients retry without new metadata: the producer has no state or begins a transaction,
+    /// and an earlier batch of it may have been rejected. The retry succeeds.
     #[error(
-        "producer {producer_id} has no state here and begins with sequence number {sequence}; retry the oldest batch"
+        "producer {producer_id} begins with sequence number {sequence}, but may have an earlier batch; retry the oldest batch"
     )]
     FirstSequenceUnconfirmed {
         producer_id: odradek_model::ProducerId,

@@ -9,6 +9,9 @@
 //! Brokers therefore remember the lowest sequence number that they have rejected, and reject higher ones too. A leader
 //! that may have missed such a rejection makes the client retry once. This restores the order, because clients begin
 //! their retries with the oldest unacknowledged batch.
+//!
+//! The same retry protects the start of a transaction whose producer uses sequence numbers again
+//! (docs/protocol/transactions.md, "Sequence numbers that are used again").
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,14 +38,18 @@ const MAX_EARLY_REFUSALS: usize = 16_384;
 pub struct BatchSequence {
     producer: ProducerIdAndEpoch,
     first: i32,
+    is_transactional: bool,
 }
 
 impl BatchSequence {
     /// `None` for a batch without sequence numbers.
     pub fn of(header: &BatchHeader) -> Option<Self> {
         let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
-        (header.has_producer_id() && header.base_sequence >= 0)
-            .then_some(Self { producer, first: header.base_sequence })
+        (header.has_producer_id() && header.base_sequence >= 0).then_some(Self {
+            producer,
+            first: header.base_sequence,
+            is_transactional: header.is_transactional(),
+        })
     }
 
     pub(crate) fn has_same_producer(self, other: Self) -> bool {
@@ -67,11 +74,16 @@ struct Refusal {
     at: MonotonicTime,
     /// Whether the batch was refused only to make the client retry.
     is_probe: bool,
+    is_transactional: bool,
 }
 
 impl Refusal {
     fn new(batch: BatchSequence, at: MonotonicTime) -> Self {
-        Self { sequence: batch.first, at, is_probe: false }
+        Self { sequence: batch.first, at, is_probe: false, is_transactional: batch.is_transactional }
+    }
+
+    fn probe(batch: BatchSequence, at: MonotonicTime) -> Self {
+        Self { is_probe: true, ..Self::new(batch, at) }
     }
 }
 
@@ -139,7 +151,11 @@ pub struct EarlyRefusal {
 impl EarlyRefusal {
     /// The rejected batch, if the broker still knows it.
     pub(crate) fn batch(&self) -> Option<BatchSequence> {
-        self.lowest.map(|lowest| BatchSequence { producer: self.producer, first: lowest.sequence })
+        self.lowest.map(|lowest| BatchSequence {
+            producer: self.producer,
+            first: lowest.sequence,
+            is_transactional: lowest.is_transactional,
+        })
     }
 }
 
@@ -217,11 +233,15 @@ impl Refusals {
         }
     }
 
-    /// Forgets old refusals, and those of batches that are in the log by now.
+    /// Forgets old refusals, and those of batches that are in the log by now. For a transactional batch, the log may contain
+    /// other records with its sequence number, so its producer still has to retry once.
     pub(crate) fn expire(&mut self, log: Option<&Log>, now: MonotonicTime) {
         self.table.expire(now);
         self.table.lowest.retain(|producer, lowest| {
-            log.and_then(|log| log.next_sequence(*producer)).is_none_or(|next| !is_after(next, lowest.sequence))
+            let next = log.and_then(|log| log.next_sequence(*producer));
+            let is_in_log = next.is_some_and(|next| is_after(next, lowest.sequence));
+            lowest.is_probe |= is_in_log;
+            !is_in_log || lowest.is_transactional
         });
     }
 
@@ -241,11 +261,28 @@ impl Refusals {
         admitted: &mut BTreeSet<ProducerId>,
         now: MonotonicTime,
     ) -> Result<(), AppendError> {
-        let Some(BatchSequence { producer, first }) = BatchSequence::of(batch.header()) else { return Ok(()) };
+        let Some(sequence) = BatchSequence::of(batch.header()) else { return Ok(()) };
+        let BatchSequence { producer, first, is_transactional } = sequence;
+        let retry = AppendError::FirstSequenceUnconfirmed { producer_id: producer.id, sequence: first };
         // The log itself requires that such a transaction begins with 0.
-        let has_own_epoch =
-            batch.header().is_transactional() && batch.origin() == BatchOrigin::Client(TransactionVersion::V2);
+        let has_own_epoch = is_transactional && batch.origin() == BatchOrigin::Client(TransactionVersion::V2);
         let has_state = log.next_sequence(producer).is_some() && !log.may_follow_gap(batch);
+        let opens_transaction =
+            is_transactional && !log.has_open_transaction(producer) && !admitted.contains(&producer.id);
+        if opens_transaction
+            && has_state
+            && !has_own_epoch
+            && let Some(next) = log.next_sequence(producer)
+        {
+            if is_after(next, first) {
+                // The log rejects this batch, but would accept the one behind it.
+                self.table.record(producer, Refusal::probe(sequence, now));
+                return Ok(());
+            }
+            if self.demand_retry_at_transaction_start(sequence, next, now) {
+                return Err(retry);
+            }
+        }
         if has_own_epoch || has_state || admitted.contains(&producer.id) {
             if self.table.lowest.get(&producer).is_some_and(|lowest| !is_after(first, lowest.sequence)) {
                 self.table.lowest.remove(&producer);
@@ -256,10 +293,9 @@ impl Refusals {
             }
             return Ok(());
         }
-        let retry = AppendError::FirstSequenceUnconfirmed { producer_id: producer.id, sequence: first };
         // The leadership may have moved away and back without this replica knowing it yet. A transaction would fail if
         // its first batch had gone to the other leader, so it always pays the retry.
-        let needs_no_retry = first == 0 || (self.table.missed_at.is_none() && !batch.header().is_transactional());
+        let needs_no_retry = first == 0 || (self.table.missed_at.is_none() && !is_transactional);
         let is_oldest = match self.table.lowest.get(&producer) {
             None => needs_no_retry,
             Some(lowest) if !is_after(first, lowest.sequence) => may_be_retry || needs_no_retry,
@@ -274,11 +310,24 @@ impl Refusals {
         };
         self.table.lowest.remove(&producer);
         if !is_oldest {
-            self.table.record(producer, Refusal { sequence: first, at: now, is_probe: true });
+            self.table.record(producer, Refusal::probe(sequence, now));
             return Err(retry);
         }
         admitted.insert(producer.id);
         Ok(())
+    }
+
+    /// Returns whether a batch that would open a transaction has to be sent again, because it may follow a rejected batch with a
+    /// sequence number below `next`, which the log expects. The client would take its acknowledgement for an acknowledgement of
+    /// both. If the rejected batch was only an outdated retry, the client repeats this batch, and that is admitted.
+    fn demand_retry_at_transaction_start(&mut self, batch: BatchSequence, next: i32, now: MonotonicTime) -> bool {
+        let Some(lowest) = self.table.lowest.get_mut(&batch.producer) else { return false };
+        if is_after(next, lowest.sequence) {
+            *lowest = Refusal::probe(BatchSequence { first: next, ..batch }, now);
+            return true;
+        }
+        // After OUT_OF_ORDER_SEQUENCE_NUMBER for the batches behind that one, librdkafka would abort its transaction.
+        lowest.is_probe && is_after(batch.first, lowest.sequence) && now.millis_since(lowest.at) < PROBE_TIMEOUT_MS
     }
 
     /// Whether another leader may have appended the refused batch since, and the log has lost the state of its producer.
@@ -294,7 +343,7 @@ mod tests {
     use super::*;
 
     fn batch(id: ProducerId, first: i32) -> BatchSequence {
-        BatchSequence { producer: ProducerIdAndEpoch { id, epoch: 0 }, first }
+        BatchSequence { producer: ProducerIdAndEpoch { id, epoch: 0 }, first, is_transactional: false }
     }
 
     #[test]

@@ -256,6 +256,8 @@ pub(crate) fn append_code(error: &AppendError) -> ErrorCode {
             odradek_log::AppendError::TransactionOpen { .. } => ErrorCode::InvalidTxnState,
             odradek_log::AppendError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             odradek_log::AppendError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            // Clients abort and raise their epoch (KIP-360). OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal for librdkafka.
+            odradek_log::AppendError::SequenceReused { .. } => ErrorCode::UnknownProducerId,
             odradek_log::AppendError::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             odradek_log::AppendError::UnexpectedAppendOffset { .. }
             | odradek_log::AppendError::Batch(_)

@@ -65,6 +65,6 @@ impl ProducerSnapshot {
 
     /// Whether this producer has an open transaction.
     pub fn has_open_transaction(&self, producer: ProducerId) -> bool {
-        self.0.states.get(&producer).is_some_and(|state| state.has_open_transaction())
+        self.0.has_open_transaction(producer)
     }
 }

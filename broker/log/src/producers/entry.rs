@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use odradek_model::{LeaderEpoch, NO_PRODUCER_EPOCH, NO_SEQUENCE, Offset, ProducerEpoch, Timestamp};
-use odradek_records::increment_sequence;
+use odradek_model::{LeaderEpoch, NO_PRODUCER_EPOCH, NO_SEQUENCE, Offset, ProducerEpoch, Timestamp, TimestampType};
+use odradek_records::{BatchHeader, increment_sequence};
 
 /// Batches kept per producer: a client has at most 5 requests in flight.
 const BATCHES_KEPT: usize = 5;
@@ -44,6 +44,18 @@ impl BatchMetadata {
     }
 }
 
+/// What is known about the first batch after an abort that has kept the epoch. That batch may be a delayed request of the
+/// aborted transaction, whose sequence number the client then gives to other records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum AfterAbort {
+    /// The previous transaction was not aborted, or the client's checksum of the batch is unknown.
+    Unchecked,
+    NoBatchYet,
+    FirstBatch {
+        crc: u32,
+    },
+}
+
 /// Epochs, open transaction and last batches of a producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProducerStateEntry {
@@ -54,6 +66,8 @@ pub(crate) struct ProducerStateEntry {
     pub(super) last_append_ms: Timestamp,
     /// First offset of the open transaction, or -1.
     pub(super) transaction_first_offset: Offset,
+    /// Not in snapshots.
+    pub(super) after_abort: AfterAbort,
     /// Oldest first. Only the first `count` are set.
     batches: [BatchMetadata; BATCHES_KEPT],
     count: u8,
@@ -72,6 +86,7 @@ impl ProducerStateEntry {
             coordinator_epoch: -1,
             last_append_ms: -1,
             transaction_first_offset: -1,
+            after_abort: AfterAbort::Unchecked,
             batches: [BatchMetadata::NONE; BATCHES_KEPT],
             count: 0,
             leader_epoch: -1,
@@ -88,6 +103,36 @@ impl ProducerStateEntry {
     pub(super) fn find_batch(&self, first_sequence: i32, last_sequence: i32) -> Option<&BatchMetadata> {
         let mut known = self.batches().iter().chain(self.earlier_batches());
         known.find(|batch| batch.last_sequence == last_sequence && batch.first_sequence() == first_sequence)
+    }
+
+    /// Whether a transactional batch has a sequence number of an earlier transaction, so that it must not count as a duplicate
+    /// (docs/protocol/transactions.md, "Sequence numbers that are used again").
+    pub(super) fn is_sequence_reused(&self, header: &BatchHeader) -> bool {
+        if !header.is_transactional() || header.producer_epoch != self.epoch {
+            return false;
+        }
+        if !self.has_open_transaction() {
+            return self.count > 0 && self.goes_back_to(header.base_sequence);
+        }
+        let mut known = self.batches().iter().chain(self.earlier_batches());
+        known.find(|batch| batch.first_sequence() == header.base_sequence).is_some_and(|batch| {
+            let differs_from_first = matches!(self.after_abort, AfterAbort::FirstBatch { crc } if crc != header.crc);
+            batch.last_offset < self.transaction_first_offset
+                || (batch.first_offset() == self.transaction_first_offset && differs_from_first)
+        })
+    }
+
+    /// To be called for the batch that opens a transaction.
+    pub(super) fn note_first_batch(&mut self, header: &BatchHeader) {
+        // With `LogAppendTime`, the leader has replaced the checksum.
+        let is_checked =
+            self.after_abort == AfterAbort::NoBatchYet && header.timestamp_type() == TimestampType::CreateTime;
+        self.after_abort = if is_checked { AfterAbort::FirstBatch { crc: header.crc } } else { AfterAbort::Unchecked };
+    }
+
+    /// Whether this sequence number precedes the next one.
+    fn goes_back_to(&self, sequence: i32) -> bool {
+        (1..1 << 30).contains(&sequence_distance(sequence, self.next_sequence(self.epoch)))
     }
 
     fn earlier_batches(&self) -> &[BatchMetadata] {
@@ -113,8 +158,7 @@ impl ProducerStateEntry {
     /// The earlier batches are then forgotten, as on that leader: otherwise their retries would count as duplicates, and the
     /// batch after them as a gap.
     pub(super) fn push(&mut self, batch: BatchMetadata) {
-        let repeated = sequence_distance(batch.first_sequence(), self.next_sequence(self.epoch));
-        if (1..1 << 30).contains(&repeated) {
+        if self.goes_back_to(batch.first_sequence()) {
             self.forget_batches();
         }
         let is_recent = |earlier: &BatchMetadata| {
@@ -136,6 +180,7 @@ impl ProducerStateEntry {
     pub(super) fn set_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;
+            self.after_abort = AfterAbort::Unchecked;
             self.forget_batches();
         }
     }

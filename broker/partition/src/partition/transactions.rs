@@ -261,7 +261,7 @@ impl Partition {
         Some(HeldProducer { producer, attempt })
     }
 
-    /// Queues the batches that waited. If a marker has ended the transaction meanwhile, the coordinator is asked first.
+    /// Queues the batches that waited. If a marker has ended the transaction meanwhile, they need a new verification.
     /// [`Self::next_write`] has to follow.
     pub fn release_producer(&mut self, held: &HeldProducer) -> CompletedCheck {
         self.complete_check(held.producer, held.attempt, Ok(()))
@@ -283,7 +283,12 @@ impl Partition {
         }
         let is_valid = !asked.is_void;
         let is_valid = is_valid || self.planted.has(PlantedBug::LateTransactionChecksAccepted);
-        if is_valid {
+        // With the protocol of KIP-98, the coordinator would confirm a batch of the ended transaction as part of the next one.
+        // So the client has to send the batch again, which it does only if it still wants it.
+        let is_first_protocol = |batch: &UnconfirmedBatch| batch.check(attempt).version == TransactionVersion::V1;
+        let needs_retry = !is_valid && asked.batches.front().is_some_and(is_first_protocol);
+        let answer = if needs_retry { Err(TransactionRefusal::CoordinatorUnavailable) } else { answer };
+        if is_valid || needs_retry {
             let is_of_epoch = |batch: &mut UnconfirmedBatch| batch.queued.batch.header().producer_epoch == asked.epoch;
             while let Some(batch) = asked.batches.pop_front_if(is_of_epoch) {
                 match answer {

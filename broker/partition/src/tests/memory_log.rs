@@ -235,6 +235,10 @@ impl MemoryLog {
         std::iter::empty()
     }
 
+    pub fn has_open_transaction(&self, _producer: ProducerIdAndEpoch) -> bool {
+        false
+    }
+
     pub fn next_sequence(&self, _producer: ProducerIdAndEpoch) -> Option<i32> {
         None
     }

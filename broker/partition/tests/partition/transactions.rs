@@ -2,6 +2,7 @@
 //! Batches that wait for the transaction coordinator, and reads up to the last stable offset.
 
 mod refusals;
+mod reused_sequences;
 
 use std::sync::Arc;
 
@@ -94,8 +95,14 @@ fn a_marker_between_the_answer_and_the_append_makes_the_answer_invalid() {
     let check = send(partition, 1, transactional(PRODUCER, 0)).expect("a check");
     partition.enqueue(WaitToken(2), marker(false), Acks::Leader, None, NOW).expect("queued");
     let completed = partition.complete_transaction_check(&check, Ok(()));
-    let check = completed.next.expect("the coordinator is asked again");
+    assert_eq!(completed.next, None, "another verification could add the batch to the next transaction");
+    let refused = &completed.refused[0].result;
+    assert!(
+        matches!(refused, Err(AppendError::Transaction(TransactionRefusal::CoordinatorUnavailable))),
+        "{refused:?}"
+    );
     assert_eq!(write(partition), [(2, Some(0))]);
+    let check = send(partition, 3, transactional(PRODUCER, 0)).expect("the retry is verified again");
     let completed = partition.complete_transaction_check(&check, Err(TransactionRefusal::NotIncluded));
     assert_eq!((completed.refused.len(), partition.last_stable_offset()), (1, 1));
 }
@@ -210,7 +217,8 @@ fn a_held_producer_waits_until_it_is_released() {
     let held = partition.hold_producer(PRODUCER).expect("its transaction is open");
     assert_eq!(send(partition, 3, transactional(PRODUCER, 2)), None);
     partition.enqueue(WaitToken(4), marker(false), Acks::Leader, None, NOW).expect("queued");
-    let next = partition.release_producer(&held).next.expect("the batch may belong to the next transaction");
+    assert_eq!(partition.release_producer(&held).refused.len(), 1, "the batch may belong to either transaction");
+    let next = send(partition, 3, transactional(PRODUCER, 2)).expect("the retry is verified");
     assert_eq!(write(partition), [(4, Some(2))]);
     let _ = partition.complete_transaction_check(&next, Ok(()));
     assert_eq!(write(partition), [(3, Some(3))]);

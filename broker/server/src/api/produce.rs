@@ -448,6 +448,10 @@ fn append_failed(index: i32, version: i16, failure: &AppendFailure) -> Partition
         AppendFailure::NotCommitted(outcome) => return failed(index, produce_outcome_code(*outcome), None),
     };
     let mut response = failed(index, code, Some(failure.to_string()));
+    if code == ErrorCode::UnknownProducerId && version >= 5 {
+        // Java's producer retries instead of aborting if this offset is missing, or is above its last acknowledged one.
+        response.log_start_offset = 0;
+    }
     if let AppendFailure::Refused(ProduceError::InvalidRecords { errors, .. }) = failure {
         let errors = errors.iter().map(|error| BatchIndexAndErrorMessage {
             batch_index: error.batch_index,

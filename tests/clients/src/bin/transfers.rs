@@ -6,11 +6,14 @@
 //! process with this transactional id continues. Prints `continuing at NUMBER` once it has fenced its predecessor, and
 //! `committed NUMBER` for each acknowledged commit.
 //! `tests/clients/go/transfers` does the same with franz-go.
+//!
+//! With `--impatient`, a transaction is aborted if its second record is not acknowledged soon. librdkafka then drops a batch that
+//! waits for its retry, and gives its sequence number to the next one.
 
 use anyhow::{Context, Result, bail, ensure};
 use odradek_client_tests::native;
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{Offset, TopicPartitionList};
 use std::io::Write;
@@ -23,25 +26,38 @@ const ACCOUNTS: u32 = 12;
 const ABORTED: u32 = 5;
 /// After an error another attempt is made soon, but not in a busy loop.
 const BACKOFF: Duration = Duration::from_millis(20);
+/// How long an impatient writer waits for an acknowledgement: longer than its request timeout, and shorter than its back-off.
+const PATIENCE: Duration = Duration::from_millis(250);
 
 struct Transfers {
     topic: String,
     partitions: u32,
     writer: i32,
+    is_impatient: bool,
     producer: ThreadedProducer<DefaultProducerContext>,
     group: BaseConsumer,
 }
 
 impl Transfers {
-    fn new(bootstrap: &str, topic: &str, partitions: u32, writer: i32, timeout_ms: &str) -> Result<Self> {
+    fn new(
+        bootstrap: &str,
+        topic: &str,
+        partitions: u32,
+        writer: i32,
+        timeout_ms: &str,
+        is_impatient: bool,
+    ) -> Result<Self> {
         let mut configuration = native::configuration(bootstrap);
         configuration
             .set("transactional.id", format!("transfers-{writer}"))
             .set("transaction.timeout.ms", timeout_ms)
             .set("linger.ms", "0");
+        if is_impatient {
+            configuration.set("request.timeout.ms", "100").set("retry.backoff.ms", "600");
+        }
         let producer: ThreadedProducer<_> = configuration.create()?;
         let group = native::consumer(bootstrap, "transfers", &[])?;
-        Ok(Self { topic: topic.to_owned(), partitions, writer, producer, group })
+        Ok(Self { topic: topic.to_owned(), partitions, writer, is_impatient, producer, group })
     }
 
     /// The number of the next transfer.
@@ -76,17 +92,32 @@ impl Transfers {
         // The accounts differ, and most pairs are in different partitions.
         let from = number % ACCOUNTS;
         let to = (from + 1 + number / ACCOUNTS % (ACCOUNTS - 1)) % ACCOUNTS;
+        // A second partition would first have to be added to the transaction, and that request would wait instead of the batch.
+        let to = if self.is_impatient { (from + self.partitions) % ACCOUNTS } else { to };
         let amount = i64::from(number % 100 + 1);
         self.producer.begin_transaction()?;
         self.send(number, from, -amount)?;
-        if is_aborted || number.is_multiple_of(2) {
+        if self.is_impatient {
+            self.producer.flush(TIMEOUT)?;
+            // Most faults then begin between the two records.
+            std::thread::sleep(PATIENCE);
+        } else if is_aborted || number.is_multiple_of(2) {
             // The log has half a transfer now.
             self.producer.flush(TIMEOUT)?;
         }
         if is_aborted {
             return Ok(false);
         }
-        self.send(number, to, amount)?;
+        if let Err(error) = self.send(number, to, amount) {
+            // After the first record has failed, only a transactional call returns the reason.
+            if error.rdkafka_error_code() == Some(RDKafkaErrorCode::State) {
+                self.producer.commit_transaction(TIMEOUT)?;
+            }
+            return Err(error);
+        }
+        if self.is_impatient {
+            self.producer.flush(PATIENCE)?;
+        }
         let mut offsets = TopicPartitionList::new();
         offsets.add_partition_offset(&self.topic, self.writer, Offset::Offset(i64::from(number) + 1))?;
         let group = self.group.group_metadata().expect("the consumer has a group");
@@ -137,9 +168,10 @@ fn repeat(mut step: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
 }
 
 fn main() -> Result<()> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let mut arguments: Vec<String> = std::env::args().skip(1).collect();
+    let is_impatient = arguments.pop_if(|last| last == "--impatient").is_some();
     let [bootstrap, topic, partitions, writer, timeout_ms] = arguments.as_slice() else {
-        bail!("usage: odradek-transfers BOOTSTRAP TOPIC PARTITIONS WRITER TRANSACTION_TIMEOUT_MS");
+        bail!("usage: odradek-transfers BOOTSTRAP TOPIC PARTITIONS WRITER TRANSACTION_TIMEOUT_MS [--impatient]");
     };
-    Transfers::new(bootstrap, topic, partitions.parse()?, writer.parse()?, timeout_ms)?.run()
+    Transfers::new(bootstrap, topic, partitions.parse()?, writer.parse()?, timeout_ms, is_impatient)?.run()
 }

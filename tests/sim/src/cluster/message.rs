@@ -197,7 +197,8 @@ pub(super) enum ClientError {
         /// That of the broker. Only the checkers look at it.
         leader_epoch: LeaderEpoch,
     },
-    /// The transaction does not include the partition, or the producer has another epoch. The client has to abort.
+    /// The transaction does not include the partition, the producer has another epoch, or it has used the sequence number in
+    /// an earlier transaction. The client has to abort.
     TransactionRefused,
     /// OFFSET_OUT_OF_RANGE, with the log start and the log end.
     OffsetOutOfRange { start: Offset, end: Offset },

@@ -15,13 +15,13 @@ use odradek_replication::PlantedBug as ReplicationBug;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     AddedReplicaNotInSync, BatchOvertaken, CandidateDropped, CaughtUpFollowerRemoved, CommittedOffsetLost,
-    CommittedReadChanged, CompactedAboveRecoveryPoint, ConflictingIsrProposals, DamageMissed, DamageWithoutFault,
-    DeletedRecordsReturned, EndOffsetFell, ExpiredTombstoneKept, FetchSessionDiffers, HangingTransaction,
-    IncompleteReplicaEligible, InvalidIsr, LostLogElected, MarkerMissing, NeedlessUncleanElection, NewestRecordRemoved,
-    OutdatedMoveApplied, PartitionLeaderless, ReplacedCoordinatorAnswered, ReplicaNotInSync, ReplicasDiffer,
-    ShorterLogElected, SlowLinksDisruptQuorum, StaleFetchAccepted, TombstoneMissing, TransactionFailedWithoutFault,
-    TransactionIncomplete, TransactionStuck, UncommittedRecordRead, UnfetchedRecordsCommitted,
-    WrongBrokerEpochProposed, WrongBrokersFenced, WrongTransactionalOffset,
+    CommittedReadChanged, CommittedRecordLost, CompactedAboveRecoveryPoint, ConflictingIsrProposals, DamageMissed,
+    DamageWithoutFault, DeletedRecordsReturned, EndOffsetFell, ExpiredTombstoneKept, FetchSessionDiffers,
+    HangingTransaction, IncompleteReplicaEligible, InvalidIsr, LostLogElected, MarkerMissing, NeedlessUncleanElection,
+    NewestRecordRemoved, OutdatedMoveApplied, PartitionLeaderless, ReplacedCoordinatorAnswered, ReplicaNotInSync,
+    ReplicasDiffer, ShorterLogElected, SlowLinksDisruptQuorum, StaleFetchAccepted, TombstoneMissing,
+    TransactionFailedWithoutFault, TransactionIncomplete, TransactionStuck, UncommittedRecordRead,
+    UnfetchedRecordsCommitted, WrongBrokerEpochProposed, WrongBrokersFenced, WrongTransactionalOffset,
 };
 use odradek_sim::cluster::{Emphasis, Planted, Profile, Refusals, SpecialCommands, run};
 use odradek_sim::groups::Profile as GroupProfile;
@@ -398,6 +398,11 @@ fn every_planted_bug_about_transactions_is_found() {
             Planted::Log(LogBug::OldCoordinatorsAccepted),
             Emphasis::Coordinators,
             &[UncommittedRecordRead, TransactionIncomplete],
+        ),
+        (
+            Planted::Log(LogBug::EndedTransactionsHaveDuplicates),
+            Emphasis::Calm,
+            &[CommittedRecordLost, TransactionIncomplete],
         ),
         (Planted::Log(LogBug::RepeatedMarkersRefused), Emphasis::Restarts, &[TransactionStuck]),
         (Planted::Groups(GroupBug::TransactionalOffsetsVisibleAtOnce), Emphasis::Calm, &[WrongTransactionalOffset]),

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Steps that append batches, as leader and as follower.
 
+use odradek_log::AppendError;
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
 
@@ -206,16 +207,22 @@ impl History<'_> {
         self.drop_unwritten(written, self.model.batches[first..written].last().map_or(end, |last| last.next))
     }
 
-    /// A producer sends its last batch again.
+    /// A producer sends its last batch again. That is a duplicate, unless a marker has ended its transaction.
     pub(crate) fn repeat_batch(&mut self) -> Verdict {
         let (epoch, now_ms) = (self.leader_epoch(), self.now_ms);
         self.model.retire_idle_producers(now_ms);
         let producer = self.random.pick(&self.producers);
-        let last = self.model.batches_of(producer).next_back().filter(|last| !last.is_marker());
+        let marker = self.model.batches_of(producer).next_back().filter(|last| last.is_marker());
+        let last = self.model.batches_of(producer).rfind(|batch| !batch.is_marker());
+        let last = last.filter(|last| marker.is_none_or(|marker| marker.producer_epoch == last.producer_epoch));
         let Some(last) = last.filter(|_| !self.model.retired.contains(&producer)) else { return Ok(()) };
-        let (base, batch) = (last.base, encode(last));
+        let (base, batch, has_ended) = (last.base, encode(last), marker.is_some());
         let repeated = self.log().append(batch, epoch, now_ms);
+        if has_ended && matches!(repeated, Err(AppendError::SequenceReused { .. })) {
+            return Ok(());
+        }
         if let Some(info) = self.tolerate(repeated)? {
+            ensure!(!has_ended, "the batch at {base} is accepted again after its marker: {info:?}");
             ensure!(info.duplicate && info.base_offset == base, "the batch at {base} is sent again: {info:?}");
         }
         Ok(())

@@ -6,7 +6,7 @@ use crate::exactly_once::ledger::Ledger;
 use crate::exactly_once::topic::{Isolation, Topic};
 use anyhow::{Context, Result, anyhow, ensure};
 use odradek_client_tests::{kills, native};
-use odradek_harness::{Broker, Flavor, Process, Random, StartOptions};
+use odradek_harness::{Broker, BrokerProcesses, Flavor, Process, Random, StartOptions};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -32,6 +32,8 @@ struct Workload<'a> {
     duration: Duration,
     /// Longer than an outage of a partition.
     transaction_timeout: Duration,
+    /// Whether the writers abort instead of waiting for a slow partition. They also live longer, so that they see its recovery.
+    is_impatient: bool,
 }
 
 struct Writers<'a> {
@@ -60,6 +62,7 @@ impl<'a> Writers<'a> {
         let mut command = Command::new(self.workload.program);
         let timeout = self.workload.transaction_timeout.as_millis();
         command.args([bootstrap, *name]).args([partitions.to_string(), writer.to_string(), timeout.to_string()]);
+        command.args(self.workload.is_impatient.then_some("--impatient"));
         let log = self.log(writer, self.starts[writer]);
         self.starts[writer] += 1;
         Process::start(&format!("writer {writer}"), command, &log)
@@ -88,7 +91,8 @@ impl<'a> Writers<'a> {
         let begun = Instant::now();
         let mut count = 0;
         while begun.elapsed() < self.workload.duration {
-            std::thread::sleep(Duration::from_micros(random.between(300_000, 1_500_000)));
+            let factor = if self.workload.is_impatient { 8 } else { 1 };
+            std::thread::sleep(factor * Duration::from_micros(random.between(300_000, 1_500_000)));
             let writer = random.between(0, WRITERS as u64) as usize;
             let running = &mut self.running[writer];
             running.check_running()?;
@@ -121,13 +125,17 @@ impl<'a> Writers<'a> {
         Ok(())
     }
 
+    /// The output of all processes of a writer.
+    fn output(&self, writer: usize) -> Result<String> {
+        (0..self.starts[writer]).map(|start| Ok(std::fs::read_to_string(self.log(writer, start))?)).collect()
+    }
+
     /// The number after the last acknowledged transfer of a writer.
     ///
     /// # Errors
     /// A transfer was acknowledged twice, so the first commit was lost.
     fn acknowledged(&self, writer: usize) -> Result<u32> {
-        let logs = (0..self.starts[writer]).map(|start| std::fs::read_to_string(self.log(writer, start)));
-        let log = logs.collect::<Result<String, _>>()?;
+        let log = self.output(writer)?;
         let mut acknowledged = BTreeSet::new();
         for number in log.lines().filter_map(|line| line.strip_prefix("committed ")) {
             let number: u32 = number.parse()?;
@@ -156,6 +164,12 @@ fn finish(writers: &mut Writers<'_>) -> Result<Ledger> {
         total += count;
     }
     ensure!(total >= MINIMUM, "there were only {total} transfers");
+    if writers.workload.is_impatient {
+        let output = (0..WRITERS).map(|writer| writers.output(writer)).collect::<Result<String>>()?;
+        let [aborts, reused] = ["aborting", "unknown producer id"].map(|text| output.matches(text).count());
+        println!("{aborts} transactions failed, {reused} of them because of a reused sequence number");
+        ensure!(reused > 0, "no writer has used a sequence number again");
+    }
     // Without transactions the same check fails.
     let uncommitted = Ledger::read(topic, Isolation::Uncommitted, TIMEOUT)?.check();
     println!("read_uncommitted: {}", uncommitted.err().context("no transaction was aborted")?);
@@ -199,14 +213,42 @@ fn check_transfers(workload: &Workload<'_>) -> Result<()> {
     })
 }
 
-fn check_while_brokers_are_killed(program: &Path) -> Result<()> {
+/// Pauses one broker after another for half a second, so that batches are appended but not acknowledged. Every fifth time, the
+/// broker is killed instead of resumed.
+fn pause_and_kill(brokers: &mut BrokerProcesses, duration: Duration) -> Result<()> {
+    let begun = Instant::now();
+    for (round, id) in (1_u32..).zip(brokers.ids().into_iter().cycle()).take_while(|_| begun.elapsed() < duration) {
+        std::thread::sleep(Duration::from_millis(1_500));
+        brokers.pause(id)?;
+        std::thread::sleep(Duration::from_millis(500));
+        if round.is_multiple_of(5) {
+            brokers.kill(id)?;
+            brokers.start(id)?;
+            brokers.wait_until_ready()?;
+            brokers.wait_until_in_sync(TIMEOUT)?;
+        } else {
+            brokers.resume(id)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_while_brokers_are_killed(program: &Path, is_impatient: bool) -> Result<()> {
     let mut brokers = kills::start_brokers()?;
     let topic = Topic { bootstrap: brokers.bootstrap(), name: "transfers", partitions: PARTITIONS };
     let settings = [("min.insync.replicas", "2")];
     native::create_replicated_topic(&topic.bootstrap, topic.name, PARTITIONS, 3, &settings)?;
     let duration = kills::KILL_INTERVAL * kills::count()?;
-    let workload = Workload { program, topic: &topic, duration, transaction_timeout: Duration::from_secs(30) };
-    kills::kill_during(&mut brokers, || check_transfers(&workload))
+    let workload =
+        Workload { program, topic: &topic, duration, transaction_timeout: Duration::from_secs(30), is_impatient };
+    if !is_impatient {
+        return kills::kill_during(&mut brokers, || check_transfers(&workload));
+    }
+    std::thread::scope(|scope| {
+        let checked = scope.spawn(|| check_transfers(&workload));
+        pause_and_kill(&mut brokers, duration)?;
+        checked.join().map_err(|_| anyhow!("the check panicked"))?
+    })
 }
 
 #[test]
@@ -220,18 +262,26 @@ fn transfers_of_killed_writers_are_whole_and_happen_once() -> Result<()> {
         topic: &topic,
         duration: Duration::from_secs(6),
         transaction_timeout: Duration::from_secs(4),
+        is_impatient: false,
     })
 }
 
 #[test]
 #[ignore = "takes minutes: make check-exactly-once"]
 fn transfers_with_librdkafka_are_whole_while_brokers_are_killed() -> Result<()> {
-    check_while_brokers_are_killed(Path::new(LIBRDKAFKA))
+    check_while_brokers_are_killed(Path::new(LIBRDKAFKA), false)
+}
+
+/// Apache Kafka takes a reused sequence number for a duplicate, and so cannot pass this test.
+#[test]
+#[ignore = "takes minutes: make check-exactly-once"]
+fn transfers_with_librdkafka_are_whole_with_many_aborts_during_failovers() -> Result<()> {
+    check_while_brokers_are_killed(Path::new(LIBRDKAFKA), true)
 }
 
 #[test]
 #[ignore = "takes minutes, needs Go: make check-exactly-once"]
 fn transfers_with_franz_go_are_whole_while_brokers_are_killed() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    check_while_brokers_are_killed(&crate::franz_go::build("./transfers", folder.path())?)
+    check_while_brokers_are_killed(&crate::franz_go::build("./transfers", folder.path())?, false)
 }

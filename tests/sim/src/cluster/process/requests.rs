@@ -292,7 +292,8 @@ impl Connection {
         Some(match ErrorCode::from_code(response.error_code)? {
             ErrorCode::None => Ok(ProducedBatch { base_offset: response.base_offset, leader_epoch }),
             ErrorCode::OutOfOrderSequenceNumber => Err(ClientError::OutOfOrderSequence { leader_epoch }),
-            ErrorCode::InvalidProducerEpoch
+            ErrorCode::UnknownProducerId
+            | ErrorCode::InvalidProducerEpoch
             | ErrorCode::TransactionAbortable
             | ErrorCode::InvalidTxnState
             | ErrorCode::InvalidProducerIdMapping => Err(ClientError::TransactionRefused),

@@ -12,6 +12,9 @@ pub(in crate::cluster) struct Habits {
     pub(super) aborts_with_batches: u64,
     /// Chance that an abort follows an AddPartitionsToTxn on its connection, as with librdkafka, if that is refused.
     pub(super) aborts_behind_adds: u64,
+    /// Whether an instance with the protocol of KIP-98 behaves like librdkafka in an impatient application: it often aborts
+    /// instead of retrying, keeps its epoch, and gives the sequence numbers of the dropped batches to the next ones.
+    pub(super) reuses_sequences: bool,
     /// Chance of a pause before a batch, which may exceed the timeout.
     pub(super) pauses: u64,
     /// Whether it looks for its coordinator all the time. Then it alternates between a replaced one and the successor.
@@ -26,6 +29,7 @@ impl Default for Habits {
             first_protocol: 500,
             aborts_with_batches: 15,
             aborts_behind_adds: 30,
+            reuses_sequences: false,
             pauses: 15,
             always_looks_up: false,
             partition: None,
@@ -49,7 +53,7 @@ impl Habits {
             },
             // A new coordinator does not know of a refused AddPartitionsToTxn (transactions.md).
             Emphasis::Faultless => Self { aborts_behind_adds: 0, pauses: 0, always_looks_up: true, ..usual },
-            _ => usual,
+            _ => Self { reuses_sequences: client.is_multiple_of(2), ..usual },
         }
     }
 }

@@ -86,6 +86,16 @@ impl<T> Pipeline<T> {
         self.0.get(self.position(call)?)
     }
 
+    /// The brokers that still have to respond.
+    pub(super) fn awaited_brokers(&self) -> impl Iterator<Item = usize> {
+        self.0.iter().filter_map(|batch| batch.call.map(|(_, broker)| broker))
+    }
+
+    /// The number of records in all batches.
+    pub(super) fn records(&self) -> usize {
+        self.0.iter().map(|batch| batch.values.len()).sum()
+    }
+
     /// Whether a batch after the oldest one was sent.
     pub(super) fn has_sent_later_batch(&self) -> bool {
         self.0.get(1).is_some_and(|batch| batch.last_call.is_some())

@@ -38,6 +38,10 @@ const DELIVERY_TIMEOUT_MS: u64 = 12_000;
 const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 /// Chance per mille that a transaction is aborted.
 const ABORTS: u64 = 250;
+/// Chance per mille that a producer that reuses sequence numbers aborts after an error, although it could retry.
+const ABORTS_BEFORE_RETRY: u64 = 700;
+/// Chance per mille that such a producer's short request timeout expires just before an acknowledgement.
+const MISSED_ACKNOWLEDGEMENTS: u64 = 40;
 /// Chance per mille that one more batch follows at once, for the same partition.
 const BURSTS: u64 = 500;
 /// Chance per mille that it looks for its coordinator again after a batch, as after a lost connection.
@@ -51,6 +55,8 @@ enum Phase {
     Idle,
     /// It writes records; the number is that of the batches that follow.
     Open(u64),
+    /// It sends no more batches, and aborts once all that it has sent have a response.
+    Draining,
     Ending {
         is_commit: bool,
         /// Whether a request without a certain outcome was sent.
@@ -136,7 +142,7 @@ impl TransactionalProducer {
 
     /// The journal of its coordinator, while it has a transaction.
     pub(in crate::cluster) fn unfinished(&self) -> Option<TopicIdPartition> {
-        self.journal().filter(|_| matches!(self.phase, Phase::Open(_) | Phase::Ending { .. }))
+        self.journal().filter(|_| matches!(self.phase, Phase::Open(_) | Phase::Draining | Phase::Ending { .. }))
     }
 
     fn journal(&self) -> Option<TopicIdPartition> {
@@ -230,6 +236,7 @@ impl TransactionalProducer {
             }
             Phase::Fenced | Phase::Idle => {}
             Phase::Open(left) => self.write(now, left, outputs),
+            Phase::Draining => self.abort_and_reuse_sequences(),
             Phase::Ending { is_commit, .. } => {
                 let Some(producer) = self.producer else { return };
                 let request = EndTransaction {
@@ -311,6 +318,21 @@ impl TransactionalProducer {
         self.abort();
     }
 
+    fn reuses_sequences(&self) -> bool {
+        self.habits.reuses_sequences && self.version == TransactionVersion::V1
+    }
+
+    /// Takes back the sequence numbers of the batches that wait for a retry, although a leader may have appended them.
+    fn abort_and_reuse_sequences(&mut self) {
+        if self.batches.values().any(|batches| batches.awaited_brokers().next().is_some()) {
+            return;
+        }
+        for (key, batches) in std::mem::take(&mut self.batches) {
+            self.next_sequences.entry(key).and_modify(|next| *next -= batches.records() as i32);
+        }
+        self.abort();
+    }
+
     fn abort(&mut self) {
         self.has_lost_batch |= !self.batches.is_empty();
         self.batches.clear();
@@ -347,12 +369,17 @@ impl TransactionalProducer {
     }
 
     fn send_batches(&mut self, now: u64, outputs: &mut Vec<ClientOutput>) {
-        let Some(producer) = self.producer else { return };
+        let Some(producer) = self.producer.filter(|_| self.phase != Phase::Draining) else { return };
+        // librdkafka waits for the responses of the old leader before it writes to a new one.
+        let awaits_old_leader = self.reuses_sequences();
         for (&key, batches) in &mut self.batches {
             let Some((leader, _)) = self.metadata.leader(key) else {
                 self.metadata.is_stale = true;
                 continue;
             };
+            if awaits_old_leader && batches.awaited_brokers().any(|broker| broker != leader) {
+                continue;
+            }
             batches.send(now, leader, |batch| {
                 let (transactional_id, version) = (Arc::clone(&self.transactional_id), self.version);
                 let request = match &batch.content {
@@ -391,6 +418,10 @@ impl TransactionalProducer {
             Response::Metadata(partitions) => self.metadata.handle_response(call, partitions),
             Response::Produce(outcome) => {
                 let Some(key) = self.batch_of(call) else { return outputs };
+                let is_missed = outcome.is_ok()
+                    && self.reuses_sequences()
+                    && self.metadata.random.per_mille(MISSED_ACKNOWLEDGEMENTS);
+                let outcome = if is_missed { Err(ClientError::Retriable) } else { outcome };
                 let batches = self.batches.get_mut(&key).expect("it has the batch");
                 let was_oldest = batches.batch(call).is_some_and(|batch| batch.was_oldest);
                 match outcome {
@@ -398,7 +429,12 @@ impl TransactionalProducer {
                         outputs = batches.acknowledge(call, key, produced);
                         self.batches.retain(|_, batches| !batches.is_empty());
                     }
-                    Err(ClientError::Retriable) => self.retry_batch(now, key, call),
+                    Err(ClientError::Retriable) => {
+                        self.retry_batch(now, key, call);
+                        if self.reuses_sequences() && self.metadata.random.per_mille(ABORTS_BEFORE_RETRY) {
+                            self.phase = Phase::Draining;
+                        }
+                    }
                     Err(ClientError::OutOfOrderSequence { .. }) if !was_oldest => self.retry_batch(now, key, call),
                     Err(error) => self.abort_after(&error, &mut outputs),
                 }
@@ -499,8 +535,9 @@ impl TransactionalProducer {
         }
         if let Some(key) = self.batch_of(call) {
             let is_offset = matches!(self.batches[&key].oldest(), Some(Batch { content: Content::Offset(_), .. }));
-            if is_offset && self.version == TransactionVersion::V1 {
-                // It has no sequence number. So if it arrives later, it may join the next transaction with this epoch.
+            if (is_offset && self.version == TransactionVersion::V1) || self.reuses_sequences() {
+                // No sequence number would keep a late request out of the next transaction with this epoch (transactions.md,
+                // "Known limitations"). This abort raises the epoch.
                 self.abort();
             } else {
                 self.retry_batch(now, key, call);
