@@ -107,7 +107,8 @@ impl ReplicaFolder {
         }
         // The checkpoints of a displaced replica stay: they tell each later start that its log is missing.
         let unneeded = unproven.iter().map(|(at, _)| at).filter(|at| replica_named(image, broker, at).is_none());
-        self.forget(&unneeded.chain(&doomed).chain(&moved).cloned().collect::<Vec<_>>())?;
+        let returning = self.returning_replicas((image, broker), &found);
+        self.forget(&unneeded.chain(&doomed).chain(&moved).chain(&returning).cloned().collect::<Vec<_>>())?;
         for at in &doomed {
             strays.deleted.push(self.rename_without_sync(&at.topic, at.partition, unique())?);
         }
@@ -142,6 +143,34 @@ impl ReplicaFolder {
             );
         }
         Ok(strays)
+    }
+
+    /// The replicas that a reassignment is still adding to this broker, and that have checkpoints but none of the `found`
+    /// directories. On a full volume, the directory of an earlier assignment is deleted although its checkpoints cannot be removed.
+    /// No election relies on such a replica, so its missing log is no damage.
+    fn returning_replicas(
+        &self,
+        (image, broker): (&Image, BrokerId),
+        found: &[TopicPartition],
+    ) -> BTreeSet<TopicPartition> {
+        let is_only_added = |partition: &PartitionImage| {
+            partition.adding.contains(&broker)
+                && !partition.isr.contains(&broker)
+                && !partition.elr.contains(&broker)
+                && partition.last_known_isr.iter().all(|known| known.broker != broker)
+                && partition.doubt(broker).is_none()
+        };
+        let partition_at = |at: &TopicPartition| partition_of(image.topic(&at.topic)?, at.partition);
+        let previous = self.previous.lock();
+        let listed =
+            [&previous.high_watermarks, &previous.recovery_points, &previous.log_starts, &previous.first_dirty];
+        let listed = listed.into_iter().flat_map(|offsets| offsets.keys());
+        let mut returning: BTreeSet<_> =
+            listed.filter(|at| partition_at(at).is_some_and(is_only_added)).cloned().collect();
+        for at in found {
+            returning.remove(at);
+        }
+        returning
     }
 
     /// Treats the old directory of a damaged log like any moved replica, if the partition is no longer assigned to this broker.

@@ -115,6 +115,38 @@ fn a_partition_that_returns_after_its_removal_is_not_taken_for_lost() {
 }
 
 #[test]
+fn a_replica_that_returns_after_its_removal_from_a_full_volume_is_not_damaged() {
+    let assigned = |replicas: &[i32], adding: &[i32], isr: &[i32]| {
+        let id = bytes::Bytes::from(vec![1; 16]);
+        let topic = TopicRecord { id: id.clone(), name: "orders".to_owned(), ..TopicRecord::default() };
+        let (replicas, adding, isr) = (replicas.to_vec(), adding.to_vec(), isr.to_vec());
+        let partition = PartitionRecord {
+            topic_id: id,
+            replicas,
+            adding,
+            isr,
+            leader: 2,
+            leader_epoch: 1,
+            ..PartitionRecord::default()
+        };
+        changed(&Image::empty(), [topic.into(), partition.into()])
+    };
+    // Once the replica is in sync, its missing log has to be reported.
+    for (isr, damaged) in [(&[2][..], 0), (&[2, 1], 1)] {
+        let rig = Rig::new();
+        let first = rig.start_and_create(&with_topic(&Image::empty(), 1, "orders", None));
+        append(&first.replica("orders"), 0);
+        first.broker.replicas.write_checkpoints().unwrap();
+        rig.disk.set_capacity(Some(0));
+        first.broker.publish(Arc::new(assigned(&[2], &[], &[2])));
+        rig.kill();
+        rig.disk.set_capacity(None);
+        assert!(rig.checkpoint(HIGH_WATERMARK_CHECKPOINT).contains_key(&at("orders")));
+        assert_eq!(rig.try_start(&assigned(&[2, 1, 3], &[1, 3], isr)).unwrap().1.len(), damaged);
+    }
+}
+
+#[test]
 fn checkpoints_keep_the_offsets_of_offline_replicas() {
     let rig = Rig::new();
     let image = with_topic(&with_topic(&Image::empty(), 1, "orders", None), 2, "payments", None);

@@ -91,6 +91,9 @@ impl World {
         }
         self.sim.trace(|| format!("{harm:?} in the log of {key:?} at {id}"));
         self.add_damage(id, key, harm != Harm::OldBit);
+        if harm == Harm::MissingFolder {
+            self.note_missing_folder(id, key);
+        }
         if is_survived {
             self.sim.tally.note(Happening::LogDamaged);
             self.begin_quiet_time(id);

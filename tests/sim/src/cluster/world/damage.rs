@@ -29,7 +29,8 @@ struct DamagedLog {
     boot_id: String,
     /// A start has found the damage, and truncated the log to its valid part.
     was_found: bool,
-    /// The replica was moved away. A start may have deleted the log before the replica was assigned again.
+    /// The replica was moved away, and a start may have deleted the log before the replica was assigned again. Or a start
+    /// cannot tell the damage from such a deletion.
     may_be_deleted: bool,
 }
 
@@ -40,6 +41,13 @@ impl World {
             self.damage.unreported.insert((id, key), DamagedLog { boot_id, was_found: false, may_be_deleted: false });
         }
         self.damage.all.insert((id, key));
+    }
+
+    /// A start need not report the missing directory of a replica that is still being added (log.md, "Lost and damaged files").
+    pub(in crate::cluster) fn note_missing_folder(&mut self, id: usize, key: TopicIdPartition) {
+        let partition = self.newest_image.partition(key);
+        let is_added = partition.is_some_and(|partition| partition.adding.contains(&BrokerId(id as i32)));
+        self.damage.unreported.entry((id, key)).and_modify(|damaged| damaged.may_be_deleted |= is_added);
     }
 
     /// A broker keeps running without a log that it cannot read, and a repair or another leader would soon hide the cause.
