@@ -35,7 +35,7 @@ use crate::planted::{Planted, PlantedBug};
 use crate::producers::ProducerStateManager;
 use crate::recovery_report::{LogRecoveryReport, RecoveryProgress};
 use crate::removal_checkpoint::RemovalCheckpoint;
-use crate::seals::{SEALS, SegmentSeal, StoredSeals};
+use crate::seals::{SegmentSeal, StoredSeals};
 use crate::segment::{ActiveParts, Segment};
 use crate::segment_check::{CheckContext, CheckedSegment, InvalidBatch, KnownGaps, check_segment};
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
@@ -556,10 +556,13 @@ impl LogLoader<'_> {
         let Some(mut base) = bases.next() else { return Ok(()) };
         let below: Vec<Offset> =
             bases.take_while(|next| *next <= self.log_start).map(|next| std::mem::replace(&mut base, next)).collect();
-        if !below.is_empty() && files.stored.log_start.is_some() {
+        if !below.is_empty()
+            && let Some(stored) = files.stored.log_start
+        {
             // The last process may have been killed before it fsynced the log start. With the earlier one, a start after a
-            // power loss would take these segments for lost.
-            self.disk.open(&self.dir.join(SEALS), OpenMode::ReadWrite)?.sync()?;
+            // power loss would take these segments for lost. The offset is written again, because after a failed fsync the
+            // kernel keeps the page, but no later fsync stores it.
+            files.stored.writer().write_log_start((self.disk, self.dir), stored, true)?;
         }
         for base in below {
             self.remove_segment(base)?;

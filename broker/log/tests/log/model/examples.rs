@@ -271,6 +271,25 @@ fn a_log_start_that_recovery_has_lowered_does_not_rise_again_with_a_power_loss()
     }
 }
 
+#[test]
+fn a_log_start_whose_fsync_has_failed_is_stored_again_before_segments_are_deleted() {
+    let (disk, mut log) = new_log(small_settings());
+    for _ in 0..4 {
+        append(&mut log, batch(NOW_MS, &LARGE));
+    }
+    log.advance_log_start(1).expect("advanced");
+    log.flush().expect("flushed");
+    for operation in [DiskOperation::Sync, DiskOperation::Remove] {
+        disk.inject(Fault { operation, path_suffix: "segment-seals".to_owned(), after: 0, times: 1 });
+    }
+    log.advance_log_start(2).expect_err("the seals can neither be stored nor discarded");
+    drop(log);
+    assert_eq!(reopen(&disk, false, 4, 1).0.local_start().0, 2);
+    disk.sync_dir(Path::new(DIR)).expect("the deletion is durable");
+    disk.restart(Outage::PowerLossOfAllUnsynced);
+    assert_eq!(reopen(&disk, false, 4, 1).0.local_start().0, 2);
+}
+
 /// Corrupts the batches at these offsets of the first segment, and recovers the log. It starts at offset 1, but the
 /// checkpoint still has 0.
 fn recover_with_corrupt_batches(offsets: &[u64]) -> Log {
