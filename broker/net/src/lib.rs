@@ -186,14 +186,21 @@ impl ConnectionContext {
     /// Stores the name and version of the client's software (KIP-511).
     pub fn set_client_software(&self, name: &str, version: &str) {
         self.names.software.get_or_init(|| (shortened_name(name), shortened_name(version)));
-        // Clients that contain librdkafka have it in their version, for example 2.16.2-rdkafka-2.16.0.
+        // Clients that contain librdkafka have it in their version, for example 2.16.2-rdkafka-2.16.0. Confluent's
+        // clients contain it even if they do not say so.
         let library = match name {
             _ if name.contains("rdkafka") || version.contains("rdkafka") => ClientLibrary::Librdkafka,
+            _ if name.starts_with("confluent-kafka-") => ClientLibrary::Librdkafka,
             "kgo" => ClientLibrary::FranzGo,
             "apache-kafka-java" => ClientLibrary::Java,
             _ => return,
         };
         _ = self.names.library.set(library);
+    }
+
+    /// Whether this client may start to read at the offset that comes with the error `UNSTABLE_OFFSET_COMMIT`.
+    pub fn uses_unstable_offsets(&self) -> bool {
+        self.names.library.get() == Some(&ClientLibrary::Librdkafka)
     }
 
     /// Whether this client asks only one broker at a time for the records of a share group. librdkafka always does, and Java's

@@ -28,6 +28,10 @@ use crate::error_table::group_code;
 use crate::request::{HandlerOutcome, RequestContext};
 use crate::request_memory::ResponseSpace;
 
+/// `RD_KAFKA_OFFSET_STORED`, which makes librdkafka ask for the committed offset again. It would take -1 for a group without
+/// an offset, and apply `auto.offset.reset` (docs/protocol/transactions.md, "What consumers read").
+const LIBRDKAFKA_ASK_AGAIN: i64 = -1000;
+
 /// The request for one group.
 struct GroupFetch {
     group_id: Arc<str>,
@@ -44,6 +48,8 @@ struct FetchedGroups {
     groups: Vec<(Arc<str>, Vec<OffsetFetchResponseTopics>, Outcome)>,
     space: ResponseSpace,
     bytes: usize,
+    /// See [`with_unstable_offset`].
+    unstable_offset: i64,
 }
 
 impl FetchedGroups {
@@ -51,7 +57,7 @@ impl FetchedGroups {
         let bytes = size_of::<OffsetFetchResponseGroup>() + 2 * group_id.len() + response_bytes(&outcome);
         self.space.take_bytes(bytes);
         self.bytes += bytes;
-        self.groups.push((group_id, unknown, outcome));
+        self.groups.push((group_id, unknown, with_unstable_offset(outcome, self.unstable_offset)));
     }
 
     /// Adds a group for which the response has no space. Clients request it again, without those that were answered.
@@ -66,6 +72,15 @@ impl FetchedGroups {
             OffsetFetchResponse { groups: groups.collect(), ..OffsetFetchResponse::default() }
         })
     }
+}
+
+/// Sets the offset of each partition that has the error `UNSTABLE_OFFSET_COMMIT`.
+fn with_unstable_offset(mut outcome: Outcome, unstable_offset: i64) -> Outcome {
+    let partitions = outcome.iter_mut().flat_map(|fetched| &mut fetched.topics).flat_map(|topic| &mut topic.partitions);
+    for partition in partitions.filter(|partition| partition.error == Some(groups::GroupError::UnstableOffsetCommit)) {
+        partition.offset = unstable_offset;
+    }
+    outcome
 }
 
 /// The memory of the offsets in a response. Strings count twice: they are encoded too.
@@ -92,15 +107,16 @@ pub(crate) fn handle(
     request: OffsetFetchRequest,
 ) -> HandlerOutcome<OffsetFetchResponse> {
     let version = context.version;
+    let unstable_offset = if context.connection.uses_unstable_offsets() { LIBRDKAFKA_ASK_AGAIN } else { -1 };
     let fetch = if version < 8 { fetch_group } else { fetch_groups };
     // Tools request all offsets of a group; consumers those of their partitions.
     let requests_all =
         if version < 8 { request.topics.is_none() } else { request.groups.iter().any(|group| group.topics.is_none()) };
     if !requests_all {
-        return fetch(broker, version, &request);
+        return fetch(broker, version, &request, unstable_offset);
     }
     let broker = Arc::clone(broker);
-    HandlerOutcome::Expensive(Box::new(move || fetch(&broker, version, &request)))
+    HandlerOutcome::Expensive(Box::new(move || fetch(&broker, version, &request, unstable_offset)))
 }
 
 /// Versions before 8 have one group.
@@ -108,6 +124,7 @@ fn fetch_group(
     broker: &Arc<Broker>,
     version: i16,
     request: &OffsetFetchRequest,
+    unstable_offset: i64,
 ) -> HandlerOutcome<OffsetFetchResponse> {
     let image = broker.image();
     let topics = request.topics.as_ref().map(|topics| {
@@ -122,7 +139,7 @@ fn fetch_group(
     let named = if version < 2 { topics.iter().flatten().map(failed_topic).collect() } else { Vec::new() };
     let GroupFetch { read, .. } =
         start_fetch(broker, &request.group_id, None, topics, request.require_stable, Vec::new());
-    let build = move |outcome: Outcome| match offsets(&image, outcome) {
+    let build = move |outcome: Outcome| match offsets(&image, with_unstable_offset(outcome, unstable_offset)) {
         Ok(topics) => {
             let topics = topics.into_iter().map(topic_response).collect();
             OffsetFetchResponse { topics, ..OffsetFetchResponse::default() }
@@ -148,9 +165,11 @@ fn fetch_groups(
     broker: &Arc<Broker>,
     version: i16,
     request: &OffsetFetchRequest,
+    unstable_offset: i64,
 ) -> HandlerOutcome<OffsetFetchResponse> {
     let image = broker.image();
-    let mut fetched = FetchedGroups { groups: Vec::new(), space: broker.limits.memory.response(), bytes: 0 };
+    let mut fetched =
+        FetchedGroups { groups: Vec::new(), space: broker.limits.memory.response(), bytes: 0, unstable_offset };
     let mut pending = Vec::new();
     let mut distinct = HashSet::new();
     for group in request.groups.iter().filter(|group| distinct.insert(&*group.group_id)) {

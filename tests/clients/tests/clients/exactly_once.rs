@@ -9,4 +9,5 @@ mod ledger;
 mod streams;
 pub(crate) mod topic;
 mod transfers;
+mod unstable_offsets;
 pub(crate) mod upgrade;
