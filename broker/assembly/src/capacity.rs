@@ -16,8 +16,8 @@ const METADATA_FRACTION: u64 = 16;
 /// The metadata of 30,000 partitions is accepted with any memory limit.
 const MIN_METADATA_BYTES: u64 = 8 << 20;
 
-/// The limits of open files by their use. A sixteenth is left for the metadata log, connections to other brokers, and files
-/// that are open for one operation.
+/// The limits of open files by their use. A sixteenth is left for the metadata log, connections to other brokers, spare
+/// connections, and files that are open for one operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OpenFilePlan {
     pub(crate) client_connections: usize,
@@ -41,6 +41,11 @@ impl OpenFilePlan {
             sealed_segments: part(32 * brokers),
             responses: part(32 * brokers),
         }
+    }
+
+    /// The connections on which clients can log in while the broker is full: a quarter of the sixteenth that is left.
+    pub(crate) fn spare_connections(&self) -> usize {
+        self.client_connections.div_ceil(32)
     }
 }
 

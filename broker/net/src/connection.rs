@@ -399,6 +399,8 @@ pub(super) async fn serve<S: Service>(
     connection: &ConnectionContext,
     permit: &mut ConnectionPermit,
 ) -> CloseReason {
+    // After a TLS handshake.
+    permit.wait_for_client();
     let reason = serve_requests(&mut transport, service, limits, connection, permit).await;
     transport.close().await;
     reason
@@ -415,12 +417,18 @@ fn frame_sizes(connection: &ConnectionContext, limits: &ConnectionLimits) -> Ran
 }
 
 /// Notes that a client has sent a request, which others that send none do not displace.
-fn note_request(permit: &mut ConnectionPermit, must_authenticate: bool) {
+fn note_request(
+    permit: &mut ConnectionPermit,
+    service: &impl Service,
+    connection: &ConnectionContext,
+    must_authenticate: bool,
+) -> Result<(), CloseReason> {
     match permit.is_new() {
         true if must_authenticate => permit.serve_client(),
-        true => permit.establish(),
+        true => permit.establish(connection.flow(), service.is_administrator(connection))?,
         false => {}
     }
+    Ok(())
 }
 
 /// How a failed read ends the connection.
@@ -440,6 +448,7 @@ fn failed_read(error: &FrameError) -> FailedRead {
     }
 }
 
+/// A full broker refuses a client before it confirms the login, because clients back off only after a failed attempt.
 async fn serve_requests<S: Service>(
     transport: &mut Transport,
     service: &S,
@@ -451,8 +460,6 @@ async fn serve_requests<S: Service>(
     let must_authenticate = connection.must_authenticate();
     let budget = if must_authenticate { &limits.unauthenticated_requests } else { &limits.requests };
     let mut reader = FrameReader::new(charged(budget));
-    // After a TLS handshake.
-    permit.wait_for_client();
     let mut pipeline = Pipeline::new(limits, connection);
     let mut last_response = Instant::now();
     let alarm = pin!(sleep_until(last_response + if must_authenticate { AUTHENTICATION_TIME } else { limits.idle }));
@@ -469,10 +476,6 @@ async fn serve_requests<S: Service>(
         if pipeline.may_start() {
             on_own_runtime(async { pipeline.start(service, connection, is_followed) }).await;
         }
-        if permit.is_new() && must_authenticate && !connection.must_authenticate() {
-            permit.establish();
-            reader.charge_to(charged(&limits.requests));
-        }
         let has_unanswered = !pipeline.requests.is_empty();
         if !has_unanswered && let Some(reason) = read_end {
             return reason;
@@ -483,19 +486,23 @@ async fn serve_requests<S: Service>(
         let needs_turn = may_read && !reader.in_frame() && connection.work.has_used_quantum(pipeline.deferred > 0);
         let reading = may_read && !needs_turn;
         reader.set_read(reading);
-        let joins = reading && !must_write && is_followed && pipeline.may_join_more();
+        let joins = reading && !must_write && is_followed && pipeline.may_join_more() && !permit.is_new();
         tokio::select! {
             biased;
             outcome = pipeline.next(), if has_unanswered && !joins => {
+                if permit.is_new() && must_authenticate && !connection.must_authenticate() {
+                    if let Err(reason) = permit.establish(connection.flow(), service.is_administrator(connection)) {
+                        return reason;
+                    }
+                    reader.charge_to(charged(&limits.requests));
+                }
                 let Some(outcome) = outcome else { continue };
+                permit.wait_for_client();
                 let write = pin!(write_or_note_loss(transport, outcome, limits, connection, reading && !has_waited));
                 if let Some(reason) = pipeline.advance_during(write).await {
                     return reason;
                 }
                 (last_response, must_write) = (Instant::now(), false);
-                if permit.is_new() && pipeline.requests.is_empty() {
-                    permit.wait_for_client();
-                }
             }
             // Before the next frame: a busy connection always has one.
             interruption = std::future::poll_fn(|context| interruptions.poll(context, read_end)), if !joins => {
@@ -513,7 +520,9 @@ async fn serve_requests<S: Service>(
             }
             frame = reader.next(transport, frame_sizes(connection, limits)), if reading => match frame {
                 Ok(frame) => {
-                    note_request(permit, must_authenticate);
+                    if let Err(reason) = note_request(permit, service, connection, must_authenticate) {
+                        return reason;
+                    }
                     has_waited = !is_followed && begins_burst(frame.len(), || transport.unread_bytes());
                     if has_waited {
                         pipeline.wait_for_turn(&limits.fair_queue, connection).await;
@@ -531,7 +540,7 @@ async fn serve_requests<S: Service>(
                 },
             },
             () = std::future::ready(()), if joins => must_write = true,
-            reason = connection.eviction.requested(), if permit.is_new() || reader.in_frame() => return reason,
+            reason = connection.eviction.requested(), if reader.in_frame() => return reason,
             () = wait(throttled), if throttled.is_some() || pipeline.is_held_up_by_read() => {
                 if has_left(transport, throttled.is_some(), reader.has_received()).await {
                     return pipeline.end(CloseReason::Client).await;

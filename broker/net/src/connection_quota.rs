@@ -9,6 +9,9 @@
 //!
 //! Each client gets [`TIME_TO_SEND`] before it can be displaced, even when thousands connect at once. Until that time
 //! has passed, the broker accepts no further connections.
+//!
+//! One account may use all *established* connections while no other account needs one. A full broker still lets clients log
+//! in, and then closes a connection of the account that has the most (`Connections::flow_to_displace`).
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -29,8 +32,10 @@ const TIME_TO_SEND: Duration = Duration::from_millis(100);
 /// The maxima of a [`ConnectionQuota`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConnectionMaxima {
-    /// All connections.
+    /// All connections, except for the spare ones.
     pub all: usize,
+    /// Further new connections, on which a full broker learns who its clients are.
+    pub spare: usize,
     /// New connections.
     pub new: usize,
     /// Connections of one address (`max.connections.per.ip`).
@@ -40,7 +45,7 @@ pub struct ConnectionMaxima {
 impl ConnectionMaxima {
     /// At most `all` connections, wherever they come from.
     pub fn of(all: usize) -> Self {
-        Self { all, new: all, per_address: usize::MAX }
+        Self { all, spare: 0, new: all, per_address: usize::MAX }
     }
 }
 
@@ -56,13 +61,55 @@ struct Connections {
     all: usize,
     new: usize,
     per_address: HashMap<IpAddr, usize>,
-    idle: IdleConnections,
+    /// New connections whose clients have to send something next.
+    idle: Candidates,
+    /// Established connections of authenticated clients, by principal.
+    authenticated: Candidates,
+    /// The other established connections, by address.
+    anonymous: Candidates,
 }
 
-/// New connections whose clients have to send something next.
+impl Connections {
+    fn established(&mut self, flow: &Flow) -> &mut Candidates {
+        match flow {
+            Flow::Principal(_) => &mut self.authenticated,
+            Flow::Address(_) => &mut self.anonymous,
+        }
+    }
+
+    /// The flow that has to give up a connection if the broker is full and `flow` needs another one. It must have at least two
+    /// more than `flow`, or the two would displace each other for ever. An administrator gets a connection in any case.
+    ///
+    /// Addresses are easy to obtain, so all anonymous clients together count as one account against the authenticated ones.
+    fn flow_to_displace(&self, flow: &Flow, is_administrator: bool) -> Option<Flow> {
+        let (principal, address) = (self.authenticated.largest(), self.anonymous.largest());
+        let exceeds = |own: usize| move |(count, _): &(usize, &Flow)| is_administrator || *count > own + 1;
+        let displaced = match flow {
+            Flow::Principal(_) => {
+                let anonymous = address.map(|(_, address)| (self.anonymous.count, address));
+                principal.max(anonymous).filter(exceeds(self.authenticated.count_of(flow)))
+            }
+            Flow::Address(_) => principal
+                .filter(exceeds(self.anonymous.count))
+                .or_else(|| address.filter(exceeds(self.anonymous.count_of(flow)))),
+        };
+        displaced.map(|(_, flow)| flow.clone())
+    }
+
+    /// Closes the oldest connection of a flow, which is the most likely one to have leaked.
+    fn displace_established(&mut self, flow: &Flow) {
+        if let Some((_, (_, connection))) = self.established(flow).change(flow, BTreeMap::pop_first) {
+            connection.displace(CloseReason::TooManyOfAccount);
+            self.all -= 1;
+        }
+    }
+}
+
+/// Connections that can be displaced.
 #[derive(Debug, Default)]
-struct IdleConnections {
+struct Candidates {
     next_id: u64,
+    count: usize,
     /// By source and age.
     by_source: HashMap<Flow, BTreeMap<u64, (Instant, Arc<Displaceable>)>>,
     /// The sources by their number of connections in `by_source`; of equal ones, that with the oldest connection is last.
@@ -76,7 +123,7 @@ fn rank(connections: &BTreeMap<u64, (Instant, Arc<Displaceable>)>) -> Option<Sou
     connections.first_key_value().map(|(oldest, _)| (connections.len(), Reverse(*oldest)))
 }
 
-/// A new connection.
+/// An open connection.
 #[derive(Debug)]
 struct Displaceable {
     eviction: Arc<Eviction>,
@@ -84,7 +131,29 @@ struct Displaceable {
     is_displaced: AtomicBool,
 }
 
-impl IdleConnections {
+impl Displaceable {
+    /// Requires the lock of the quota.
+    fn displace(&self, reason: CloseReason) {
+        self.is_displaced.store(true, Ordering::Relaxed);
+        self.eviction.evict(reason);
+    }
+
+    /// Requires the lock of the quota.
+    fn is_displaced(&self) -> bool {
+        self.is_displaced.load(Ordering::Relaxed)
+    }
+}
+
+impl Candidates {
+    fn count_of(&self, source: &Flow) -> usize {
+        self.by_source.get(source).map_or(0, BTreeMap::len)
+    }
+
+    /// The source that has the most connections, and their number.
+    fn largest(&self) -> Option<(usize, &Flow)> {
+        self.by_count.last().map(|((count, _), source)| (*count, source))
+    }
+
     fn add(&mut self, source: &Flow, connection: Arc<Displaceable>) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
@@ -116,7 +185,9 @@ impl IdleConnections {
     ) -> T {
         let connections = self.by_source.entry(source.clone()).or_default();
         let before = rank(connections);
+        self.count -= connections.len();
         let changed = change(connections);
+        self.count += connections.len();
         let after = rank(connections);
         if before != after {
             if let Some(before) = before {
@@ -148,6 +219,12 @@ impl ConnectionQuota {
         self.lock().all
     }
 
+    /// Whether a client at this address would be refused after its first request, unless it authenticates itself.
+    pub fn is_full_for_anonymous(&self, address: IpAddr) -> bool {
+        let state = self.lock();
+        state.all - state.new >= self.max.all && state.flow_to_displace(&Flow::new(None, address), false).is_none()
+    }
+
     /// Counts a new connection, and displaces another one if necessary.
     ///
     /// # Errors
@@ -166,7 +243,8 @@ impl ConnectionQuota {
             quota: Arc::clone(self),
             address,
             source: Flow::new(None, address),
-            new: Some(Arc::new(connection)),
+            connection: Arc::new(connection),
+            established: None,
             idle_id: None,
         };
         permit.wait_for_client();
@@ -179,13 +257,12 @@ impl ConnectionQuota {
         if state.per_address.get(&address).is_some_and(|open| *open >= self.max.per_address) {
             return Err(CloseReason::TooManyFromAddress);
         }
-        if state.all >= self.max.all || state.new >= self.max.new {
+        if state.all >= self.max.all.saturating_add(self.max.spare) || state.new >= self.max.new {
             let displaced = match state.idle.take_oldest() {
                 Ok(displaced) => displaced.ok_or(CloseReason::TooManyConnections)?,
                 Err(end) => return Ok(Err(end)),
             };
-            displaced.is_displaced.store(true, Ordering::Relaxed);
-            displaced.eviction.evict(CloseReason::Displaced);
+            displaced.displace(CloseReason::Displaced);
             state.all -= 1;
             state.new -= 1;
         }
@@ -202,9 +279,10 @@ pub struct ConnectionPermit {
     quota: Arc<ConnectionQuota>,
     address: IpAddr,
     source: Flow,
-    /// `None` when the connection is no longer new.
-    new: Option<Arc<Displaceable>>,
-    /// Its id in [`IdleConnections`].
+    connection: Arc<Displaceable>,
+    /// Its flow and its id among the established connections, once it is no longer new.
+    established: Option<(Flow, u64)>,
+    /// Its id among the idle connections.
     idle_id: Option<u64>,
 }
 
@@ -216,15 +294,15 @@ impl ConnectionPermit {
 
     /// Whether the client has neither authenticated itself nor sent a request that needs no authentication.
     pub fn is_new(&self) -> bool {
-        self.new.is_some()
+        self.established.is_none()
     }
 
-    /// The client has to send something next. Until then a new connection can be displaced.
+    /// The client has to read a response or send something next. Until then a new connection can be displaced.
     pub fn wait_for_client(&mut self) {
-        if let (Some(connection), None) = (&self.new, self.idle_id) {
+        if self.is_new() && self.idle_id.is_none() {
             let mut state = self.quota.lock();
-            if !connection.is_displaced.load(Ordering::Relaxed) {
-                self.idle_id = Some(state.idle.add(&self.source, Arc::clone(connection)));
+            if !self.connection.is_displaced() {
+                self.idle_id = Some(state.idle.add(&self.source, Arc::clone(&self.connection)));
             }
         }
     }
@@ -236,13 +314,25 @@ impl ConnectionPermit {
         }
     }
 
-    /// The connection is no longer new.
-    pub fn establish(&mut self) {
+    /// Counts a new connection for `flow` from now on. If the broker is full, that displaces an established connection.
+    ///
+    /// # Errors
+    /// Returns why the connection must be closed: it was displaced, or the broker is full and its flow has its part.
+    pub fn establish(&mut self, flow: Flow, is_administrator: bool) -> Result<(), CloseReason> {
+        assert!(self.is_new(), "a connection is established only once");
         self.serve_client();
-        if let Some(connection) = self.new.take_if(|new| !new.is_displaced.load(Ordering::Relaxed)) {
-            drop(connection);
-            self.quota.lock().new -= 1;
+        let mut state = self.quota.lock();
+        if self.connection.is_displaced() {
+            return Err(CloseReason::Displaced);
         }
+        if state.all - state.new >= self.quota.max.all {
+            let displaced = state.flow_to_displace(&flow, is_administrator).ok_or(CloseReason::TooManyConnections)?;
+            state.displace_established(&displaced);
+        }
+        state.new -= 1;
+        let id = state.established(&flow).add(&flow, Arc::clone(&self.connection));
+        self.established = Some((flow, id));
+        Ok(())
     }
 }
 
@@ -256,12 +346,13 @@ impl Drop for ConnectionPermit {
                 state.per_address.remove(&self.address);
             }
         }
-        match &self.new {
-            Some(connection) if connection.is_displaced.load(Ordering::Relaxed) => {}
-            new => {
-                state.all -= 1;
-                state.new -= usize::from(new.is_some());
-            }
+        if self.connection.is_displaced() {
+            return;
+        }
+        state.all -= 1;
+        match &self.established {
+            Some((flow, id)) => state.established(flow).remove(flow, *id),
+            None => state.new -= 1,
         }
     }
 }
@@ -270,7 +361,7 @@ impl Drop for ConnectionPermit {
 mod tests {
     use super::*;
 
-    const MAX: ConnectionMaxima = ConnectionMaxima { all: 4, new: 3, per_address: 3 };
+    const MAX: ConnectionMaxima = ConnectionMaxima { all: 4, spare: 0, new: 3, per_address: 3 };
 
     type Admitted = (Result<ConnectionPermit, CloseReason>, Arc<Eviction>);
 
@@ -311,7 +402,7 @@ mod tests {
             open.push((permit, eviction));
         }
         assert_eq!(admit(&quota, "10.0.0.9").await.0.unwrap_err(), CloseReason::TooManyConnections);
-        open[0].0.establish();
+        open[0].0.establish(user("a"), false).unwrap();
         let (fourth, _) = admit(&quota, "10.0.0.9").await;
         assert!(fourth.is_ok(), "only two are new");
         open[1].0.wait_for_client();
@@ -321,13 +412,54 @@ mod tests {
         let (fifth, _) = admit(&quota, "10.0.0.10").await;
         assert!(fifth.is_ok() && is_evicted(&open[1].1) && !is_evicted(&open[0].1) && !is_evicted(&open[2].1));
         // The displaced connection may still receive something.
-        open[1].0.establish();
+        assert_eq!(open[1].0.establish(user("a"), false), Err(CloseReason::Displaced));
         open[1].0.wait_for_client();
         drop(open);
         drop((fourth, fifth));
         let state = quota.lock();
         assert_eq!((state.all, state.new, state.per_address.len()), (0, 0, 0));
         assert!(state.idle.by_source.is_empty() && state.idle.by_count.is_empty());
+    }
+
+    fn user(name: &str) -> Flow {
+        Flow::Principal(odradek_model::Principal::user(name))
+    }
+
+    /// Returns `None` if the quota refuses the client.
+    async fn log_in(quota: &Arc<ConnectionQuota>, flow: Flow, is_administrator: bool) -> Option<ConnectionPermit> {
+        let mut permit = admit(quota, "10.0.0.1").await.0.unwrap();
+        permit.establish(flow, is_administrator).ok().map(|()| permit)
+    }
+
+    #[tokio::test]
+    async fn a_lone_account_gets_all_connections_and_several_get_equal_parts() {
+        let quota = ConnectionQuota::new(ConnectionMaxima { spare: 1, ..ConnectionMaxima::of(12) });
+        let address = |host| Flow::new(None, [10, 0, 0, host].into());
+        let mut held: Vec<Vec<ConnectionPermit>> = Vec::new();
+        for (flow, expected) in
+            [(user("a"), &[12][..]), (address(1), &[6, 6]), (address(2), &[6, 3, 3]), (user("b"), &[4, 2, 2, 4])]
+        {
+            let mut permits = Vec::new();
+            for _ in 0..20 {
+                permits.extend(log_in(&quota, flow.clone(), false).await);
+            }
+            held.push(permits);
+            let open = held.iter().map(|all| all.iter().filter(|one| !is_evicted(&one.connection.eviction)).count());
+            assert_eq!((&open.collect::<Vec<_>>()[..], quota.open()), (expected, 12));
+        }
+        drop(held);
+        let state = quota.lock();
+        assert_eq!([state.all, state.new, state.authenticated.count, state.anonymous.count], [0; 4]);
+    }
+
+    #[tokio::test]
+    async fn only_an_administrator_takes_the_last_connection_of_an_account() {
+        let quota = ConnectionQuota::new(ConnectionMaxima { spare: 1, ..ConnectionMaxima::of(1) });
+        let first = log_in(&quota, user("a"), false).await.unwrap();
+        assert!(log_in(&quota, user("b"), false).await.is_none());
+        let second = log_in(&quota, user("admin"), true).await.unwrap();
+        assert!(log_in(&quota, user("admin"), true).await.is_some());
+        assert!(is_evicted(&first.connection.eviction) && is_evicted(&second.connection.eviction));
     }
 
     #[tokio::test]

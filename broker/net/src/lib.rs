@@ -320,6 +320,11 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
+    /// Whether the client administers the cluster, so that it gets a connection even if the broker is full.
+    fn is_administrator(&self, _connection: &ConnectionContext) -> bool {
+        false
+    }
+
     /// Waits until the client has to connect again so that it requests new metadata, and returns the reason: with
     /// [`CloseReason::Isolated`] at once, otherwise after the responses to its requests.
     fn must_reconnect(&self, _connection: &ConnectionContext) -> impl Future<Output = CloseReason> + Send {
@@ -344,8 +349,10 @@ pub enum CloseReason {
     Idle,
     /// The broker is stopping.
     Stopping,
-    /// More connections than `max.connections`, and no new one waits for its client.
+    /// More connections than `max.connections`, and none of them can be displaced.
     TooManyConnections,
+    /// The broker was full, and another client has taken the place of this connection, whose account had the most.
+    TooManyOfAccount,
     /// More connections from the address than `max.connections.per.ip`.
     TooManyFromAddress,
     /// The client was the slowest to authenticate itself when there were too many connections.
@@ -396,11 +403,12 @@ pub enum CloseReason {
 
 impl CloseReason {
     /// All reasons.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self::Client,
         Self::Idle,
         Self::Stopping,
         Self::TooManyConnections,
+        Self::TooManyOfAccount,
         Self::TooManyFromAddress,
         Self::Displaced,
         Self::ConnectionRate,
@@ -432,6 +440,7 @@ impl CloseReason {
             Self::Idle => "idle",
             Self::Stopping => "stopping",
             Self::TooManyConnections => "too_many_connections",
+            Self::TooManyOfAccount => "too_many_of_account",
             Self::TooManyFromAddress => "too_many_from_address",
             Self::Displaced => "displaced",
             Self::ConnectionRate => "connection_rate",
@@ -460,7 +469,7 @@ impl CloseReason {
     /// The limit that the client has exceeded, for the log.
     pub fn limit(self) -> Option<&'static str> {
         match self {
-            Self::TooManyConnections => Some("max.connections"),
+            Self::TooManyConnections | Self::TooManyOfAccount => Some("max.connections"),
             Self::TooManyFromAddress => Some("max.connections.per.ip"),
             Self::Displaced => Some("connections without authentication"),
             Self::ConnectionRate => Some("connection_creation_rate"),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Accepts connections and spawns a task for each.
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use tokio_util::task::TaskTracker;
 use super::connection::{ConnectionLimits, serve};
 use super::connection_quota::{ConnectionPermit, ConnectionQuota};
 use super::direct_wake::run_connection;
+use super::eviction::Eviction;
 use super::limit_warnings::LimitWarnings;
 use super::log_rate_limiter::LogRateLimiter;
 use super::sasl_session::{SaslSession, SaslSettings};
@@ -104,7 +105,8 @@ impl<S: Service> Listener<S> {
             let mut connection = ConnectionContext::new(Arc::from(&*this.name), address, this.stopping.child_token());
             connection.sasl = this.security.sasl.clone().map(|sasl| Arc::new(SaslSession::new(sasl)));
             connection.requires_cluster_secret = this.security.requires_cluster_secret;
-            let mut permit = match this.connections.admit(address.ip(), &connection.eviction).await {
+            let displacement = Arc::<Eviction>::default();
+            let mut permit = match this.admit(address.ip(), &displacement).await {
                 Ok(permit) => permit,
                 Err(reason) => {
                     this.connection_closed(&log_limiter, &connection, reason);
@@ -115,7 +117,14 @@ impl<S: Service> Listener<S> {
             let log_limiter = Arc::clone(&log_limiter);
             #[expect(clippy::disallowed_methods, reason = "a panic ends only this connection")]
             this.tasks.spawn(run_connection(Box::pin(async move {
-                let served = listener.serve(stream, &connection, &mut permit);
+                // A displaced connection no longer counts, so its socket is closed even in the middle of a response.
+                let served = async {
+                    tokio::select! {
+                        biased;
+                        reason = listener.serve(stream, &connection, &mut permit) => reason,
+                        reason = displacement.requested() => reason,
+                    }
+                };
                 let reason = catch_panic(served).await.unwrap_or_else(|message| {
                     tracing::error!(listener = %listener.name, %address, message, "a request handler panicked");
                     CloseReason::Panic
@@ -124,6 +133,14 @@ impl<S: Service> Listener<S> {
                 listener.connection_closed(&log_limiter, &connection, reason);
             })));
         }
+    }
+
+    async fn admit(&self, address: IpAddr, displacement: &Arc<Eviction>) -> Result<ConnectionPermit, CloseReason> {
+        let is_anonymous = self.security.sasl.is_none() && self.security.tls.is_none();
+        if is_anonymous && self.connections.is_full_for_anonymous(address) {
+            return Err(CloseReason::TooManyConnections);
+        }
+        self.connections.admit(address, displacement).await
     }
 
     async fn serve(
@@ -135,7 +152,6 @@ impl<S: Service> Listener<S> {
         let transport = tokio::select! {
             biased;
             transport = self.prepare(socket, connection, permit) => transport,
-            reason = connection.eviction.requested() => Err(reason),
             () = self.stopping.cancelled() => Err(CloseReason::Stopping),
         };
         match transport {

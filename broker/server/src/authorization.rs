@@ -51,6 +51,11 @@ impl Access {
         self.0.is_none()
     }
 
+    /// Whether the cluster has an authorizer that lets the client change users and ACLs.
+    pub(crate) fn is_administrator(&self) -> bool {
+        !self.is_unlimited() && self.is_visible(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
     /// The broker and the client's principal, unless everything is allowed.
     pub(crate) fn limited_client(&self) -> Option<(&Broker, &Principal)> {
         self.0.as_ref().map(|client| (&*client.broker, client.connection.principal()))

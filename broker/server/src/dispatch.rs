@@ -323,6 +323,10 @@ impl Service for Dispatcher {
         self.broker.client_quotas.refuse_connection(listener, address)
     }
 
+    fn is_administrator(&self, connection: &ConnectionContext) -> bool {
+        !connection.account().is_common() && Access::of(&self.broker, connection).is_administrator()
+    }
+
     async fn must_reconnect(&self, connection: &ConnectionContext) -> CloseReason {
         if *connection.listener == *PRIVATE_LISTENER {
             return std::future::pending().await;

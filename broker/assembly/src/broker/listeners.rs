@@ -61,7 +61,8 @@ impl Listeners {
         let number = |setting: &str| usize::try_from(broker.settings.number(setting)).unwrap_or(usize::MAX);
         let all = number("max.connections").min(process.open_files.client_connections).max(1);
         let new = process.memory.new_connections.min(all);
-        let for_clients = ConnectionMaxima { all, new, per_address: number("max.connections.per.ip") };
+        let spare = process.open_files.spare_connections();
+        let for_clients = ConnectionMaxima { all, spare, new, per_address: number("max.connections.per.ip") };
         let for_brokers = ConnectionMaxima::of(process.open_files.broker_connections);
         let private_requests = Budget::new(process.memory.private_requests);
         let (threads, client_threads) = (process.runtime.clone(), process.client_runtime.clone());
