@@ -66,6 +66,14 @@ pub(crate) fn limit_by_inodes(capacity: BrokerCapacity, volume_replicas: Option<
     BrokerCapacity { max_replicas: replicas.max(1) as u32, ..capacity }
 }
 
+/// The limit of small segments, for the capacity that the memory allows and the replicas for which the volume has inodes.
+///
+/// A segment takes about 512 bytes, so four for each replica take an eighth of the memory. It also takes up to five inodes,
+/// and a replica stands for eight, so one segment for two replicas takes less than a third of the inodes.
+pub(crate) fn max_small_segments(capacity: BrokerCapacity, volume_replicas: Option<u64>) -> usize {
+    (4 * u64::from(capacity.max_replicas)).min(volume_replicas.map_or(u64::MAX, |replicas| replicas / 2)) as usize
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

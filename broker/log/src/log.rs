@@ -40,16 +40,17 @@ use crate::reserved_disk::ReservedDisk;
 use crate::seals::SealWriter;
 use crate::segment::Segment;
 use crate::settings::LogSettings;
+use crate::small_segments::{SegmentCharge, SmallSegments};
 use crate::start_space::remove_closing_indexes;
 use crate::volume_reserve::{BLOCK_BYTES, Space, SpaceUse, VolumeReserve};
 use odradek_disk::{Disk, DiskFile, DiskOperation, OpenMode};
-use odradek_model::{LocalStart, Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSettings};
+use odradek_model::{Account, LocalStart, Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSettings};
 use odradek_records::ValidatedBatch;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// Parameters of [`Log::open`].
 #[derive(Debug, Clone)]
@@ -153,6 +154,9 @@ impl Drop for Log {
     fn drop(&mut self) {
         self.shared.guard.close();
         self.shared.directory.close();
+        if let Some(charge) = self.shared.segment_charge.get() {
+            charge.update(&[]);
+        }
         // Open files would keep the space of a deleted log.
         for segment in &self.segments {
             segment.mark_deleted(&self.cache);
@@ -299,6 +303,7 @@ impl Log {
             directory,
             reserve,
             segments: Mutex::new(Arc::from(&*recovered.segments)),
+            segment_charge: OnceLock::new(),
             start: AtomicI64::new(report.log_start_offset),
             end: AtomicI64::new(end),
             written_end: AtomicI64::new(end),
@@ -342,6 +347,11 @@ impl Log {
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, bug: PlantedBug) {
         self.planted.bug = Some(bug);
+    }
+
+    /// Counts the log's small segments against the allowance of its topic's account, until the log is dropped.
+    pub fn charge_segments_to(&mut self, limit: Arc<SmallSegments>, account: Account) {
+        self.shared.segment_charge.get_or_init(|| SegmentCharge::new(limit, account)).update(&self.segments);
     }
 
     /// A reader. Cheap to create and to clone.

@@ -15,6 +15,7 @@ use crate::index::SegmentIndexes;
 use crate::read_guard::ReadGuard;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
+use crate::small_segments::SegmentCharge;
 use crate::volume_reserve::{Space, VolumeReserve};
 use bytes::Bytes;
 use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile};
@@ -38,6 +39,8 @@ pub(crate) struct SharedState {
     pub(crate) directory: Arc<LogDirectory>,
     pub(crate) reserve: Option<Arc<VolumeReserve>>,
     pub(crate) segments: Mutex<Arc<[Arc<Segment>]>>,
+    /// See [`Log::charge_segments_to`](crate::Log::charge_segments_to).
+    pub(crate) segment_charge: OnceLock<SegmentCharge>,
     pub(crate) start: AtomicI64,
     pub(crate) end: AtomicI64,
     /// The log end, but an append sets it before the size of the segment, and `end` after it.
@@ -118,6 +121,9 @@ impl SharedState {
 
     pub(crate) fn set_segments(&self, segments: &[Arc<Segment>]) {
         *self.segments.lock() = Arc::from(segments);
+        if let Some(charge) = self.segment_charge.get() {
+            charge.update(segments);
+        }
     }
 
     /// The bounds of the batches that one of these segments has now.

@@ -256,7 +256,7 @@ pub struct TopicImage {
     /// record before its fsync.
     pub always_flushed: bool,
     /// The account that has created the topic.
-    pub(crate) account: Account,
+    pub account: Account,
     /// The tiered states by index. Unless the topic is tiered, its newest partitions may have none.
     tiered: Option<VectorSync<Arc<TieredState>>>,
     /// Encoded fields that this version does not know.

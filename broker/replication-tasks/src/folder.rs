@@ -21,11 +21,12 @@ use odradek_disk::{Disk, DiskError, DiskErrorKind, Inodes, read_small_file, writ
 use odradek_log::{
     CLEANER_CHECKPOINT, ExpectedLog, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, Log, LogError, LogOptions,
     LogRecoveryReport, LogSettings, LogVolume, PartitionOffsets, RECOVERY_POINT_CHECKPOINT, RecoveryProgress,
-    SegmentCache, VolumeReserve, read_offset_checkpoint, read_topic_id, remove_damage_marker, write_offset_checkpoint,
+    SegmentCache, SmallSegments, VolumeReserve, read_offset_checkpoint, read_topic_id, remove_damage_marker,
+    write_offset_checkpoint,
 };
 use odradek_metadata::Image;
 use odradek_model::{
-    BrokerEpoch, BrokerId, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName,
+    Account, BrokerEpoch, BrokerId, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName,
     TopicPartition, TopicSettings,
 };
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
@@ -66,6 +67,7 @@ pub struct ReplicaFolder {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     cache: Arc<SegmentCache>,
+    small_segments: Arc<SmallSegments>,
     volume: LogVolume,
     reserve: Arc<VolumeReserve>,
     /// That of `__consumer_offsets`.
@@ -160,6 +162,8 @@ pub struct ReplicaSpec<'a> {
     pub topic_id: TopicId,
     /// The partition index.
     pub index: i32,
+    /// The account of the topic.
+    pub account: Account,
     /// The settings of the topic.
     pub settings: &'a TopicSettings,
     /// `producer.id.expiration.ms`.
@@ -224,6 +228,7 @@ impl ReplicaFolder {
             disk,
             path,
             cache,
+            small_segments: SmallSegments::new(usize::MAX),
             reserve,
             offsets_reserve,
             max_replicas,
@@ -245,6 +250,16 @@ impl ReplicaFolder {
     /// Limits the files of active and of sealed segments that stay open. To be called before a log is opened.
     pub fn limit_open_segments(&mut self, active: usize, sealed: usize) {
         self.cache = Arc::new(SegmentCache::with_at_most(sealed).with_active_files(active));
+    }
+
+    /// Limits the small segments of all logs. To be called before a log is opened.
+    pub fn limit_small_segments(&mut self, limit: usize) {
+        self.small_segments = SmallSegments::new(limit);
+    }
+
+    /// The small segments of all logs.
+    pub fn small_segments(&self) -> &SmallSegments {
+        &self.small_segments
     }
 
     /// The open files of all logs.
@@ -398,6 +413,7 @@ impl ReplicaFolder {
             self.previous.lock().remove(&at);
         }
         log.set_first_dirty_offset(first_dirty);
+        log.charge_segments_to(Arc::clone(&self.small_segments), spec.account.clone());
         // A process that was killed between a truncation and its checkpoint leaves a recovery point above the log
         // end, a loss of power also a high watermark. The next start would take the log for damaged.
         let has_stale_checkpoint = (is_new && self.is_checkpointed(&at))

@@ -8,6 +8,7 @@ use odradek_quorum::quorum::QuorumStorage as _;
 use odradek_replication_tasks::folder::ReplicaFolder;
 
 use super::process::{Process, blocking};
+use crate::capacity::max_small_segments;
 use crate::config::Coordination;
 use crate::error::StartError;
 use crate::metadata_node::QuorumLog;
@@ -31,7 +32,7 @@ pub(super) struct OpenedStorage {
 pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> Result<OpenedStorage, StartError> {
     let (config, disk, random) = (Arc::clone(&process.config), Arc::clone(&process.disk), Arc::clone(&process.random));
     let (lease, pod_uid) = (lease.cloned(), process.pod_uid.clone());
-    let open_files = process.open_files;
+    let (open_files, capacity) = (process.open_files, process.capacity);
     let opened = blocking(move || {
         let options = StorageOptions {
             path: &config.data_folder,
@@ -49,6 +50,7 @@ pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> R
         let exclusion = VoterExclusion::read(&disk, &config.data_folder)?;
         let mut folder = ReplicaFolder::open(disk, config.data_folder.clone())?;
         folder.limit_open_segments(open_files.active_segments, open_files.sealed_segments);
+        folder.limit_small_segments(max_small_segments(capacity, folder.max_replicas()));
         let boot_id = boot_id(&config.boot_id_file);
         folder.set_boot_id(&boot_id)?;
         let metadata_at_start = folder.store_metadata_at_start(log.position())?;

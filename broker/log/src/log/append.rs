@@ -167,7 +167,8 @@ impl Log {
         let log_append_time_ms = log_append_time.then_some(now_ms);
         batch.assign(group.next_offset().unwrap_or(self.end), leader_epoch, log_append_time_ms);
         let header = *batch.header();
-        if self.is_full(&header, group) || self.is_old(&header, group, now_ms) {
+        if (self.is_full(&header, group) || self.is_old(&header, group, now_ms)) && !self.postpones_roll(&header, group)
+        {
             self.write_group(group, now_ms)?;
             self.roll_for(&header, now_ms)?;
         }
@@ -251,6 +252,7 @@ impl Log {
             let is_new_epoch = epoch >= 0 && self.epochs.latest().is_none_or(|latest| epoch > latest);
             // Compaction merges segments, so each batch of a response may be `segment.ms` after the previous one.
             let rolls = self.is_full(&header, &group) || !has_rolled && self.is_old(&header, &group, now_ms);
+            let rolls = rolls && !self.postpones_roll(&header, &group);
             has_rolled |= rolls;
             if is_new_epoch || rolls {
                 self.write_replicated(&mut group, &mut left, now_ms)?;
@@ -402,6 +404,13 @@ impl Log {
             _ => now_ms.saturating_sub(active.created_ms),
         };
         active.size() + group.bytes > 0 && age_ms > self.settings.segment_ms - self.jitter_ms(active.base_offset)
+    }
+
+    /// Whether the batch goes into the active segment although a roll is due, because of [`crate::SmallSegments`].
+    fn postpones_roll(&self, header: &BatchHeader, group: &WriteGroup) -> bool {
+        let bytes = self.active().size() + group.bytes + header.size_bytes() as u64;
+        SegmentIndexes::fits(self.active().base_offset, header.last_offset())
+            && self.shared.segment_charge.get().is_some_and(|charge| charge.postpones_roll(&self.dir, bytes))
     }
 
     /// The time by which a segment is rolled before `segment.ms`: below `segment.jitter.ms`, and different for each log

@@ -15,5 +15,6 @@ mod open_files;
 mod producers;
 mod readers;
 mod repair;
+mod small_segments;
 mod tiered;
 mod transactions;

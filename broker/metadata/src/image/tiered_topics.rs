@@ -24,7 +24,7 @@ pub struct DeletedTieredTopic {
     pub kept: Option<Arc<KeptTopic>>,
     /// The entry stays in this account's allowance, or a tenant could fill the metadata by creating and
     /// deleting topics.
-    pub(crate) account: Account,
+    pub account: Account,
 }
 
 impl DeletedTieredTopic {

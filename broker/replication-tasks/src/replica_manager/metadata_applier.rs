@@ -344,6 +344,7 @@ impl ReplicaManager {
             topic: &topic.name,
             topic_id: topic.id,
             index,
+            account: topic.account.clone(),
             settings,
             producer_id_expiration_ms: self.settings.number("producer.id.expiration.ms"),
             local: self.local.clone(),

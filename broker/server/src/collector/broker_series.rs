@@ -120,6 +120,8 @@ fn write_idle_costs(text: &mut Exposition, sources: &MetricSources) {
     text.gauge("odradek_file_cache_max_files", "Limit of the open files of active segments").value(files.capacity);
     text.counter("odradek_file_cache_evictions_total", "Files that were closed to open another one")
         .value(files.evictions);
+    text.counter("odradek_postponed_rolls_total", "Batches that started no segment because of too many small ones")
+        .value(sources.replicas.folder.small_segments().postponed_rolls());
     text.counter("odradek_replica_visits_total", "Visits of replicas by periodic tasks")
         .value(sources.replicas.periodic_visits());
 }

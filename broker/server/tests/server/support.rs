@@ -20,7 +20,7 @@ use odradek_disk::{Disk, DiskCall, SimulatedDisk};
 use odradek_harness::TIMEOUT;
 use odradek_metadata::records::{EndpointRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
 use odradek_metadata::{BrokerSettings, Image, Record, apply};
-use odradek_model::{BrokerId, ClusterId, MonotonicTime, TopicId, TopicName, TopicOverrides, TopicSettings};
+use odradek_model::{Account, BrokerId, ClusterId, MonotonicTime, TopicId, TopicName, TopicOverrides, TopicSettings};
 use odradek_net::budget::Budget;
 use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, Service, StartedRequest};
 use odradek_objects::MemoryStore;
@@ -239,7 +239,16 @@ pub(crate) fn broker_parts(
 /// Partition 0 of the topic [`TOPIC_ID`] on broker 0.
 pub(crate) fn replica_spec<'a>(topic: &'a TopicName, settings: &'a TopicSettings, is_new: bool) -> ReplicaSpec<'a> {
     let (topic_id, local) = (TopicId(TOPIC_ID), LocalBroker::alone(BrokerId(0)));
-    ReplicaSpec { topic, topic_id, index: 0, settings, local, producer_id_expiration_ms: 86_400_000, is_new }
+    ReplicaSpec {
+        topic,
+        topic_id,
+        index: 0,
+        account: Account::COMMON,
+        settings,
+        local,
+        producer_id_expiration_ms: 86_400_000,
+        is_new,
+    }
 }
 
 /// Adds a topic with these partitions to a broker; `None` is an offline replica.
